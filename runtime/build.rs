@@ -21,12 +21,15 @@ fn main() {
     );
 }
 
-/// `None` without git, and outside of a clone.
+/// Returns the hash of the checked-out commit, and tells cargo to rerun this script when that
+/// commit changes. Returns `None` if git is missing, or the source is not in a git clone.
 fn commit() -> Option<String> {
-    // An unpacked archive may lie within the clone of another project.
+    // Check that Git tracks this file. Otherwise these sources may be an unpacked archive inside
+    // the clone of another project, whose commit would be wrong.
     git(&["ls-files", "--error-unmatch", "build.rs"])?;
     let branch = git(&["symbolic-ref", "HEAD"]);
-    // A branch has no file of its own while it is packed. Then the log of HEAD shows a new commit.
+    // Rerun this script after each new commit. A branch that git has moved into `packed-refs` has
+    // no file of its own to watch, so also watch the reflog of HEAD.
     for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
         let path = git(&["rev-parse", "--git-path", name])?;
         // For a missing file, cargo would run this script at every build.

@@ -145,7 +145,7 @@ impl Cluster {
         cpu_time() - start
     }
 
-    /// Lets every framework decline every agent, with a filter of one year.
+    /// Makes every framework decline the offers of every agent, with a filter that lasts one year.
     fn filter_all(&mut self) {
         for _ in 0..self.frameworks.len() {
             self.allocate();
@@ -170,7 +170,8 @@ impl Cluster {
     }
 }
 
-/// A measured time, and the time of Mesos for the same cycle.
+/// One row of the results: the measured time of an allocation cycle, and the time that Mesos takes
+/// for the same cycle.
 struct Row {
     name: String,
     median: Duration,

@@ -34,7 +34,7 @@ fn agent(number: usize) -> String {
     )
 }
 
-/// A task with one status.
+/// Generates the JSON of the running task with this number, with a single status update.
 fn task(number: usize) -> String {
     let agent = number % AGENTS;
     let port = 31_500 + number / AGENTS;

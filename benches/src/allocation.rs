@@ -6,14 +6,15 @@
 //! has free resources to offer. No framework suppresses offers, and all offers were returned
 //! without a filter before the cycle.
 
-/// One measured cycle of Mesos.
+/// The measured duration of one allocation cycle of Mesos, for a given number of agents and
+/// frameworks.
 #[derive(Clone, Copy, Debug)]
 pub struct MesosCycle {
-    /// How many agents.
+    /// The number of agents in the measured cluster.
     pub agents: usize,
-    /// How many frameworks.
+    /// The number of frameworks in the measured cluster.
     pub frameworks: usize,
-    /// The time with all frameworks in one role.
+    /// The duration of an allocation cycle, in milliseconds, when all frameworks share one role.
     pub one_role_ms: f64,
     /// The time with a separate role for each framework; not measured for a single framework.
     pub role_each_ms: Option<f64>,
@@ -54,8 +55,8 @@ pub const MESOS_OFFERED: &[MesosCycle] = &[
 /// milliseconds).
 pub const MESOS_USED: &[(usize, usize, f64)] = &[(1_000, 200, 0.5), (10_000, 1_000, 7.8)];
 
-/// A cycle in which every framework has filtered every agent, so that nothing is offered: (agents,
-/// frameworks, milliseconds).
+/// Mesos' time for an allocation cycle in which every framework has filtered every agent, so that
+/// nothing is offered. Each entry is (agents, frameworks, milliseconds).
 pub const MESOS_FILTERED: &[(usize, usize, f64)] = &[(1_000, 50, 220.0)];
 
 /// A cycle while each framework declines all its offers forever, so that the number of filters
@@ -66,7 +67,9 @@ pub const MESOS_DECLINED_FOREVER: &[(usize, usize, f64)] = &[(10_000, 1_000, 465
 /// frameworks, milliseconds).
 pub const MESOS_ADD_AGENTS: &[(usize, usize, f64)] = &[(10_000, 1_000, 9_700.0)];
 
-/// The time of Mesos for a full cycle, in milliseconds; `None` if it was not measured.
+/// How many milliseconds Mesos takes for a full allocation cycle with this many agents and
+/// frameworks. With `role_each`, every framework has its own role. Returns `None` if this case was
+/// not measured.
 #[must_use]
 pub fn mesos_offered_ms(agents: usize, frameworks: usize, role_each: bool) -> Option<f64> {
     let mut rows = MESOS_OFFERED.iter();

@@ -27,7 +27,8 @@ pub struct Backoff {
     pub most: Duration,
 }
 
-/// Chooses the next master to ask. The owner opens the connections.
+/// Chooses which master to contact next in the search for the leader. It does no I/O: the code that
+/// uses it opens the connections.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Detector {
     /// The configured addresses, followed by those that a leader named.
@@ -42,14 +43,15 @@ pub struct Detector {
     next_asked: usize,
     hint: Option<String>,
     failures: u32,
-    /// The number of redirects in a row that were followed without a wait.
+    /// How many consecutive redirects were followed without waiting in between.
     redirects: usize,
     backoff: Backoff,
     rng: Rng,
 }
 
 impl Detector {
-    /// `masters` are addresses of the form `host:port`. There must be at least one.
+    /// Creates a detector that searches for the leader among `masters`, which are addresses of the
+    /// form `host:port`. There must be at least one.
     #[must_use]
     pub fn new(masters: Vec<String>, backoff: Backoff, mut rng: Rng) -> Detector {
         assert!(
@@ -117,8 +119,9 @@ impl Detector {
             .find(|other| other != address && Some(other) != silent.as_ref())
     }
 
-    /// The master answered that it does not lead. Returns how long to wait before using
-    /// [`Self::target`]: zero if the answer named another leader, unless redirects go in circles.
+    /// Handles a master's answer that it is not the leader. Returns how long to wait before using
+    /// [`Self::target`]. The wait is zero if the answer named another leader, unless the redirects
+    /// go in circles.
     pub fn on_redirect(&mut self, leader: Option<&MasterInfo>) -> Duration {
         let circles = self.redirects >= self.masters.len();
         match leader {
@@ -131,9 +134,9 @@ impl Detector {
         }
     }
 
-    /// The master did not answer, or the connection broke. Returns how long to wait before the next
-    /// attempt. The wait is random, and its limit doubles each time all masters in the list have
-    /// failed.
+    /// Call this when the master did not answer, or the connection broke. Returns how long to wait
+    /// before the next attempt. The wait is random, and its limit doubles each time all masters in
+    /// the list have failed.
     pub fn on_failure(&mut self) -> Duration {
         self.hint = None;
         self.redirects = 0;

@@ -45,7 +45,7 @@ impl Report {
         self.parts.push(Part::Text(text.into()));
     }
 
-    /// Adds a table.
+    /// Appends a table to the report.
     pub fn table(&mut self, table: Table) {
         self.parts.push(Part::Table(table));
     }

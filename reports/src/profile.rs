@@ -11,7 +11,7 @@ use tepui_render::Table;
 /// must be listed before the parts that call it.
 pub type Parts = &'static [(&'static str, &'static str)];
 
-/// The parts of the simulator.
+/// The parts of the simulator to which the samples of a profile are attributed.
 pub const SIMULATOR: Parts = &[
     ("check_node", "checks of the core's invariants"),
     ("TraceHash", "the trace hash"),
@@ -37,12 +37,14 @@ const MEMORY: [&str; 8] = [
     "__rust",
 ];
 
-/// Shares of all samples, in percent.
+/// The result of profiling: where the program spent its time, in percent of all samples.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Profile {
-    /// Each part of the program, the largest first.
+    /// The name of each part of the program, with its percentage of all samples. The largest share
+    /// comes first.
     pub parts: Vec<(&'static str, f64)>,
-    /// The share of allocating, freeing and copying memory, in all parts together.
+    /// The share of the profile's samples that is spent allocating, freeing and copying memory,
+    /// summed over all parts of the program.
     pub memory: f64,
 }
 
@@ -113,7 +115,8 @@ fn shares(stacks: &str, parts: Parts) -> Option<Profile> {
             counts[part] += 1;
         }
     }
-    // Without symbols, no sample belongs to a part.
+    // Return no profile if no sample matched any of the `parts`. This happens when the binary has
+    // no symbols.
     if counts.iter().all(|count| *count == 0) {
         return None;
     }

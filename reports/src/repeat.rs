@@ -2,7 +2,7 @@
 
 pub(crate) const HEADING: &str = "How to repeat this report";
 
-/// The paragraph above the command.
+/// The paragraph that introduces the command for repeating a report.
 pub(crate) const INTRODUCTION: &str = "Run this command in the root of a checkout, on an idle \
     Linux host with Rust and a C compiler. It overwrites the report in `reports/published`, unless \
     you add `--out DIR`.";
@@ -17,7 +17,8 @@ const OPENB: &str = "The command requires the openb trace, which is public: copy
     `cluster-trace-gpu-v2023/csv` in https://github.com/alibaba/clusterdata to \
     `$TEPUI_SHARED/traces/openb`.";
 
-/// The paragraphs below the command: what the report `name` requires, and where to get it.
+/// The paragraphs that follow the command for reproducing the report `name`. They say what the
+/// command requires, and where to get it.
 pub(crate) fn requirements(name: &str) -> &'static [&'static str] {
     match name {
         "allocation" | "failover" | "failover-stop" | "state" => &[MESOS],

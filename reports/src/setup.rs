@@ -1,4 +1,5 @@
-//! What is measured and where the results go, and the conditions that every report states.
+//! The setup that all reports share: what is measured, where the results are written, and the
+//! measurement conditions that each report states.
 
 use crate::commands::{Error, at, target_directory};
 use clap::Args;
@@ -35,7 +36,7 @@ pub struct SetupFlags {
 
 /// The state of the checkout and of the host when a command starts.
 pub struct Setup {
-    /// The flags of the command.
+    /// The command-line flags that the report command was started with.
     pub flags: SetupFlags,
     /// The checkout's commit, followed by `+` if there are uncommitted changes.
     pub commit: String,
@@ -122,8 +123,8 @@ impl Setup {
         format!("{profile}, of the binary `{}`", version_of(binary))
     }
 
-    /// How busy the host was before the command, and is now. Call it after the measured processes
-    /// have exited.
+    /// Describes how many cores other processes used before the measurement, and how many they use
+    /// now. Call this after the measured processes have exited.
     pub(crate) fn load(&self) -> String {
         let before = self.busy_before;
         let after = busy_cores();

@@ -79,7 +79,8 @@ impl Visitor for TraceHash {
             let chunk: [u8; 8] = chunk.try_into().expect("chunks of eight");
             self.word(u64::from_le_bytes(chunk));
         }
-        // Pad the remainder with zeros. Copying it would cost a function call for each string.
+        // Turn the last, incomplete chunk into a word that is padded with zeros. Use shifts,
+        // because copying the bytes into a buffer would cost a function call for each string.
         let rest = chunks.remainder();
         let last = match bytes.last_chunk() {
             _ if rest.is_empty() => 0,

@@ -79,7 +79,7 @@ pub struct AgentSpec {
 /// node's disk.
 #[derive(Debug)]
 pub enum Spec {
-    /// A bare replica.
+    /// A replica of the log on its own, without the rest of a master.
     Log(Box<log::Config>),
     /// A master.
     Master(Box<master::Config>),

@@ -64,7 +64,8 @@ impl<E> Queue<E> {
         self.sort_in(at, event);
     }
 
-    /// Reports the current entries to a tracer, and all later changes.
+    /// Reports the times of all queued events to `tracer`, and stores the tracer so that later
+    /// changes of the queue are reported too.
     pub(crate) fn trace(&mut self, tracer: &Tracer) {
         let later = self.buckets.iter().flat_map(|bucket| &bucket.events);
         let due = self.due.iter().map(|_| self.last);
@@ -133,7 +134,7 @@ impl<E> Queue<E> {
         self.count
     }
 
-    /// Whether nothing is planned.
+    /// Whether no event is scheduled.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0

@@ -7,10 +7,11 @@ use tepui_core::model::AgentInfo;
 use tepui_core::time::Now;
 use tepui_core::{agent, executor, log, master, scheduler, wire};
 
-/// One entry. Inputs and effects are values of the core's types, encoded by [`wire::encode`].
+/// One entry in the recording of a simulated run. Inputs and effects are values of the core's
+/// types, encoded by [`wire::encode`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Entry {
-    /// A node starts.
+    /// Records that a node was started.
     Start {
         /// The node's index.
         node: u32,
@@ -24,7 +25,7 @@ pub enum Entry {
     },
     /// A node handles an input.
     Input {
-        /// The node's index.
+        /// The index of the node that handles the input.
         node: u32,
         /// The time on the node's own clocks.
         now: Now,
@@ -44,14 +45,14 @@ pub enum Entry {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "the enum is always boxed")]
 pub enum Start {
-    /// A master.
+    /// The state from which a master starts.
     Master {
         /// The node's configuration.
         config: master::Config,
         /// The state that the master recovered from its disk.
         recovered: log::Recovered,
     },
-    /// An agent.
+    /// The data with which an agent node starts.
     Agent {
         /// The node's configuration.
         config: agent::Config,
@@ -95,7 +96,7 @@ impl Recorder {
         self.entries.take().unwrap_or_default()
     }
 
-    /// A node starts.
+    /// Records that a node has started, if recording is enabled.
     #[inline]
     pub fn start(
         &mut self,
@@ -114,7 +115,7 @@ impl Recorder {
         }
     }
 
-    /// A node handles an input.
+    /// Records that a node handles `input`, if recording is enabled.
     #[inline]
     pub fn input<T: Serialize>(&mut self, node: NodeIndex, now: Now, input: &T) {
         if let Some(entries) = &mut self.entries {
@@ -126,7 +127,7 @@ impl Recorder {
         }
     }
 
-    /// A node emits an effect.
+    /// Records an effect that a node has emitted, if recording is enabled.
     #[inline]
     pub fn effect<T: Serialize>(&mut self, node: NodeIndex, effect: &T) {
         if let Some(entries) = &mut self.entries {

@@ -17,7 +17,8 @@ pub struct Applied {
 }
 
 impl Applied {
-    /// Applies one entry.
+    /// Applies the log entry at `position` by adding its action to the digest. Entries must be
+    /// applied in order, without gaps.
     pub fn apply(&mut self, position: Position, action: &Action) {
         assert_eq!(
             position.0,
@@ -53,10 +54,10 @@ impl Applied {
     }
 }
 
-/// One replica.
+/// One simulated replica of the replicated log.
 #[derive(Debug)]
 pub struct LogReplica {
-    /// The replica's log, from the core.
+    /// The core's state machine for the replicated log, which this simulated replica runs.
     pub node: log::Node,
     /// The state machine that applies the log's entries.
     pub applied: Applied,

@@ -31,7 +31,7 @@ impl<T> Slab<T> {
         key
     }
 
-    /// Takes the item out.
+    /// Removes and returns the item with this key. The key may then be reused.
     pub fn take(&mut self, key: u32) -> T {
         let item = self.items[key as usize]
             .take()
@@ -40,7 +40,7 @@ impl<T> Slab<T> {
         item
     }
 
-    /// The item, which stays in the slab.
+    /// Returns the item with this key, without removing it from the slab.
     #[must_use]
     pub fn peek(&self, key: u32) -> &T {
         self.items[key as usize]

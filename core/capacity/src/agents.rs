@@ -187,7 +187,7 @@ impl<'a> Agents<'a> {
         self.all.binary_search_by(|host| host.id.cmp(id)).ok()
     }
 
-    /// Returns the resources of an instance, or `None` if the master does not list it.
+    /// Returns the resources that a task uses, or `None` if the master does not list the task.
     pub fn used_by(&self, framework_id: &FrameworkId, task_id: &TaskId) -> Option<&Resources> {
         let (_, resources) = self.used.get(framework_id)?.get(task_id)?;
         Some(resources)
@@ -251,7 +251,9 @@ impl<'a> Host<'a> {
         })
     }
 
-    /// Whether a framework with these capabilities gets offers from the agent.
+    /// Whether this agent's resources can be offered to a framework with the capabilities
+    /// `accepts`. The framework must accept remote agents if this agent is remote, and GPUs if this
+    /// agent has any.
     pub fn suits(&self, accepts: Accepts) -> bool {
         (accepts.remote || !self.is_remote) && (accepts.gpus || self.total.scalar("gpus").is_zero())
     }

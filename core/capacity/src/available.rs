@@ -32,11 +32,12 @@ pub enum Arrival {
     /// In growing batches, emptiest agents first. This is cheap, and sufficient if only the number
     /// of tasks matters.
     EmptiestFirst,
-    /// All at once, as when no other framework or role wants offers.
+    /// The offers of all agents arrive at once, as they do when no other framework or role wants
+    /// offers.
     Together,
     /// Like `Together`, but ties between agents are broken the other way.
     Reversed,
-    /// One at a time, in the random order of this seed.
+    /// Offers arrive one at a time, in a random order that is generated from this seed.
     Singly(u64),
 }
 
@@ -72,7 +73,8 @@ impl<'a> Available<'a> {
         self.agents.all[agent].is_open && !self.closed.contains(&agent)
     }
 
-    /// Stops sending offers for an agent.
+    /// Marks an agent as closed, so that its free resources no longer count as available for
+    /// offers.
     pub fn close(&mut self, agent: usize) {
         if self.is_open(agent) && self.usage.is_on() {
             let free = bounded(self.free(agent));
@@ -81,8 +83,8 @@ impl<'a> Available<'a> {
         self.closed.insert(agent);
     }
 
-    /// Removes all tasks of a closed agent from the quota usage, and its reservations too if
-    /// `is_lost` is set.
+    /// Subtracts the resources of all tasks on `agent`, which no longer accepts tasks, from their
+    /// roles' quota usage. If `is_lost` is set, also subtracts the agent's reservations.
     pub fn vacate(&mut self, agent: usize, is_lost: bool) {
         self.usage.vacate(&self.agents.all[agent], is_lost);
     }
@@ -306,7 +308,8 @@ impl<'a> Available<'a> {
         }
     }
 
-    /// Launches a task on an idle reservation. Returns whether that is possible.
+    /// Tries to launch a task of `work` on an existing reservation that no task is using. Returns
+    /// whether the task could be launched there.
     pub fn relaunch(&mut self, work: &Work, reservation: &Reservation) -> bool {
         let key = &*reservation.key;
         let agent = &reservation.agent;

@@ -165,7 +165,8 @@ impl<'a> Capacity<'a> {
         planned.map_err(Error::Refused)
     }
 
-    /// The apps of a planned change, in the order of their steps.
+    /// Returns a progress record for each app that a planned change affects, in the order of the
+    /// deployment's steps.
     fn subjects(
         &self,
         scheduler: &FrameworkId,
@@ -389,8 +390,9 @@ impl<'a> Capacity<'a> {
     }
 }
 
-/// Returns the entries of `subjects` that start instances of an app's previous version before the
-/// update is approved. The returned entries have no goal, so they only compete for capacity.
+/// Returns copies of those `subjects` that start missing instances of an app's previous version
+/// while its update waits for approval. The copies have their goal removed, so their only effect is
+/// to compete for capacity.
 fn refills(subjects: &[Progress]) -> Vec<Progress> {
     let mut refills = Vec::new();
     for one in subjects {
@@ -405,8 +407,9 @@ fn refills(subjects: &[Progress]) -> Vec<Progress> {
     refills
 }
 
-/// Each deployment step is split in two: first the previous versions get their missing instances,
-/// then the new versions start.
+/// Each deployment step is split into two steps. In the first, the missing instances of the
+/// previous app versions start. In the second, the new versions start. Returns the number of the
+/// first of these two steps.
 const fn step_of_previous(step: usize) -> usize {
     2 * step
 }

@@ -11,12 +11,13 @@ use tepui_workload::{Agent, Census, Constraint};
 /// requires a pass over all agents.
 pub const JOB_KINDS_MAX: usize = 1000;
 
-/// A job that represents all jobs of its scheduler with the same size and constraints.
+/// A job and the agents on which it can run. The job stands for all jobs of its scheduler that have
+/// the same size and constraints.
 #[derive(Clone, Debug)]
 pub struct JobAgents<'a> {
-    /// The job.
+    /// The job whose suitable agents are listed.
     pub job: &'a Job,
-    /// Its scheduler.
+    /// The framework of the scheduler that runs the job.
     pub framework: &'a Framework,
     /// The agents that accept tasks, and on which a run would fit if they were empty.
     pub agents: Vec<&'a AgentId>,

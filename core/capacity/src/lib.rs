@@ -60,13 +60,15 @@ use work::Work;
 /// is called. A step is one check of an agent, and this many take a few seconds.
 pub const STEPS_DEFAULT: u64 = 50_000_000;
 
-/// A model of a cluster for many predictions. Predictions do not change it.
+/// A model of a cluster that can be reused for many predictions, because a prediction does not
+/// change it.
 #[derive(Debug)]
 pub struct Capacity<'a> {
     agents: Agents<'a>,
     schedulers: BTreeMap<FrameworkId, Services>,
     apps: Vec<Rc<Work>>,
-    /// For each agent, the indices of its apps and of their instances.
+    /// For each agent, the app instances on it. Each is a pair of the app's index in `apps` and the
+    /// instance's index within that app.
     instances: Vec<Vec<(usize, usize)>>,
     /// The apps that can launch or kill tasks now.
     advancing: Vec<Progress>,
@@ -177,7 +179,8 @@ impl<'a> Capacity<'a> {
         self.agents.is_spent()
     }
 
-    /// How many instances an app has, running or starting. Those that keep failing do not count.
+    /// Returns how many instances of the app `id` are running or starting. Instances that keep
+    /// failing are not counted.
     #[must_use]
     pub fn instances(&self, scheduler: &FrameworkId, id: &PathId) -> usize {
         let mut apps = self.apps.iter();

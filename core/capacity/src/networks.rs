@@ -1,4 +1,5 @@
-//! Named networks. The export does not list them, so they are inferred from running tasks.
+//! Infers which named container networks exist from the networks that running tasks use, because
+//! the cluster's export does not list them.
 
 use crate::{Name, Uncertainty};
 use alloc::collections::BTreeSet;

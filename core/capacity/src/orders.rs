@@ -1,4 +1,5 @@
-//! Tries the orders in which apps may get their offers, and reaches the verdict.
+//! Decides whether competing apps fit in the cluster, by trying different orders in which they
+//! could receive their offers.
 
 use crate::available::{Arrival, Available};
 use crate::progress::Progress;
@@ -12,12 +13,15 @@ use tepui_core::rng::SplitMix64;
 const PERMUTED_MAX: usize = 5;
 /// How many random orders are tried if more than [`PERMUTED_MAX`] apps compete.
 const SAMPLES: u64 = 24;
-/// How many of the orders of apps are repeated with the offers arriving in different orders.
+/// Only this many of the tested orders of apps are each tried with several arrival orders of the
+/// offers.
 const VARIED_MAX: usize = 6;
-/// How many random orders are tried in which offers arrive one at a time.
+/// How many trials are run in which the offers arrive one at a time, each trial with a different
+/// random order.
 const SINGLY: u64 = 8;
-/// Used instead of [`SINGLY`] if tasks use less quota on some agents than on others, so that the
-/// choice of agent can decide whether the quota is enough.
+/// How many random orders with one offer at a time are tried, instead of [`SINGLY`], if tasks use
+/// less quota on some agents than on others. The choice of agent can then decide whether the quota
+/// is enough.
 const SINGLY_WITH_QUOTA: u64 = 48;
 /// Random orders are tried only in clusters of up to this many agents. In larger clusters they are
 /// not worth their cost, since a sample cannot prove that apps fit.
@@ -34,12 +38,14 @@ pub struct Question<'a> {
     pub hidden: Resources,
 }
 
-/// One possible order of events.
+/// One possible order in which apps receive offers and progress. The prediction tries several such
+/// orders.
 #[derive(Clone)]
 struct Order {
     subjects: Vec<usize>,
     arrival: Arrival,
-    /// Whether each app progresses as far as it can before the next one starts.
+    /// Whether the apps are deployed one after another: each app progresses as far as it can before
+    /// the next one starts.
     is_sequential: bool,
     /// Whether the running deployments of other apps continue.
     deploys_others: bool,
@@ -48,7 +54,8 @@ struct Order {
 /// The state that is shared by all orders that are tried for one [`Question`].
 struct Trial<'q, 'a> {
     question: &'q Question<'a>,
-    /// The other apps that need capacity. They have waited longer, so they choose first.
+    /// The other apps that also need capacity. They have waited longer than the apps in `question`,
+    /// so their tasks are placed first.
     others: Vec<&'q Progress>,
 }
 
@@ -96,7 +103,8 @@ impl Capacity<'_> {
     fn others<'q>(&'q self, question: &Question<'_>) -> Vec<&'q Progress> {
         let mut all = question.subjects.iter().chain(&self.advancing);
         let frees_resources = all.any(Progress::has_kills);
-        // An outage frees no resources, but it does free quota.
+        // A stuck app can advance only if kills free resources, or if the app's role gets more
+        // quota. An outage frees no resources, but it does free quota.
         let may_advance = |one: &&Progress| frees_resources || self.frees_quota(question, one);
         let is_subject = |other: &Progress| {
             let mut subjects = question.subjects.iter();
@@ -332,7 +340,8 @@ impl Trial<'_, '_> {
     }
 }
 
-/// Kills and launches until nothing changes. This terminates, because no new task is ever killed.
+/// Repeats the apps' simulated task kills and launches until nothing changes any more. This
+/// terminates, because a newly launched task is never killed.
 fn advance(
     available: &mut Available<'_>,
     others: &mut [Progress],

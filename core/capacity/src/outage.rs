@@ -1,4 +1,5 @@
-//! Predicts whether apps get their instances back when some agents are lost or drained.
+//! Predicts whether apps can replace their instances on other agents when some agents are lost or
+//! drained.
 
 use crate::agents::add;
 use crate::available::Available;
@@ -23,7 +24,7 @@ use tepui_workload::Needs;
 /// same default.
 const REPLACED_WITHIN: Duration = Duration::from_secs(15 * 60);
 
-/// How agents go out of use.
+/// The way in which agents are taken out of service in a predicted outage: by a loss or by a drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
     /// The agents become unreachable, and do not return.
@@ -34,7 +35,8 @@ pub enum Outage {
     StartFirst,
 }
 
-/// Which tasks must be placed again.
+/// Selects which tasks of the affected agents must fit on other agents when an outage is
+/// predicted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     MovableApps,
@@ -43,12 +45,13 @@ enum Scope {
 }
 
 impl Capacity<'_> {
-    /// Predicts whether each app gets back as many instances as it had, and each job keeps an
-    /// agent. Every-agent apps are not checked. Neither are the tasks of other frameworks, which
-    /// only compete for capacity. Unknown agents are ignored.
+    /// Predicts the effect of an outage of `agents`: whether each app can run as many instances as
+    /// before, and whether each job still has an agent to run on. Every-agent apps are not checked.
+    /// Neither are the tasks of other frameworks, which only compete for capacity. Unknown agents
+    /// are ignored.
     ///
-    /// If there is enough capacity, the running time depends on the tasks of these agents and not
-    /// on the size of the cluster.
+    /// If there is enough capacity, the time that this call takes depends on the tasks of these
+    /// agents, and not on the size of the cluster.
     #[must_use]
     pub fn outage(&self, agents: &[AgentId], outage: Outage) -> Verdict {
         self.outage_of(agents, outage, Scope::Apps)
@@ -99,7 +102,8 @@ impl Capacity<'_> {
                 continue;
             }
             if work.never_passes_checks && outage != Outage::StartFirst {
-                // No ready instance is lost, but the replacements still compete for capacity.
+                // This app's tasks never pass their checks, so the outage costs it no ready
+                // instance. Its replacement tasks still compete with other apps for capacity.
                 let mut rival = replaced(work, lost, outage);
                 rival.goal = None;
                 question.subjects.push(rival);

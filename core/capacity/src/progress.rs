@@ -1,5 +1,5 @@
-//! The kills and launches of one app in one order of placements. They follow the scheduler's rules,
-//! assuming that each task starts and stops instantly.
+//! Simulates the kills and launches of one app, for one possible order of placements. The
+//! simulation follows the scheduler's rules, but assumes that each task starts and stops instantly.
 
 use crate::available::{Arrival, Available};
 use crate::work::{Instance, Work};
@@ -23,14 +23,16 @@ pub struct Progress {
     pub work: Rc<Work>,
     /// The app's step in its deployment. A step starts when all earlier ones are complete.
     pub step: usize,
-    /// How many instances the app must reach. `None` if it only competes with other apps.
+    /// How many instances the app must reach. `None` if the app has no goal of its own, and is
+    /// included only because it competes with other apps for capacity.
     pub goal: Option<usize>,
     /// Whether old instances count towards the goal. Otherwise all must be replaced.
     pub accepts_old: bool,
     /// Whether the app's canaries are not promoted, so that the goal is reached once they have
     /// started.
     pub stops_at_canaries: bool,
-    /// The number of instances that stay, including new ones.
+    /// The number of the app's instances that will remain after the change, including newly
+    /// launched ones.
     pub kept: usize,
     min_healthy: usize,
     /// The instances to replace, in kill order. `surplus` contains those beyond the wanted number.
@@ -52,7 +54,8 @@ impl Progress {
     pub fn new(work: &Rc<Work>) -> Progress {
         let kept = work.instances.len() - work.old.len();
         let staying = (0..work.instances.len()).filter(|index| !work.instances[*index].is_old);
-        // Until a rolling update is approved, its new tasks run beside the old ones.
+        // While a rolling update awaits approval, its new tasks run in addition to the old ones, so
+        // none of them counts as surplus.
         let most = if work.is_held { kept } else { work.wanted };
         let surplus: Vec<usize> = staying.take(kept.saturating_sub(most)).collect();
         Progress {
@@ -113,8 +116,8 @@ impl Progress {
         self.old.make_contiguous().reverse();
     }
 
-    /// Returns a copy for simulating one order. Call [`Self::end`] on it before starting the next
-    /// one.
+    /// Returns a copy of this progress, on which one possible order of launches and kills can be
+    /// simulated. Call [`Self::end`] on the copy before simulating the next order.
     pub fn begin(&self) -> Progress {
         for index in &self.ended {
             self.uncount(&self.work.instances[*index]);
@@ -122,7 +125,8 @@ impl Progress {
         self.clone()
     }
 
-    /// Restores the census to its state before [`Self::begin`].
+    /// Undoes the simulated launches and task exits in the census, which counts the app's instances
+    /// on each agent. The census is then as it was before [`Self::begin`].
     pub fn end(self) {
         let mut census = self.work.census.borrow_mut();
         for agent in &self.launched {
@@ -198,7 +202,8 @@ impl Progress {
             .min(limit.saturating_sub(existing))
     }
 
-    /// Reserves and launches what fits now. Returns whether anything did.
+    /// Makes the reservations and launches the instances that fit into `available` now. Returns
+    /// whether anything was reserved or launched.
     pub fn launch(&mut self, available: &mut Available<'_>, arrival: Arrival) -> bool {
         let work = Rc::clone(&self.work);
         if work.why_blocked.is_some() {

@@ -17,13 +17,14 @@ use tepui_workload::{Demand, Needs};
 
 /// The values that are tried for `k` in the proof that the module documentation describes.
 const DIVISORS: [usize; 6] = [1, 2, 4, 8, 16, 64];
-/// How many unsuitable agents an attempt skips before the next `k` is tried.
+/// How many unsuitable agents one attempt at the proof may skip. After that, the proof continues
+/// with the next value of `k` from `DIVISORS`.
 const MISSES_MAX: usize = 200;
 /// A collision between a random port and a fixed port is ignored if its probability is below `1 /
 /// NEGLIGIBLE_ONE_IN`.
 const NEGLIGIBLE_ONE_IN: usize = 1_000;
 
-/// The total demand that competes with one app.
+/// The combined resource demand of all other work that competes with one app for capacity.
 #[derive(Default)]
 struct Rivals {
     amounts: Quantities,
@@ -115,7 +116,8 @@ pub fn times(amounts: &Quantities, count: usize) -> Quantities {
 }
 
 fn add(sum: &mut Quantities, more: &Quantities) {
-    // Ignore an overflow: the sum already exceeds any cluster.
+    // On an overflow, leave `sum` unchanged. The total would be far beyond the capacity of any
+    // cluster anyway.
     if let Some(both) = sum.checked_add(more) {
         *sum = both;
     }
@@ -215,7 +217,8 @@ fn is_safe(available: &Available<'_>, progress: &Progress, rivals: &Rivals) -> b
 }
 
 impl Attempt {
-    /// Whether `count` tasks still fit after any `spoiled` agents are taken away.
+    /// Whether `count` tasks still fit if `self.spoiled` agents become unavailable, no matter which
+    /// agents those are.
     fn succeeds(
         &self,
         available: &Available<'_>,

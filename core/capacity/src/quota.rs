@@ -18,7 +18,8 @@ use tepui_export::{AgentState, Export};
 /// How many steps of the computation budget each quota adds to one run of the allocator.
 const QUOTA_STEPS: u64 = 50;
 
-/// The sums that quotas are compared with. They stay empty in a cluster without quotas.
+/// The totals of free and consumed resources against which quotas are checked. Both stay empty in a
+/// cluster without quotas.
 #[derive(Clone, Debug, Default)]
 pub struct Usage {
     /// The unreserved resources that are free on the agents that send offers.
@@ -93,7 +94,8 @@ impl Usage {
         }
     }
 
-    /// Call this when the free resources of an agent that sends offers change.
+    /// Updates the total of free resources when one agent's free resources change from `before` to
+    /// `after`. Call this only for agents whose resources are offered.
     pub fn change_free(&mut self, before: &Quantities, after: &Quantities) {
         self.free.add(after);
         self.free = self.free.saturating_sub(before);
@@ -174,7 +176,8 @@ pub fn plain(amounts: &Quantities) -> Resources {
     Resources::new(items).unwrap_or_default()
 }
 
-/// Returns the part of an agent's free resources that is offered within an allowance.
+/// Returns the part of an agent's `free` resources that may be offered without exceeding
+/// `allowance`, the amounts that quotas still permit.
 pub fn cut(free: &Resources, allowance: &Quantities) -> Resources {
     let mut taken = Quantities::ZERO;
     let parts = free.iter().filter_map(|item| {

@@ -27,13 +27,14 @@ use tepui_workload::{
     VolumeSource,
 };
 
-/// Longer than the scheduler ever waits for better offers.
+/// A number of seconds that exceeds the longest time for which the scheduler waits for better
+/// offers.
 const QUIET_SECONDS: usize = 5;
 
 /// A cluster with one scheduler, named `marathon`.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The scheduler.
+    /// The scheduler of apps in the sample cluster.
     pub services: Services,
     config: Config,
     entries: Entries,
@@ -42,11 +43,11 @@ pub struct Cluster {
     agents: BTreeMap<AgentId, (Arc<AgentInfo>, Resources)>,
     tasks: BTreeMap<TaskId, Task>,
     calls: Vec<Call>,
-    /// If set, no other agent sends offers.
+    /// If set, only this agent's resources are offered.
     offering: Option<AgentId>,
 }
 
-/// The id of an app.
+/// Parses an app's id, and panics if it is invalid.
 #[must_use]
 pub fn path(id: &str) -> PathId {
     PathId::parse(id).expect("valid")
@@ -63,7 +64,7 @@ pub fn app(id: &str, instances: u32, cpus: f64) -> App {
     }
 }
 
-/// Adds a constraint such as `rack:MAX_PER:2`.
+/// Adds a constraint such as `rack:MAX_PER:2` to `app`, and returns the app.
 #[must_use]
 pub fn constrained(mut app: App, constraint: &str) -> App {
     let parts: Vec<&str> = constraint.split(':').collect();
@@ -104,7 +105,7 @@ pub fn with_volume(app: App, size_mib: u64) -> App {
     }
 }
 
-/// Creates or replaces apps.
+/// Builds a change that creates or replaces `apps`.
 #[must_use]
 pub fn put(apps: &[App]) -> Change {
     let whole = |app: &App| (app.id.clone(), AppChange::Replace(Arc::new(app.clone())));
@@ -114,7 +115,7 @@ pub fn put(apps: &[App]) -> Change {
     }
 }
 
-/// Sets the instances of an app.
+/// Builds a change that scales the app `id` to `instances` instances.
 #[must_use]
 pub fn scale(id: &str, instances: u32) -> Change {
     Change::Apps {
@@ -351,7 +352,7 @@ impl Cluster {
         self.offering = None;
     }
 
-    /// Carries out a change that must complete.
+    /// Applies `change` to the sample cluster, and asserts that its deployment completes.
     pub fn deploy(&mut self, change: &Change) {
         assert_eq!(self.carry_out(change), Some(true));
     }
@@ -362,7 +363,7 @@ impl Cluster {
         movable.map(|app| app.counts.running).collect()
     }
 
-    /// Lets time pass.
+    /// Runs the simulated cluster for at least `time` of simulated time.
     pub fn wait(&mut self, time: Duration) {
         let end = self.now.mono + time;
         while self.now.mono < end {
@@ -380,7 +381,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Lets all tasks exit with 0.
+    /// Removes all tasks from the cluster, and reports each of them to the scheduler as finished.
     pub fn finish_tasks(&mut self) {
         for task in core::mem::take(&mut self.tasks).into_values() {
             self.report(&task, TaskState::Finished);

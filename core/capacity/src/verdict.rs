@@ -16,7 +16,7 @@ pub enum Verdict {
     Fits,
     /// These apps or jobs would have to wait. The list is not empty.
     DoesNotFit(Vec<Shortfall>),
-    /// Either outcome is possible.
+    /// The prediction cannot decide whether the tasks fit. The value says why.
     CannotTell(Uncertainty),
 }
 
@@ -25,7 +25,7 @@ pub enum Verdict {
 pub struct Name {
     /// The id of an app or pod, or the name of a job.
     pub id: String,
-    /// The name of its framework.
+    /// The name of the framework that runs this app, pod, job or task.
     pub scheduler: String,
 }
 
@@ -44,15 +44,15 @@ impl fmt::Display for Name {
 pub struct Shortfall {
     /// The app or job.
     pub name: Name,
-    /// Its scheduler.
+    /// The framework id of the scheduler that runs the app or job.
     pub framework_id: FrameworkId,
-    /// How many instances it should have.
+    /// How many instances the app or job should have.
     pub wanted: usize,
     /// How many of the wanted instances do not start.
     pub missing: usize,
     /// How many old instances are not replaced, and keep running.
     pub old: usize,
-    /// The category of the reason.
+    /// The kind of problem that prevents the missing instances from starting.
     pub cause: Cause,
     /// The reason in whole sentences, as the scheduler gives it.
     pub why: String,
@@ -77,10 +77,11 @@ pub enum Cause {
 pub enum Uncertainty {
     /// The export lacks information that affects the result.
     Gap(Gap),
-    /// Everything fits in some orders of placements, but in another order these apps wait.
+    /// The result depends on the order of placements: everything fits in some orders, but in
+    /// another order these apps have to wait.
     Order(Vec<Shortfall>),
-    /// Everything fits in the orders that were tried, but this many apps compete for scarce
-    /// capacity.
+    /// All tasks fit in every placement order that was tried, but too many apps compete for scarce
+    /// capacity to be certain. The value is the number of those apps.
     TooManyApps(usize),
     /// The computation budget was spent.
     TooLarge,
@@ -88,7 +89,7 @@ pub enum Uncertainty {
     OpenDeployment(Name),
     /// The app has an instance on this host, which is unresponsive.
     UnresponsiveHost(Name, String),
-    /// This scheduler is not connected.
+    /// The scheduler with this name is not connected.
     Disconnected(String),
     /// The app fits only if the volumes that removed apps have left behind are deleted.
     KeptVolumes(Name),

@@ -47,13 +47,13 @@ pub struct Work {
     pub additions: Vec<(Reservation, Needs)>,
     /// Why no task can start, regardless of free capacity.
     pub why_blocked: Option<String>,
-    /// If set, "fits" becomes "cannot tell" for this reason.
+    /// If set, a verdict of "fits" is replaced by "cannot tell", with this value as the reason.
     pub uncertainty_if_fits: Option<Uncertainty>,
     /// If set, "does not fit" becomes "cannot tell" for this reason.
     pub uncertainty_if_shortfall: Option<Uncertainty>,
     pub is_changing: bool,
-    /// Whether the app's rolling update waits for a user, so that new tasks use the previous
-    /// version.
+    /// Whether the app's rolling update is waiting for a user's action. Meanwhile, new tasks are
+    /// launched from the previous version.
     pub is_held: bool,
     /// See [`AppPlacement::paused_at`].
     pub paused_at: Option<usize>,
@@ -202,8 +202,8 @@ impl Work {
         work
     }
 
-    /// Records what an app needs besides capacity, such as volumes, networks and secrets, and where
-    /// the export leaves that uncertain.
+    /// Checks what an app needs besides capacity, such as volumes, networks and secrets. Records an
+    /// uncertainty if the export does not show whether such a need is met.
     fn check_uncertainties(&mut self, agents: &Agents<'_>, services: &Services, app: &App) {
         if self.has_volumes() {
             // While the update waits for approval, new tasks use the previous version. They cannot
@@ -223,7 +223,8 @@ impl Work {
                 self.uncertainty_if_fits =
                     Some(Uncertainty::UnresponsiveHost(self.name.clone(), host));
             }
-            // While it scales down, the scheduler may keep an instance that waits for its volume.
+            // The prediction is uncertain if the app scales down while some of its instances have
+            // no task: the scheduler may keep an instance that is still waiting for its volume.
             let before = view.map_or(0, |view| view.instances as usize);
             if !self.old.is_empty() && self.wanted < before && self.instances.len() < before {
                 self.uncertainty_if_fits = Some(Uncertainty::ChoiceOfVolume(self.name.clone()));
@@ -277,8 +278,8 @@ impl Work {
         }
     }
 
-    /// Adds an existing instance. `app` is the version of new tasks. A failing instance keeps its
-    /// resources, but does not count.
+    /// Adds an existing instance of the app. `app` is the definition from which new tasks are
+    /// launched. A failing instance keeps its resources, but does not count as a working instance.
     fn add_instance(
         &mut self,
         agents: &Agents<'_>,

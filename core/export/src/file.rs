@@ -25,13 +25,13 @@ const EXPORT_KEY: &str = "export";
 /// Why a document contains no export. The message is meant to follow the file's name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FileError {
-    /// The document has no version key.
+    /// The document has no version key, so it is not a cluster snapshot.
     #[error("is not a cluster snapshot: create one with `tepui rehearse --save FILE`")]
     NoCopy,
-    /// The document has version 1, from release 0.2.0.
+    /// The document has format version 1, which release 0.2.0 wrote.
     #[error("is a snapshot from 0.2.0: save a new one with `tepui rehearse --save FILE`")]
     Described,
-    /// A later release wrote the document.
+    /// A newer release of Tepui wrote the document, in this version of the format.
     #[error("is a snapshot of version {0}, and this tepui reads up to {VERSION}: upgrade it")]
     Later(u64),
     /// The document was changed after it was written.

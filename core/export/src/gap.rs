@@ -1,4 +1,4 @@
-//! What an export lacks.
+//! The facts about a cluster that may be missing from its export.
 
 use alloc::string::String;
 use core::fmt;
@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 use tepui_core::resources::Role;
 use tepui_services::PathId;
 
-/// A fact that an export does not have. A tool must not predict anything that depends on it.
+/// A piece of information that is missing from an export. A tool must not predict anything that
+/// depends on that information.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Gap {
     /// Some apps appear only as anonymous load, so their service ports and dependencies are
     /// unknown.
     HiddenApps,
-    /// Some jobs are not listed.
+    /// The export omits some of the cluster's jobs.
     HiddenJobs,
     /// The reader is not allowed to list all secrets, so an unlisted secret may exist.
     HiddenSecrets,

@@ -17,7 +17,8 @@ use tepui_core::wire::DecodeError;
 use tepui_services::{PathId, export};
 use tepui_workload::reservation_key;
 
-/// See [`Agent::with_load_reserved`].
+/// The role name under which anonymous load appears as a reservation. See
+/// [`Agent::with_load_reserved`].
 const LOAD_ROLE: &str = "other-work";
 
 impl Export {
@@ -40,7 +41,8 @@ impl Export {
         }
     }
 
-    /// Turns all work of the frameworks that `keeps` rejects into load.
+    /// Removes the frameworks for which `keeps` returns false. The resources of their tasks and
+    /// executors stay in the export as anonymous load on their agents.
     pub fn retain_frameworks(&mut self, keeps: &dyn Fn(&Framework) -> bool) {
         for framework in self.frameworks.extract_if(.., |one| !keeps(one)) {
             for task in &framework.tasks {
@@ -52,8 +54,8 @@ impl Export {
         }
     }
 
-    /// Turns the tasks and the reservations of the apps that `keeps` rejects into load, and removes
-    /// these apps and groups from their schedulers.
+    /// Hides the apps and groups that `keeps` rejects: removes them from their schedulers' entries,
+    /// and replaces their tasks and reservations with anonymous resource usage.
     ///
     /// # Errors
     /// If the entries of a scheduler are invalid.
@@ -200,7 +202,9 @@ impl Agent {
         for item in &self.load {
             let mut used = item.clone();
             let role = used.kind.allocation.take();
-            // A task that is being launched can use a reservation that is not recorded yet.
+            // If the free resources do not contain this item, retry with it in the form that the
+            // agent's flags would give it. A task that is being launched can use a reservation that
+            // is not recorded yet.
             if free.exclude(&used).is_err() {
                 used.kind = as_flag(&used.kind);
                 free.exclude(&used)?;

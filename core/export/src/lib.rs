@@ -1,9 +1,9 @@
 //! The state of a cluster at one moment, in the types that masters and schedulers use for their
 //! decisions. Every prediction tool starts from an [`Export`].
 //!
-//! The leading master creates it on its own, because it also stores the schedulers' entries. An
-//! export contains no commands, environment variables or secret values. Work that its reader may
-//! not see appears only as [load](Agent::load).
+//! The leading master can create an export without asking the schedulers, because it also stores
+//! their entries. An export contains no commands, environment variables or secret values. Work that
+//! its reader may not see appears only as [load](Agent::load).
 //!
 //! | module | contents |
 //! |---|---|
@@ -73,16 +73,17 @@ pub struct Export {
     pub gaps: BTreeSet<Gap>,
 }
 
-/// An agent.
+/// An agent, as it appears in an export of the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Agent {
     /// The agent's description, with its id and the resources from its flags.
     pub info: Arc<AgentInfo>,
-    /// Its dynamic reservations and persistent volumes.
+    /// The agent's dynamic reservations and persistent volumes.
     pub kept: Resources,
-    /// Whether it can be used.
+    /// The agent's state as the leader sees it, which determines whether tasks can be placed on it.
     pub state: AgentState,
-    /// The resources that unlisted work uses, each allocated to its role.
+    /// The resources that are in use by work that this export does not list. Each resource is
+    /// allocated to the role of that work.
     pub load: Resources,
 }
 
@@ -103,11 +104,11 @@ pub enum AgentState {
 /// A framework, with the tasks and executors that use resources.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Framework {
-    /// Its description, with its id.
+    /// The framework's description, including its id.
     pub info: Arc<FrameworkInfo>,
     /// Whether its scheduler is subscribed.
     pub is_connected: bool,
-    /// Its tasks.
+    /// The framework's tasks that use resources.
     pub tasks: Vec<Task>,
     /// The framework's executors, except for the command executors that agents create themselves.
     pub executors: Vec<Executor>,
@@ -120,9 +121,9 @@ pub struct Framework {
 pub struct Task {
     /// Its id.
     pub id: TaskId,
-    /// Its name.
+    /// The task's name.
     pub name: String,
-    /// Its agent.
+    /// The agent that the task runs on.
     pub agent_id: AgentId,
     /// The task's resources, allocated to its role.
     pub resources: Resources,
@@ -137,24 +138,24 @@ pub struct Task {
 /// An executor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Executor {
-    /// Its id.
+    /// The executor's id.
     pub id: ExecutorId,
-    /// Its agent.
+    /// The agent on which the executor runs.
     pub agent_id: AgentId,
     /// The executor's own resources, without those of its tasks.
     pub resources: Resources,
 }
 
-/// One of Tepui's own schedulers.
+/// The exported state of one of Tepui's own schedulers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Scheduler {
-    /// `tepui service`.
+    /// The exported state of `tepui service`, the scheduler of apps.
     Apps(Arc<Apps>),
     /// `tepui cron`.
     Jobs(Jobs),
 }
 
-/// The scheduler of jobs.
+/// The exported data of the job scheduler, `tepui cron`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Jobs {
     /// The jobs, without their commands. See [`without_program`].
@@ -166,7 +167,7 @@ pub struct Jobs {
 /// The scheduler of apps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Apps {
-    /// Its flags.
+    /// The scheduler's configuration, from its command-line flags.
     pub config: tepui_services::Config,
     entries: BTreeMap<String, Value>,
 }
@@ -183,13 +184,13 @@ impl Apps {
         }
     }
 
-    /// What the scheduler stores.
+    /// The scheduler's stored key-value entries.
     #[must_use]
     pub fn entries(&self) -> Entries {
         entries_of(&self.entries)
     }
 
-    /// The ids of its apps.
+    /// Returns the ids of the scheduler's apps.
     pub fn ids(&self) -> impl Iterator<Item = PathId> {
         self.entries
             .keys()
@@ -296,7 +297,8 @@ impl Agent {
 }
 
 impl Framework {
-    /// Its scheduler, if that is `tepui service`.
+    /// The state of the framework's scheduler if that scheduler is `tepui service`; otherwise
+    /// `None`.
     #[must_use]
     pub fn apps(&self) -> Option<&Apps> {
         match &self.scheduler {
@@ -305,7 +307,7 @@ impl Framework {
         }
     }
 
-    /// Its scheduler, if that is `tepui cron`.
+    /// The state of the framework's scheduler, if that scheduler is `tepui cron`.
     #[must_use]
     pub fn jobs(&self) -> Option<&Jobs> {
         match &self.scheduler {

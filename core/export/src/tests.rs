@@ -1,4 +1,5 @@
-//! The stored form of an export. The tests of `tepui rehearse` make exports of simulated clusters.
+//! Tests the format in which an export is stored. Creating exports is covered by the tests of
+//! `tepui rehearse`, which export simulated clusters.
 
 use crate::file::{self, FileError};
 use crate::{Export, Gap};

@@ -1,4 +1,4 @@
-//! Reads and writes whole definitions, for programs that run no API.
+//! Reads and writes complete definitions, for programs that do not provide an HTTP API.
 
 use crate::{chronos, marathon};
 use alloc::string::String;

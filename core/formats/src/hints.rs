@@ -9,7 +9,7 @@ use tepui_workload::{Container, ContainerKind};
 /// The maximum number of hints for one request.
 const HINTS_MAX: usize = 100;
 
-/// Longer hints are truncated.
+/// The maximum length of a hint, in characters. Longer hints are truncated.
 const HINT_CHARS_MAX: usize = 500;
 
 /// The hints for one request or file, each at most once.

@@ -13,11 +13,11 @@ use tepui_services::PathId;
 /// | `shop_web.instance-UUID.db` | Marathon, for the container `db` of a pod |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TaskIdParts<'a> {
-    /// The id of the app, as in `shop_web`.
+    /// The app's id in its flat form, with `_` instead of `/`, as in `shop_web`.
     pub flat_app_id: &'a str,
     /// The id of the instance, as in `shop_web.UUID`. All containers of a pod's instance share it.
     pub instance_id: &'a str,
-    /// What follows the id of the app in `instance_id`, without a prefix `instance-`.
+    /// The part of `instance_id` after the app's id, with any `instance-` prefix removed.
     pub uuid: &'a str,
     /// The name of the container, if the task belongs to a pod.
     pub container: Option<&'a str>,

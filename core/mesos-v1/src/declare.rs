@@ -131,7 +131,8 @@ macro_rules! enumeration {
         }
 
         impl $name {
-            /// Names and numbers, in the order of the declaration.
+            /// The name and the number of each variant, in the order in which the variants are
+            /// declared.
             pub const ALL: &'static [(&'static str, i32)] = &[$( ($text, $number), )*];
 
             /// The variant with this number.

@@ -25,7 +25,7 @@ pub enum ProtobufError {
     /// Messages are nested too deeply.
     #[error("messages are nested more than {DEPTH_MAX} levels deep")]
     Deep,
-    /// The message is small in this format, but would need too much memory.
+    /// The encoded message is small, but decoding it would need too much memory.
     #[error("the message would need too much memory")]
     Large,
     /// A string is not UTF-8.
@@ -230,7 +230,8 @@ fn read_value(
     Ok(())
 }
 
-/// A varint or fixed value as a number of this kind.
+/// Converts a varint or fixed-width wire value to a scalar of type `kind`. Returns `None` if the
+/// wire type does not match `kind`.
 fn number(kind: Kind, raw: Raw<'_>) -> Option<Scalar<'static>> {
     Some(match (kind, raw) {
         (Kind::Bool, Raw::Varint(value)) => Scalar::Bool(value != 0),
@@ -261,7 +262,8 @@ fn read_packed(
     Ok(())
 }
 
-/// One entry of a map: a message that contains a key and a value, in any order.
+/// Decodes one entry of a protobuf map into `field`. The entry is a message that contains a key and
+/// a value, in any order.
 fn read_entry(
     field: &mut dyn Field,
     kind: Kind,
@@ -326,8 +328,8 @@ fn read_raw<'a>(
     })
 }
 
-/// Skips a group, which may contain other groups. The open groups are in a list, so that no input
-/// can cause deep recursion.
+/// Skips a protobuf group, which may contain nested groups. The open groups are tracked in a list
+/// instead of by recursion, so that no input can cause deep recursion.
 fn skip_group(number: u32, bytes: &mut &[u8]) -> Result<(), ProtobufError> {
     let mut open = vec![number];
     while let Some(inner) = open.last().copied() {

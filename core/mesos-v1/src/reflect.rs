@@ -56,13 +56,13 @@ impl fmt::Debug for dyn Reflect + '_ {
 /// How often a field may occur.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Label {
-    /// At most once.
+    /// The field occurs at most once in its message.
     Optional,
-    /// Exactly once. A message without it is rejected.
+    /// The field must occur exactly once. A message without it is rejected.
     Required,
-    /// Any number of times.
+    /// The field may occur any number of times.
     Repeated,
-    /// Once for each key.
+    /// The field is a map, so it occurs once for each key.
     Map,
 }
 
@@ -73,7 +73,7 @@ pub enum Kind {
     Bool,
     /// `int32`
     I32,
-    /// `uint32`
+    /// The protobuf type `uint32`.
     U32,
     /// `int64`
     I64,
@@ -87,7 +87,7 @@ pub enum Kind {
     Bytes,
     /// An enumeration, with the names and numbers of its variants.
     Enumeration(&'static [(&'static str, i32)]),
-    /// Another message.
+    /// A nested message.
     Message,
 }
 
@@ -175,7 +175,7 @@ pub enum Read<'a> {
 
 /// The type of a single value of a field.
 pub trait Single: Sized + Send + Sync {
-    /// The kind of field that contains such values.
+    /// The kind of a protobuf field whose values have this Rust type.
     const KIND: Kind;
     /// Whether this type is a message.
     const IS_MESSAGE: bool = matches!(Self::KIND, Kind::Message);
@@ -184,7 +184,7 @@ pub trait Single: Sized + Send + Sync {
     fn from_scalar(_scalar: Scalar<'_>) -> Option<Self> {
         None
     }
-    /// The value, for an encoder.
+    /// Returns this value in the form that an encoder reads.
     fn read(&self) -> Read<'_>;
     /// An empty message of this type, or `None` if this type is not a message.
     fn blank() -> Option<Self> {

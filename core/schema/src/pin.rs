@@ -1,4 +1,5 @@
-//! Compares a schema with the pinned files, and writes them.
+//! Compares a schema with the files in which it was pinned earlier, and updates those files if
+//! `TEPUI_REWRITE` is set and the change is allowed.
 
 use crate::Schema;
 use std::fs;
@@ -49,7 +50,8 @@ impl Schema {
             .map(|line| line.split(' ').next()?.parse().ok());
         let numbers: Vec<u16> = (numbers.collect::<Option<_>>())
             .ok_or("a line of versions.txt does not begin with a version: restore the file")?;
-        // If two Git branches each add the next version, the merged file lists that version twice.
+        // Reject duplicate versions. They occur when two Git branches each add the next version and
+        // are then merged.
         if !numbers.is_sorted_by(|one, next| one < next) {
             return Err("versions.txt has a version twice: give the later change a new one".into());
         }

@@ -46,7 +46,7 @@ pub enum IncompatibleChange {
     DefaultNotZero { field: String, field_type: String },
 }
 
-/// How types are encoded.
+/// A description of how a set of structs and enums is encoded in the wire format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schema {
     pub(super) version: Option<u16>,
@@ -197,7 +197,8 @@ impl Schema {
         Ok(())
     }
 
-    /// A checksum of what is written. The names of types and the defaults of fields do not count.
+    /// A checksum of the encoded format that this schema describes. It ignores the names of types
+    /// and the defaults of fields.
     pub(super) fn checksum(&self) -> u32 {
         let mut sum = crc32fast::Hasher::new();
         self.expand(ALL, &mut sum);

@@ -21,7 +21,8 @@ pub struct Tracer {
     found: RefCell<TypeTable>,
     /// The names of the top-level types, each with the index of its shape.
     roots: Vec<(&'static str, usize)>,
-    /// The sample string for types that are stored as JSON; `None` for the wire format.
+    /// When tracing types that are stored as JSON, the sample value that every string field
+    /// receives. `None` when tracing the binary wire format.
     json_text: Option<&'static str>,
 }
 
@@ -61,7 +62,8 @@ impl Tracer {
         self.roots.push((name, place));
     }
 
-    /// The schema of everything that was traced. `version` is the one that the values carry.
+    /// Returns the schema of all traced types. `version` is the format version with which values of
+    /// these types are encoded.
     #[must_use]
     pub fn schema(self, version: Option<u16>) -> Schema {
         self.found.into_inner().schema(version, self.roots)
@@ -334,7 +336,8 @@ impl<'de> SeqAccess<'de> for Fields<'_> {
     }
 }
 
-/// Yields one value for each of these positions in the traced type.
+/// A synthetic sequence that the tracer passes to a deserialiser. It yields one element for each
+/// position in `places`, which are positions in the traced type.
 struct Items<'t> {
     tracer: &'t Tracer,
     places: vec::IntoIter<usize>,

@@ -3,14 +3,14 @@
 use super::text::{ALL, Kind, Schema};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The encoding of one place in a type. A place is identified by its index in
-/// [`TypeTable::shapes`].
+/// Describes how a value inside a type, such as a field or a generic parameter, is encoded. Each
+/// such position is identified by its index in [`TypeTable::shapes`].
 #[derive(Clone, Debug)]
 enum Shape {
     Unknown,
     /// A primitive type, or a generic one with its parameters.
     Of(&'static str, Vec<usize>),
-    /// The type with this number.
+    /// A named type, identified by its number in the type table.
     Named(usize),
 }
 
@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) optional: Option<bool>,
 }
 
-/// A struct, a variant with named fields, or an enum.
+/// A type that the tracer has discovered: a struct, an enum, or an enum variant with named fields.
 #[derive(Debug)]
 struct Type {
     path: String,
@@ -37,11 +37,12 @@ struct Type {
 pub(super) struct TypeTable {
     shapes: Vec<Shape>,
     types: Vec<Type>,
-    /// Places whose types are completely known.
+    /// The positions in `shapes` whose types the tracer has discovered completely.
     done: BTreeSet<usize>,
     /// The types that are being read, outermost first.
     open: Vec<usize>,
-    /// Counts the discoveries, so that the tracer notices when a pass finds nothing new.
+    /// How many new facts about types were recorded so far. The tracer uses this count to notice
+    /// when a pass finds nothing new.
     pub(super) news: usize,
 }
 
@@ -63,7 +64,8 @@ impl TypeTable {
         parts
     }
 
-    /// Records the named type at `place`, and returns the type's number.
+    /// Records that the value at position `place` has the named Rust type `path`, and adds that
+    /// type to the table if it is new. Returns the type's number in the table.
     pub(super) fn named(
         &mut self,
         place: usize,
@@ -123,7 +125,7 @@ impl TypeTable {
         &self.types[number].entries[index]
     }
 
-    /// The places of all entries of the type `number`.
+    /// For each entry of the type `number`, the index of that entry's shape.
     pub(super) fn places(&self, number: usize) -> Vec<usize> {
         let entries = self.types[number].entries.iter();
         entries.map(|entry| entry.shape).collect()

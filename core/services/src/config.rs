@@ -40,7 +40,7 @@ pub struct Config {
     pub versions_max: usize,
     /// How many deployments may run at once (`max_running_deployments`).
     pub deployments_max: usize,
-    /// The user for apps that specify none (`mesos_user`).
+    /// The user that runs the tasks of apps that specify no user (`mesos_user`).
     pub user: DefaultUser,
     /// How long the volumes of a removed app can be undeleted. Zero destroys them immediately.
     #[serde(default)]
@@ -52,12 +52,14 @@ pub struct Config {
     /// Whether new top-level groups enforce their roles (`new_group_enforce_role`).
     #[serde(default)]
     pub new_groups_enforce_roles: bool,
-    /// Which apps get the disk space of kept volumes before their keep time ends.
+    /// Which apps may have the retained volumes of removed apps or instances deleted before their
+    /// retention time is over, in order to use their disk space.
     #[serde(default)]
     pub reclaim: Reclaim,
 }
 
-/// Which apps may cause kept volumes to be deleted early, after waiting for their disk space.
+/// Which apps that are waiting for disk space may have unattached volumes deleted for them before
+/// the retention period of those volumes is over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reclaim {
     /// Like `ByPermission`, but also for an app whose authors are not recorded. This is for

@@ -1,4 +1,5 @@
-//! The keys of the stored entries. Each is a prefix and an id.
+//! The keys under which the app scheduler stores its entries. Each key consists of a prefix and an
+//! id.
 
 use alloc::format;
 use alloc::string::String;
@@ -7,61 +8,71 @@ use core::fmt::Display;
 use core::ops::Bound;
 use tepui_core::scheduler::replicated::Entries;
 
-/// An agent with volumes that is not in the cluster.
+/// The key prefix for records of agents that have volumes but are currently not in the cluster.
 pub const ABSENT: &str = "absent:";
-/// The listed versions of an app; the last one is current.
+/// The key prefix for the list of an app's versions. The last version in the list is the current
+/// one.
 pub const APP: &str = "app:";
-/// The permissions of the callers who last defined or scaled an app.
+/// The key prefix of the entry that stores the permissions of the callers who last defined or
+/// scaled an app.
 pub const AUTHORS: &str = "authors:";
-/// A registered load balancer. The value is empty.
+/// The key prefix of the entry for a registered load balancer. The entry's value is empty.
 pub const BALANCER: &str = "balancer:";
 /// Whether a deployment is paused or is a rollback, and which of its apps were promoted.
 pub const ROLLOUT_STATE: &str = "brakes:";
-/// All callback URLs.
+/// The key of the entry that stores all callback URLs.
 pub const CALLBACKS: &str = "callbacks";
-/// The agents that have a copy of a volume, because they are clones of its host.
+/// The key prefix of the entries that list the agents with a copy of a volume. These agents are
+/// clones of the volume's host.
 pub const COPIES: &str = "copies:";
-/// One version of an app.
+/// The key prefix of the entries that each store one version of an app's definition.
 pub const DEFINITION: &str = "definition:";
-/// A decision to delete the volumes of one instance.
+/// The key prefix for a stored decision to delete the volumes of one instance.
 pub const DELETION: &str = "deletion:";
-/// The plan of a deployment.
+/// The key prefix of the entries that each store the plan of one deployment.
 pub const DEPLOYMENT: &str = "deployment:";
-/// A group.
+/// The key prefix of the entry that stores a group.
 pub const GROUP: &str = "group:";
-/// The persistent volumes of one instance, while they are not attached to an app.
+/// The key prefix of the entry that stores one instance's persistent volumes while they are not
+/// attached to an app.
 pub const KEPT: &str = "kept:";
-/// The persistent volumes of one instance.
+/// The key prefix for the record of one instance's persistent volumes.
 pub const RESERVATION: &str = "reservation:";
-/// What one change replaced.
+/// The key prefix of revisions. Each revision stores what one change replaced.
 pub const REVISION: &str = "revision:";
-/// The roles of groups that the framework needs.
+/// The storage key for the list of app groups' roles that the scheduler's framework needs.
 pub const ROLES: &str = "roles";
-/// The search for volumes after the last rescue of the masters.
+/// The key of the entry that stores the state of the search for volumes after the last rescue of
+/// the masters.
 pub const SEARCH: &str = "search";
-/// The version from which an app's tasks are launched, and its last failure.
+/// The key prefix of each app's runtime entry, which stores the version from which its tasks are
+/// launched, and its last failure.
 pub const SERVICE: &str = "service:";
-/// The keys of the volumes whose data is missing.
+/// The key of the entry that lists the volumes whose data is missing.
 pub const MISSING: &str = "missing";
-/// A term, and the tasks that its leader moves. Only exports read it.
+/// The key of the entry that holds a term and the tasks that the leader of that term is moving.
+/// Only exports read this entry.
 pub const MOVES: &str = "moves";
-/// A term, and the settings of its leader.
+/// The key under which the leading scheduler stores its settings, together with the number of its
+/// term.
 pub const SETTINGS: &str = "settings";
-/// The current step of a deployment, unless it is the first.
+/// The key prefix of the entry that stores a deployment's current step. The entry is absent during
+/// the first step.
 pub const STEP: &str = "step:";
-/// Volumes without a stored definition.
+/// The key prefix for stray volumes, which are volumes without a stored app definition.
 pub const STRAY: &str = "stray:";
-/// A task. It is written before the task is launched.
+/// The key prefix for the record of a task. The record is written before the task is launched.
 pub const TASK: &str = "task:";
-/// An agent that has no task of an every-agent app, because a rolling update is replacing it.
+/// The key prefix for the record of a vacancy: an agent that has no task of an every-agent app,
+/// because a rolling update is replacing that task.
 pub const VACANCY: &str = "vacancy:";
 
-/// The key of `id`.
+/// Builds the storage key of an entry by appending `id` to `prefix`.
 pub fn key(prefix: &str, id: impl Display) -> String {
     format!("{prefix}{id}")
 }
 
-/// The entries whose keys start with `prefix`, with the rest of their keys.
+/// Returns the entries whose keys start with `prefix`, with that prefix removed from each key.
 pub fn with_prefix<'a>(
     entries: &'a Entries,
     prefix: &'a str,

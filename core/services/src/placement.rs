@@ -10,10 +10,11 @@ use alloc::vec::Vec;
 use tepui_core::resources::Role;
 use tepui_workload::{Agent, Census, Needs};
 
-/// An app as it is when a version has just been activated.
+/// The state of an app that is needed to place its tasks, at the moment when one of its versions
+/// has just been activated.
 #[derive(Clone, Debug)]
 pub struct AppPlacement {
-    /// The version from which tasks are launched.
+    /// The version of the app's definition from which new tasks are launched.
     pub definition: Arc<Definition>,
     /// What each new task needs.
     pub needs: Needs,
@@ -32,20 +33,23 @@ pub struct AppPlacement {
     pub ending: Vec<Arc<Task>>,
     /// The reservations without an instance, in the order in which they are used.
     pub idle: Vec<Reservation>,
-    /// What must be reserved beside the old tasks before any of them is killed.
+    /// The additional resources that each reservation needs. They must be reserved while the old
+    /// tasks still run, before any of these tasks is killed.
     pub additions: Vec<(Reservation, Needs)>,
     /// Whether a rolling update is in progress, or the app waits for its deployment step.
     pub is_changing: bool,
-    /// Whether [`AppPlacement::definition`] is the previous version, because a rolling update waits
-    /// for a person.
+    /// Whether [`AppPlacement::definition`] is the previous version, because the rolling update to
+    /// the new version is on hold until a user lets it continue.
     pub is_held: bool,
-    /// If its deployment is paused: the number of instances beyond which none is launched.
+    /// Set while the app's deployment is paused. The scheduler then launches instances only up to
+    /// this total number.
     pub paused_at: Option<usize>,
     /// Why no task starts until a person chooses the app's data.
     pub why_no_data: Option<String>,
     /// Whether the app waits for the search for volumes after a rescue of the masters.
     pub is_searching: bool,
-    /// Whether kept volumes may be deleted if the app waits for their disk space.
+    /// Whether kept volumes (volumes that are no longer attached to an app) may be deleted if this
+    /// app waits for their disk space.
     pub may_reclaim: bool,
 }
 
@@ -60,23 +64,25 @@ pub enum Reliability {
     Fails,
 }
 
-/// A task that counts as an instance.
+/// A task that counts towards its app's number of instances.
 #[derive(Clone, Debug)]
 pub struct Instance {
     /// The task.
     pub task: Arc<Task>,
-    /// Whether it is to be replaced.
+    /// Whether this instance is to be replaced by a new one.
     pub is_old: bool,
-    /// Whether the census counts it.
+    /// Whether this instance is included in the counts that placement constraints are checked
+    /// against.
     pub is_counted: bool,
 }
 
-/// The reservation with the volumes of one instance.
+/// A reservation of resources on an agent that contains the persistent volumes of one instance of
+/// an app.
 #[derive(Clone, Debug)]
 pub struct Reservation {
-    /// See [`tepui_workload::reservation_key`].
+    /// The key that identifies this reservation. See [`tepui_workload::reservation_key`].
     pub key: Arc<str>,
-    /// The agent that has it.
+    /// The agent on which the resources are reserved.
     pub agent: Arc<Agent>,
 }
 
@@ -85,7 +91,7 @@ pub struct Reservation {
 pub struct UpgradeLimits {
     /// A ready old task is killed only while more than this many tasks are ready.
     pub min_healthy: usize,
-    /// A task is launched only while fewer than this many exist.
+    /// A new task is launched only while the app has fewer tasks than this.
     pub capacity: usize,
     /// Whether one more task may exist if no task could be replaced otherwise.
     pub allows_one_more: bool,

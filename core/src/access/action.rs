@@ -29,7 +29,7 @@ pub enum Verb {
     View,
     /// Start and change apps, jobs, frameworks and their secrets.
     Run,
-    /// Drain, kill, tear down, and set quotas, weights and maintenance.
+    /// Drain agents, kill tasks, tear down frameworks, and set quotas, weights and maintenance.
     Operate,
     /// Do everything, including managing hosts, principals and tokens.
     Admin,
@@ -101,7 +101,7 @@ pub enum Action {
     ViewSecrets,
     UpdateSecrets,
     UseSecrets,
-    /// Runs an instance of a replicated scheduler.
+    /// Runs a replica of a replicated scheduler, which may be elected as its leader.
     LeadSchedulers,
     /// Manages everything else: masters, hosts, principals, tokens and the CA.
     Administer,
@@ -111,7 +111,7 @@ impl Verb {
     /// All verbs, the weakest first.
     pub const ALL: &[Verb] = <Verb as VariantArray>::VARIANTS;
 
-    /// The name in commands and JSON.
+    /// The verb's name, as it is written on the command line and in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.into()

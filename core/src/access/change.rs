@@ -23,8 +23,8 @@ const SEAL_BYTES_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum Change {
-    /// Switches to the cluster key `key` for encrypting new values. The change is rejected unless
-    /// the other field names the key that is in use.
+    /// Switches to the cluster key `key` for encrypting new values. The request also names the key
+    /// that it expects to be in use now, and is rejected if another key is.
     UseKey { former: Option<u64>, key: u64 },
     /// Switches to a stricter security mode. Requires a CA.
     SetMode(Mode),
@@ -369,7 +369,7 @@ impl Access {
     /// principals.
     fn delete_tokens(&mut self, should_delete: impl Fn(&TokenId, &Token) -> bool) {
         let mut deleted = BTreeSet::new();
-        // A child can sort before its parent, so repeat until a pass deletes nothing.
+        // A child token can sort before its parent token, so repeat until a pass deletes nothing.
         loop {
             let deleted_before = deleted.len();
             Arc::make_mut(&mut self.tokens).retain(|id, token| {

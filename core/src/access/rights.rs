@@ -22,13 +22,13 @@ pub struct Rights {
     pub may: Vec<Verb>,
     /// Framework roles. Listing a role grants no permission on the apps and jobs that run in it.
     pub roles: Vec<String>,
-    /// Ids of apps, with their leading slash.
+    /// The ids of the apps that the permissions apply to, with their leading slash.
     pub apps: Vec<String>,
-    /// Names of jobs.
+    /// The names of the jobs that these permissions apply to.
     pub jobs: Vec<String>,
     /// The users that tasks may run as. No pattern covers root: it must be listed.
     pub users: Vec<String>,
-    /// Names of secrets.
+    /// The names of the secrets to which the principal's permissions apply.
     pub secrets: Vec<String>,
     /// Names of replicated schedulers whose instances the principal may run.
     pub schedulers: Vec<String>,
@@ -43,7 +43,7 @@ pub struct Rights {
 /// The entries of a Mesos ACL file that apply to one principal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acls {
-    /// The first rule that matches decides.
+    /// The rules, in order. The first one that matches an action decides whether it is allowed.
     pub rules: Vec<Rule>,
     /// Whether an action is allowed if no rule matches.
     pub permissive: bool,
@@ -52,7 +52,7 @@ pub struct Acls {
 /// One entry of [`Acls`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// The [`Action::name`].
+    /// The action that the rule applies to, as given by [`Action::name`].
     pub action: String,
     /// The objects that the rule matches; `None` matches all. `ROLE/%` matches the sub-roles of
     /// `ROLE`.
@@ -67,7 +67,7 @@ pub struct Rule {
 pub struct Object<'a> {
     /// A role. Permission checks by verb ignore the role if an app or a job is set.
     pub role: Option<&'a str>,
-    /// An app or a group, with its leading slash.
+    /// The id of the app or group that the request targets, with its leading slash.
     pub app: Option<&'a str>,
     /// A job's name.
     pub job: Option<&'a str>,
@@ -303,7 +303,9 @@ impl Acls {
             .filter(move |rule| rule.action == action.name())
     }
 
-    /// As in Mesos, a request without a subject matches only the rules for all objects.
+    /// Whether the ACLs allow `action` on the object named `subject`. The first matching rule
+    /// decides. As in Mesos, a request that names no object matches only the rules that apply to
+    /// all objects.
     fn allows(&self, action: Action, subject: Option<&str>) -> bool {
         let found = self.of(action).find(|rule| match (&rule.objects, subject) {
             (None, _) => true,
@@ -322,7 +324,7 @@ impl HostPath {
             return false;
         }
         if self.path.split('/').any(|part| part == "..") {
-            // The path could leave the allowed directory.
+            // Reject a path with `..`, because it could lead out of the allowed directory.
             return false;
         }
         match self.path.strip_prefix(directory) {
@@ -334,7 +336,8 @@ impl HostPath {
 }
 
 impl<'a> Object<'a> {
-    /// The whole cluster.
+    /// The object of actions that apply to the whole cluster. It names no role, app, job or other
+    /// specific object.
     pub const CLUSTER: Object<'static> = Object {
         role: None,
         app: None,
@@ -346,7 +349,7 @@ impl<'a> Object<'a> {
         path: None,
     };
 
-    /// A role.
+    /// Creates the object of a permission check for the role `name`.
     #[must_use]
     pub const fn role(name: &'a str) -> Object<'a> {
         Object {
@@ -355,7 +358,8 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// An app or a group, with its leading slash.
+    /// The object of a permission check for an app or a group. `name` is its id, with the leading
+    /// slash.
     #[must_use]
     pub const fn app(name: &'a str) -> Object<'a> {
         Object {
@@ -364,7 +368,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// A job.
+    /// The object of a permission check for the job with this name.
     #[must_use]
     pub const fn job(name: &'a str) -> Object<'a> {
         Object {
@@ -373,7 +377,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// A secret.
+    /// The object on which permissions for the secret `name` are checked.
     #[must_use]
     pub const fn secret(name: &'a str) -> Object<'a> {
         Object {
@@ -408,7 +412,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// A replicated scheduler.
+    /// The object of a permission check for the replicated scheduler with this name.
     #[must_use]
     pub const fn scheduler(name: &'a str) -> Object<'a> {
         Object {

@@ -33,7 +33,7 @@ pub const PATTERNS_MAX: usize = 64;
 /// The maximum number of CAs that are kept. A host that has missed more rotations must join again.
 pub const AUTHORITIES_MAX: usize = 8;
 
-/// Bytes that `Debug` does not show.
+/// A byte string whose `Debug` output shows only its length, and never its content.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Bytes(#[serde(with = "crate::wire::bytes")] pub Arc<[u8]>);
 
@@ -96,7 +96,7 @@ pub enum Mode {
 /// A value that is encrypted with a cluster key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
-    /// The id of the cluster key.
+    /// The id of the cluster key with which the value was encrypted.
     pub key: u64,
     /// The nonce, the encrypted value and its tag.
     pub bytes: Bytes,
@@ -133,7 +133,7 @@ pub struct Host {
     pub revoked: Option<Wall>,
 }
 
-/// A person or a program.
+/// The account of a person or a program: its permissions, and its password if it has one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Principal {
     /// The principal's permissions.
@@ -145,13 +145,14 @@ pub struct Principal {
 /// What a token can be used for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grant {
-    /// Joins hosts as agents.
+    /// The token lets a host join the cluster as an agent.
     Agent,
-    /// Joins hosts as masters.
+    /// The token lets a host join the cluster as a master.
     Master,
     /// Authenticates the caller as this principal.
     Principal(String),
-    /// Logs in to the web UI, which exchanges it for a token of this principal.
+    /// The token is for logging in to the web UI, which exchanges it for a token of the named
+    /// principal.
     Login(String),
 }
 

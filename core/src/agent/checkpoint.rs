@@ -33,7 +33,7 @@ pub struct Checkpoint {
     /// Identifies the host's boot during the agent's last run. If the host was rebooted since then,
     /// no container is alive.
     pub boot_id: String,
-    /// The highest ballot of a leader that registered the agent.
+    /// The highest ballot among all leaders with which this agent has registered.
     pub ballot: Ballot,
     /// Frameworks with tasks or executors on this agent.
     pub frameworks: BTreeMap<FrameworkId, FrameworkRecord>,
@@ -61,7 +61,7 @@ pub struct Checkpoint {
 /// One framework's tasks and executors on this agent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FrameworkRecord {
-    /// `None` if no description was received.
+    /// The framework's description; `None` if the agent has not received one.
     pub info: Option<Arc<FrameworkInfo>>,
     /// Executors whose containers have not exited.
     pub executors: BTreeMap<ExecutorId, ExecutorRecord>,
@@ -77,7 +77,7 @@ pub struct FrameworkRecord {
 pub struct ExecutorRecord {
     /// The executor's description.
     pub info: Arc<ExecutorInfo>,
-    /// Identifies this run.
+    /// Identifies this run of the executor.
     pub container_id: ContainerId,
     /// Whether the executor is the agent's own command executor.
     pub command: bool,
@@ -85,7 +85,7 @@ pub struct ExecutorRecord {
     pub terminating: bool,
 }
 
-/// A requested kill of a task that has not ended yet.
+/// The record that a kill was requested for a task that has not terminated yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KillRecord {
     /// Time between SIGTERM and SIGKILL, if the scheduler set one.
@@ -105,10 +105,11 @@ pub struct Launched {
     pub order: u64,
 }
 
-/// One task.
+/// What the agent stores about one task: its launch, any kill request, and its status updates.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TaskRecord {
-    /// `None` for a rejected task, of which only the terminal update is stored.
+    /// The record of the task's launch. `None` if the task was rejected, in which case only its
+    /// terminal update is stored.
     pub launched: Option<Launched>,
     /// Set once a kill was requested.
     pub kill: Option<KillRecord>,
@@ -125,13 +126,13 @@ impl TaskRecord {
 }
 
 impl Checkpoint {
-    /// One task.
+    /// Returns the stored record of a framework's task, if there is one.
     #[must_use]
     pub fn task(&self, framework: &FrameworkId, task: &TaskId) -> Option<&TaskRecord> {
         Some(self.frameworks.get(framework)?.tasks.get(task)?)
     }
 
-    /// One executor.
+    /// Looks up the record of a framework's executor.
     #[must_use]
     pub fn executor(
         &self,
@@ -153,8 +154,8 @@ impl Checkpoint {
             })
     }
 
-    /// The number of tasks of all frameworks. Every launch calls this, so it does not iterate over
-    /// the tasks.
+    /// The number of tasks of all frameworks. This runs for every launch, so it adds up the
+    /// frameworks' counts instead of iterating over the tasks.
     #[must_use]
     pub fn task_count(&self) -> usize {
         let frameworks = self.frameworks.values();

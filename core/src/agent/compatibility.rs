@@ -101,7 +101,8 @@ fn of_attributes(sides: [&Attributes; 2], changes: &mut Vec<Change>) {
     let all = sides.iter().flat_map(|side| side.iter());
     let names: BTreeSet<_> = all.map(|attribute| &attribute.name).collect();
     for name in names {
-        // A name may occur more than once.
+        // An agent may have several attributes with the same name, so collect all values of this
+        // name, before and after the change.
         let values = sides.map(|side| {
             let named = side.iter().filter(|attribute| attribute.name == *name);
             named.map(|attribute| &attribute.value).collect::<Vec<_>>()
@@ -160,7 +161,7 @@ pub(super) fn former_flags(before: &AgentInfo, now: &AgentInfo) -> String {
     let changed = flags.into_iter().filter(|(is_changed, _, _)| *is_changed);
     let texts = changed.map(|(_, name, value)| match value.as_str() {
         "" => format!("without {name}"),
-        // Quoted for a shell.
+        // Quote the value, so that the flag can be pasted into a shell.
         value => format!("{name}='{}'", value.replace('\'', r"'\''")),
     });
     texts.collect::<Vec<_>>().join(" ")

@@ -172,8 +172,9 @@ impl AgentNode {
         }
     }
 
-    /// A container was started: its executor must register now. If the agent no longer has a run
-    /// for the container, it destroys the container at once.
+    /// Handles the start of a container by starting the timeout within which its executor must
+    /// register. If the agent no longer tracks an executor for this container, it destroys the
+    /// container at once.
     pub(super) fn on_container_started(
         &mut self,
         container_id: &ContainerId,
@@ -192,8 +193,8 @@ impl AgentNode {
         self.emit_when_durable(Effect::Destroy { container_id }, cx);
     }
 
-    /// The limits of a running container could not be changed to fit further tasks. The container
-    /// is destroyed, as in Mesos.
+    /// Handles a failure to change a running container's limits for additional tasks. Destroys the
+    /// container, as Mesos does.
     pub(super) fn on_container_update_failed(
         &mut self,
         container_id: &ContainerId,

@@ -60,17 +60,17 @@ pub enum Effect {
     Connect {
         /// Identifies the new connection.
         peer: Peer,
-        /// `host:port`.
+        /// The address to connect to, as `host:port`.
         address: String,
     },
     /// Close a connection.
     Close {
-        /// The connection.
+        /// The connection to close.
         peer: Peer,
     },
     /// Send a message to a master.
     ToMaster {
-        /// The connection.
+        /// The connection to the master on which to send the message.
         peer: Peer,
         /// The message.
         message: agent::ToMaster,
@@ -78,7 +78,7 @@ pub enum Effect {
     /// Send an event to an executor. If it contains tasks, first adapt the executor's container to
     /// them. If that fails, answer with `ContainerUpdateFailed`, and do not send the event.
     ToExecutor {
-        /// The connection.
+        /// The connection to the executor.
         peer: Peer,
         /// The event.
         event: executor::Event,
@@ -87,7 +87,7 @@ pub enum Effect {
     Launch(Arc<ContainerLaunch>),
     /// Kill a container with all its processes. The driver answers with `ContainerExited`.
     Destroy {
-        /// The container.
+        /// The container to kill.
         container_id: ContainerId,
     },
     /// Delete all data in these persistent volumes, because they were just created or destroyed.
@@ -95,8 +95,8 @@ pub enum Effect {
         /// The volumes.
         volumes: Resources,
     },
-    /// Append to the journal. The driver answers with `Persisted`. A `Write::Snapshot` replaces all
-    /// earlier records.
+    /// Append a record to the agent's journal. The driver reports `Persisted` once the record is
+    /// durable. A `Write::Snapshot` replaces all earlier records.
     Persist {
         /// The number of the write.
         sequence: WriteSequence,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The state of one run of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExecutorState {
-    /// Launched, not subscribed yet.
+    /// The executor was launched, but has not subscribed to the agent yet.
     Registering,
     /// The executor survived the agent's restart and has not subscribed again yet.
     Reregistering,

@@ -157,7 +157,8 @@ impl AgentNode {
         self.finish_recovery_early(cx);
     }
 
-    /// Sends tasks to an executor that must launch them. The tasks of one group go into one event.
+    /// Sends `tasks` to the executor in the container `container_id`, so that it launches them.
+    /// Tasks of the same task group are sent together in one event.
     pub(super) fn hand_over(
         &mut self,
         container_id: &ContainerId,
@@ -231,7 +232,7 @@ impl AgentNode {
         self.send_to_master(message, cx);
     }
 
-    /// An executor's connection broke. The executor itself may still be alive.
+    /// Handles a broken connection to an executor. The executor itself may still be alive.
     pub(super) fn on_executor_disconnected(&mut self, peer: Peer) {
         let Some(container_id) = self.executor_peers.remove(&peer) else {
             return;

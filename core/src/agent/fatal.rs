@@ -7,7 +7,8 @@ use thiserror::Error;
 /// Why an agent cannot continue. The driver prints this message and exits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum Fatal {
-    /// The agent was restarted with another description while its tasks may still run.
+    /// The agent was restarted with an incompatible configuration, while tasks from its previous
+    /// run may still be running.
     #[error("{0}")]
     Incompatible(Reconfiguration),
     /// The agent's resources do not contain its reservations and volumes any more.
@@ -19,12 +20,13 @@ pub enum Fatal {
          sandboxes"
     )]
     Reserved {
-        /// What is missing.
+        /// Describes the reservations or volumes that the agent's resources no longer contain.
         why: String,
     },
 }
 
-/// A change of the agent's description that is not accepted.
+/// Describes the changes to the agent's configuration, since its previous start, that its
+/// reconfiguration policy does not accept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reconfiguration {
     /// The changes that are not accepted, each with the value before and now.

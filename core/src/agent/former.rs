@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 /// An executor that was running when the agent stopped.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FormerExecutor {
-    /// How its container was launched.
+    /// The launch request with which the executor's container was started.
     pub launch: ContainerLaunch,
     /// Its live tasks, in the order of their launch.
     pub tasks: Vec<ResumedTask>,
@@ -49,10 +49,10 @@ impl AgentNode {
         former.collect()
     }
 
-    /// Adds a container to those that survived the agent's restart.
+    /// Records that this container is still running after the agent's restart.
     ///
     /// # Panics
-    /// After the first input.
+    /// If the agent has already received its first input.
     pub fn add_live_container(&mut self, container_id: ContainerId) {
         assert!(
             self.stage == Stage::Starting,

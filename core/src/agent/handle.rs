@@ -73,7 +73,7 @@ impl AgentNode {
         self.exit_if_ended(cx);
     }
 
-    /// Exits once the last container has exited.
+    /// If the agent is shutting down, lets it exit once its last container has exited.
     pub(super) fn exit_if_ended(&mut self, cx: &mut Context<'_>) {
         let Stage::Ending { unregister } = self.stage else {
             return;
@@ -184,8 +184,8 @@ impl Machine for AgentNode {
             self.timers.cancel(&Timer::Start);
             self.start(cx);
         }
-        // An agent that has ended still releases the effects, such as `Exit`, that wait for its
-        // last writes.
+        // In the stage `Ended`, handle only `Persisted` inputs. They are still needed because
+        // effects such as `Exit` wait until the agent's last writes are durable.
         if self.stage != Stage::Ended || matches!(input, Input::Persisted { .. }) {
             self.dispatch(input, cx);
             self.compact(cx);

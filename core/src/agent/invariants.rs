@@ -1,4 +1,4 @@
-//! Invariants that hold after every input.
+//! The invariants of the agent's state machine. They must hold after every input that it handles.
 
 use super::executor_run::ExecutorState;
 use super::node::{AgentNode, Stage, Timer};
@@ -7,7 +7,7 @@ use crate::invariant::{Cost, Invariant};
 use alloc::format;
 use alloc::string::{String, ToString};
 
-/// The agent's invariants.
+/// The invariants that the agent's state must always satisfy.
 pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     Invariant {
         id: "agent.updates-only-to-a-leader",

@@ -24,7 +24,7 @@ pub(super) enum Link {
     Idle,
     /// A connection is being opened.
     Connecting(Peer),
-    /// The registration was sent.
+    /// The agent has sent its registration on this connection, and waits for the master's answer.
     Asking(Peer),
     /// The master is a follower and there is no known leader. The connection stays open until the
     /// timer fires, as the master may still announce the new leader.
@@ -33,7 +33,8 @@ pub(super) enum Link {
     Registered(Peer),
 }
 
-/// The part of the registration that is not persisted.
+/// The in-memory state of the agent's registration with the leading master. None of it is
+/// persisted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Registration {
     pub(super) link: Link,
@@ -111,13 +112,13 @@ impl Registration {
         warns.then_some(self.failed)
     }
 
-    /// A master did not answer in time.
+    /// Counts one more attempt to register that a master did not answer in time.
     pub(super) fn on_unanswered(&mut self) {
         self.unanswered = self.unanswered.saturating_add(1);
     }
 
-    /// The leader at `peer` registered the agent. From now on it pings the agent at least once in
-    /// `ping_timeout`.
+    /// Call this when the leader at `peer` has registered the agent. From then on, the leader pings
+    /// the agent at least once every `ping_timeout`.
     pub(super) fn on_accepted(&mut self, peer: Peer, ping_timeout: Duration) {
         self.link = Link::Registered(peer);
         self.detector.on_accepted();
@@ -132,15 +133,15 @@ impl Registration {
         self.ping_timeout
     }
 
-    /// Draws how long to wait for an answer to the registration. Doubles while masters are too slow
-    /// to answer.
+    /// Returns a random timeout for the master's answer to a registration. The range from which it
+    /// is chosen doubles with each unanswered attempt, up to a maximum.
     pub(super) fn answer_timeout(&mut self, config: &Config) -> Duration {
         let most = config.registration_backoff_max;
         let longest = doubled(config.answer_timeout, self.unanswered, most);
         self.rng.between(longest / 2, longest)
     }
 
-    /// Draws the wait before the next attempt after the leader was lost.
+    /// Returns a random delay to wait before reconnecting, after the agent has lost its leader.
     pub(super) fn jitter(&mut self, config: &Config) -> Duration {
         self.rng.between(Duration::ZERO, config.reconnect_jitter)
     }

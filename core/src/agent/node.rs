@@ -32,23 +32,24 @@ pub(super) enum Stage {
     Starting,
     /// Waits for executors to reconnect. The agent registers with a master only after that.
     Recovering,
-    /// Registers and runs tasks.
+    /// The agent registers with the leader and runs tasks.
     Serving,
     /// The agent is shutting down permanently and waits for its containers to exit.
     Ending {
         /// Whether to unregister from the master at the end.
         unregister: bool,
     },
-    /// Has exited or failed.
+    /// The agent has exited or failed.
     Ended,
 }
 
 /// The agent's timers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Timer {
-    /// The start of the agent.
+    /// The timer that starts the agent.
     Start,
-    /// The next step of the registration, or the master's ping timeout.
+    /// Fires when the next step of the agent's registration is due, or when the master has sent no
+    /// ping for too long.
     Registration,
     /// Checks whether an unresponsive master is still the leader.
     Leader,
@@ -56,9 +57,9 @@ pub(super) enum Timer {
     Recovery,
     /// The time limit for an executor's registration, shutdown or destruction.
     Executor(ContainerId),
-    /// The retry of a task's update.
+    /// Resends a task's status update that has not been acknowledged yet.
     Update(FrameworkId, TaskId),
-    /// The retry of an operation's outcome.
+    /// The time at which an operation's unacknowledged outcome is sent again.
     Operation(OperationUuid),
 }
 
@@ -68,11 +69,11 @@ pub(super) enum Timer {
 pub struct Drain {
     /// The operator's settings for the drain.
     pub config: DrainConfig,
-    /// When the first request arrived.
+    /// When the agent first received the drain request.
     pub since: Wall,
 }
 
-/// The agent.
+/// The agent's state machine.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AgentNode {
     pub(super) config: Config,
@@ -95,7 +96,7 @@ pub struct AgentNode {
     pub(super) runs: BTreeMap<ContainerId, ExecutorRun>,
     pub(super) executor_peers: BTreeMap<Peer, ContainerId>,
     /// Status updates that were sent and not acknowledged yet: for each task, the update's id and
-    /// how often it was sent again.
+    /// how many times it was resent.
     pub(super) flights: BTreeMap<(FrameworkId, TaskId), (UpdateId, u32)>,
     /// Operations whose outcome was sent and not acknowledged yet, with how often it was sent
     /// again.
@@ -114,7 +115,7 @@ pub struct AgentNode {
 pub(super) type Timers = crate::timers::Timers<Timer>;
 
 impl AgentNode {
-    /// An agent whose work directory is empty.
+    /// Creates an agent that starts with an empty work directory, and so has no state to recover.
     #[must_use]
     pub fn new(config: Config, rng: Rng, info: AgentInfo, now: Now, boot_id: &str) -> AgentNode {
         let recovered = Recovered {
@@ -206,7 +207,8 @@ impl AgentNode {
         tasks.map(|(framework, id, task)| (framework, id, task.updates.latest()))
     }
 
-    /// The drain in progress, or `None` once no tasks and executors are left.
+    /// Returns the agent's drain in progress. Returns `None` if there is no drain, or if no tasks
+    /// and executors are left.
     #[must_use]
     pub fn drain(&self) -> Option<Drain> {
         if self.checkpoint.frameworks.is_empty() {
@@ -246,7 +248,8 @@ impl AgentNode {
         self.stage == Stage::Ended
     }
 
-    /// Applies a write to the persistent state, and passes it to the driver.
+    /// Applies a write to the in-memory checkpoint, and emits `Effect::Persist` so that the driver
+    /// stores the write on disk.
     pub(super) fn persist(&mut self, write: Write, cx: &mut Context<'_>) {
         self.checkpoint.apply(&write);
         self.writes_since_snapshot += 1;

@@ -27,12 +27,12 @@ pub enum LostMaster {
 pub enum Notice {
     /// The agent's process started.
     Started {
-        /// The number of this start.
+        /// The number of this run of the agent's process, which distinguishes it from earlier runs.
         run: AgentRun,
     },
     /// The recovery after a restart is complete.
     Recovered {
-        /// Tasks that still run.
+        /// The number of tasks that are still running after the recovery.
         tasks: usize,
         /// Executors that reconnected or are still shutting down.
         executors: usize,
@@ -50,7 +50,7 @@ pub enum Notice {
     Reregistered {
         /// The leader's ballot.
         ballot: Ballot,
-        /// How many tasks were reported.
+        /// How many tasks the agent reported to the master when it registered again.
         tasks: usize,
     },
     /// The agent lost its master and looks for the leader again.
@@ -69,7 +69,7 @@ pub enum Notice {
         /// The highest ballot seen.
         highest: Ballot,
     },
-    /// A container was requested.
+    /// The agent has requested a container for an executor.
     ExecutorLaunched {
         /// The executor's framework.
         framework_id: FrameworkId,
@@ -89,7 +89,7 @@ pub enum Notice {
     ExecutorExited {
         /// The executor's framework.
         framework_id: FrameworkId,
-        /// The executor.
+        /// The executor whose container exited.
         executor_id: ExecutorId,
         /// Exit code, or 128 + signal.
         status: Option<i32>,
@@ -105,7 +105,7 @@ pub enum Notice {
     TaskState {
         /// The task's framework.
         framework_id: FrameworkId,
-        /// The task.
+        /// The task whose state is reported.
         task_id: TaskId,
         /// The new state.
         state: TaskState,
@@ -129,7 +129,7 @@ pub enum Notice {
         /// The request, and why it was rejected.
         what: String,
     },
-    /// A rare path was taken.
+    /// The agent executed a rare code path that the tests must cover.
     Probe(Probe),
 }
 
@@ -141,9 +141,10 @@ pub enum Notice {
 pub enum Probe {
     /// A task was killed before its executor subscribed.
     KilledBeforeLaunch,
-    /// A launch that was lost with a connection was sent again.
+    /// The agent sent a task's launch to the executor again, because the first message was lost
+    /// when a connection broke.
     LaunchRepeated,
-    /// An update was received twice.
+    /// The agent received the same status update twice.
     UpdateRepeated,
     /// An executor sent a state that may not follow the task's latest one.
     UpdateIllegal,
@@ -155,7 +156,7 @@ pub enum Probe {
     TaskUnknown,
     /// The host was rebooted since the last run.
     Rebooted,
-    /// A container without a record was found.
+    /// The agent found a container of which it has no record, and destroys it.
     OrphanDestroyed,
     /// The journal was replaced by a snapshot.
     Snapshot,

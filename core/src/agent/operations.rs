@@ -161,7 +161,8 @@ impl AgentNode {
         }
     }
 
-    /// The operation's outcome was acknowledged.
+    /// Handles the acknowledgement of an operation's status update: records it and stops resending
+    /// the update. Ignores it if it does not match the operation's current update.
     pub(super) fn on_operation_acknowledged(
         &mut self,
         uuid: OperationUuid,
@@ -178,7 +179,8 @@ impl AgentNode {
         self.timers.cancel(&Timer::Operation(uuid));
     }
 
-    /// Stops all retries while there is no leader.
+    /// Stops resending the outcomes of operations. Called when the agent has no leader to send them
+    /// to.
     pub(super) fn pause_operations(&mut self) {
         for uuid in core::mem::take(&mut self.operation_flights).into_keys() {
             self.timers.cancel(&Timer::Operation(uuid));
@@ -195,7 +197,8 @@ impl AgentNode {
         }
     }
 
-    /// The agent is registered again: sends all unacknowledged outcomes.
+    /// Sends all unacknowledged outcomes of operations. Call this when the agent has registered
+    /// again.
     pub(super) fn resume_operations(&mut self, cx: &mut Context<'_>) {
         let waiting: Vec<_> = self.checkpoint.operations.keys().copied().collect();
         for uuid in waiting {

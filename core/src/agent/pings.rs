@@ -19,8 +19,8 @@ const DISK_STALL_MAX: Duration = Duration::from_secs(60);
 pub(super) struct Pings {
     /// Whether a ping has arrived since the last registration.
     has_arrived: bool,
-    /// While a write is pending: the last durable write, and the time of the first ping since which
-    /// no further write has become durable.
+    /// Tracks how long the disk has made no progress while a write is pending. Contains the last
+    /// durable write, and the time of the first ping that arrived after that write became durable.
     stalled: Option<(WriteSequence, Time)>,
 }
 
@@ -29,7 +29,8 @@ impl Pings {
         self.has_arrived = false;
     }
 
-    /// Notes a ping. Returns whether its answer is sent at once.
+    /// Records a ping from the master. Returns whether to answer it immediately, without waiting
+    /// for pending disk writes.
     fn on_ping(&mut self, now: Time, parked: &Parked<Effect>) -> bool {
         let durable = parked.durable();
         let since = match self.stalled {

@@ -46,7 +46,8 @@ impl AgentNode {
             }
         }
         let run = AgentRun(self.checkpoint.run.0 + 1);
-        // Ids drawn by this run must not repeat those of an earlier one.
+        // Fork the random generator, so that the ids generated in this run of the agent do not
+        // repeat those of an earlier run.
         let stream = alloc::format!("run {} {} {}", run.0, self.boot_id, cx.now.wall.0);
         self.rng = self.rng.fork(&stream);
         let nonce = self.checkpoint.nonce;

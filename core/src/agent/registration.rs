@@ -42,7 +42,8 @@ impl AgentNode {
         self.arm_watch();
     }
 
-    /// The next attempt to register is due, or a master did not answer or ping in time.
+    /// Handles the expiry of the registration timer. It fires when the agent's next attempt to
+    /// register is due, or when a master has not answered or pinged the agent in time.
     pub(super) fn on_registration_timer(&mut self, cx: &mut Context<'_>) {
         match self.registration.link {
             Link::Idle => self.connect(cx),
@@ -170,7 +171,7 @@ impl AgentNode {
         }
     }
 
-    /// A connection to a master broke or could not be opened.
+    /// Handles a connection to a master that broke or could not be opened.
     pub(super) fn on_master_disconnected(&mut self, peer: Peer, cx: &mut Context<'_>) {
         if self.registration.watch.asks(peer) {
             self.on_question_disconnected(cx.now);
@@ -191,7 +192,8 @@ impl AgentNode {
         }
     }
 
-    /// The leader was lost: pauses updates, and looks for a leader after a short random wait.
+    /// Handles the loss of the leading master: closes the connection, pauses status updates, and
+    /// looks for a leader after a short random wait.
     pub(super) fn on_master_lost(&mut self, why: LostMaster, cx: &mut Context<'_>) {
         self.close_link(cx);
         self.note_loss(why, cx);
@@ -360,7 +362,8 @@ impl AgentNode {
         self.timers
             .set(Timer::Registration, cx.now.mono + ping_timeout);
         if self.full || !self.revocable.is_empty() {
-            // After a registration, the master assumes free disk space and no revocable resources.
+            // After a registration, the master assumes that the agent has free disk space and no
+            // revocable resources. Report the real state, because it differs.
             self.report_capacity(cx);
         }
         true

@@ -157,7 +157,8 @@ impl AgentNode {
         self.end_task_as(framework_id, task_id, state, &why, cx);
     }
 
-    /// As [`AgentNode::end_task`], with details.
+    /// Like [`AgentNode::end_task`], but takes the reason and the message of the task's terminal
+    /// update as a complete `Termination`.
     pub(super) fn end_task_as(
         &mut self,
         framework_id: &FrameworkId,
@@ -295,15 +296,15 @@ impl AgentNode {
         self.send_to_master(ToMaster::Update(update), cx);
     }
 
-    /// A task's update was not acknowledged in time: sends it again.
+    /// Sends a task's status update again, because it was not acknowledged in time.
     pub(super) fn on_update_timer(&mut self, key: (FrameworkId, TaskId), cx: &mut Context<'_>) {
         if let Some((_, attempt)) = self.flights.remove(&key) {
             self.send_head(key, attempt.saturating_add(1), cx);
         }
     }
 
-    /// A scheduler reconnected and may have missed the updates in flight. They are sent again now,
-    /// as the next retry may be minutes away.
+    /// Resends the unacknowledged status updates of a framework whose scheduler has reconnected and
+    /// may have missed them. The next regular retry could be minutes away.
     pub(super) fn repeat_updates(&mut self, framework_id: &FrameworkId, cx: &mut Context<'_>) {
         let in_flight = self.flights.keys().filter(|(of, _)| of == framework_id);
         for (framework_id, task_id) in in_flight.cloned().collect::<Vec<_>>() {
@@ -319,7 +320,8 @@ impl AgentNode {
         self.timers.cancel(&Timer::Update(key.0, key.1));
     }
 
-    /// Stops all retries while there is no leader.
+    /// Stops resending status updates and the outcomes of operations. Called when the agent has no
+    /// leader to send them to.
     pub(super) fn pause_updates(&mut self) {
         for (framework_id, task_id) in core::mem::take(&mut self.flights).into_keys() {
             self.timers.cancel(&Timer::Update(framework_id, task_id));
@@ -327,8 +329,8 @@ impl AgentNode {
         self.pause_operations();
     }
 
-    /// The agent is registered again: sends the oldest unacknowledged update of every task, even if
-    /// it was sent before.
+    /// Call this when the agent has registered again. Sends the oldest unacknowledged update of
+    /// every task, even if it was sent before.
     pub(super) fn resume_updates(&mut self, cx: &mut Context<'_>) {
         let waiting: Vec<_> = self
             .checkpoint

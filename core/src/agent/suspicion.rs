@@ -69,7 +69,8 @@ impl AgentNode {
         };
         let answer = match message {
             ToAgent::NotLeading { .. } => Answer::Follows(leader),
-            // Only the leader sends pings, and this ping states that the agent is not registered.
+            // Only the leader sends pings, so a ping that says "not registered" shows that the
+            // queried master leads.
             ToAgent::Ping { registered: false } => Answer::Leads,
             _ => return,
         };

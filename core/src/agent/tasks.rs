@@ -447,7 +447,8 @@ fn command_executor(framework_id: &FrameworkId, task: &TaskInfo) -> Arc<Executor
 
 /// The name of a command task's executor as in Mesos, whose web pages and tools rely on it.
 fn command_executor_name(task: &TaskInfo) -> String {
-    /// Longer commands are truncated, as in Mesos.
+    /// The maximum number of characters of the command in the executor's name. Longer commands are
+    /// truncated, as in Mesos.
     const SHOWN_MAX: usize = 15;
     let command = task.command.as_ref();
     let text = command.map_or_else(String::new, |command| match command.shell {

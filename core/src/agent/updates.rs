@@ -103,7 +103,8 @@ impl Stream {
         self.seen.contains(&id)
     }
 
-    /// How to handle `status`.
+    /// Decides how the agent must handle the status update `status`, for example whether to reject
+    /// it as malformed. Does not change the stream.
     #[must_use]
     pub fn judge(&self, status: &TaskStatus) -> Verdict {
         let Some(id) = status.update_id else {
@@ -141,8 +142,8 @@ impl Stream {
         verdict
     }
 
-    /// The scheduler acknowledged the update with this id. Only the oldest update can be
-    /// acknowledged.
+    /// Handles the scheduler's acknowledgement of the update `id`. It is ignored unless that update
+    /// is the oldest pending one.
     pub fn acknowledge(&mut self, id: UpdateId) -> Acknowledged {
         if self.head().and_then(|status| status.update_id) != Some(id) {
             return Acknowledged::Ignored;

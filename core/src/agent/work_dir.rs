@@ -55,8 +55,9 @@ impl AgentNode {
         self.persist(write, cx);
     }
 
-    /// Stores the cluster whose leader has accepted the agent; zero if it is unknown. Ballots of
-    /// different clusters are not comparable.
+    /// Stores the id of the cluster whose leader has accepted the agent. If `cluster` is zero,
+    /// which means unknown, the stored id does not change. The agent needs the id because ballots
+    /// of different clusters are not comparable.
     pub(super) fn note_cluster(&mut self, cluster: u64, cx: &mut Context<'_>) {
         let cluster = match cluster {
             0 => self.checkpoint.cluster,

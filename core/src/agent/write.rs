@@ -11,14 +11,14 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// One record of the journal.
+/// One record in the agent's journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Write {
-    /// The process started.
+    /// Records that the agent's process has started.
     Started {
-        /// The number of this start.
+        /// Identifies this run of the agent's process: each start gets a new number.
         run: AgentRun,
-        /// Identifies the host's boot.
+        /// The host's boot id, which changes when the host reboots.
         boot_id: String,
         /// A random number that identifies the agent in its first registration, before it has an
         /// id.
@@ -35,14 +35,14 @@ pub enum Write {
     },
     /// A framework has its first task on this agent, or a new description.
     FrameworkSeen {
-        /// The framework.
+        /// The framework's id.
         framework_id: FrameworkId,
         /// The framework's current description.
         info: Arc<FrameworkInfo>,
     },
-    /// An executor will be started.
+    /// Records that the agent is about to start an executor.
     ExecutorLaunched {
-        /// The executor.
+        /// The description of the executor that will be started.
         executor: Arc<ExecutorInfo>,
         /// Identifies this run.
         container_id: ContainerId,
@@ -73,23 +73,23 @@ pub enum Write {
     UpdateReceived {
         /// The task's framework.
         framework_id: FrameworkId,
-        /// The status.
+        /// The status update that was appended.
         status: Arc<TaskStatus>,
     },
     /// The scheduler acknowledged an update.
     UpdateAcknowledged {
         /// The task's framework.
         framework_id: FrameworkId,
-        /// The task.
+        /// The task whose update was acknowledged.
         task_id: TaskId,
-        /// The update.
+        /// The id of the status update that was acknowledged.
         update_id: UpdateId,
     },
     /// The agent started to shut an executor down.
     ExecutorTerminating {
         /// The executor's framework.
         framework_id: FrameworkId,
-        /// The executor.
+        /// The executor that is terminating.
         executor_id: ExecutorId,
     },
     /// An executor's container exited.
@@ -104,9 +104,9 @@ pub enum Write {
         /// The framework.
         framework_id: FrameworkId,
     },
-    /// The agent discards its identity. It keeps the run counter, its dynamic reservations and
-    /// persistent volumes (which contain data), and the information that distinguishes a copy of
-    /// them from the original.
+    /// The agent discards its identity. It retains its run counter, its dynamic reservations, its
+    /// persistent volumes (which contain data), and the information that distinguishes the original
+    /// volumes from a copy of them.
     Retired,
     /// The whole state; replaces all earlier writes.
     Snapshot(Arc<Checkpoint>),
@@ -119,7 +119,7 @@ pub enum Write {
     },
     /// The outcome of an operation was acknowledged.
     OperationAcknowledged {
-        /// The operation.
+        /// The operation whose outcome a master has acknowledged.
         uuid: OperationUuid,
     },
     /// Records which cluster the agent belongs to. Snapshots of wire version 2 do not contain the

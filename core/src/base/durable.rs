@@ -51,7 +51,7 @@ impl<T> Parked<T> {
         self.issued
     }
 
-    /// All writes up to this one are on disk.
+    /// The sequence number of the last durable write. All earlier writes are on disk too.
     #[must_use]
     pub fn durable(&self) -> WriteSequence {
         self.durable
@@ -67,8 +67,8 @@ impl<T> Parked<T> {
         None
     }
 
-    /// The driver reports that all writes up to `up_to` are durable. An old or repeated report has
-    /// no effect. A report about a write that was never issued is a bug in the driver, and panics.
+    /// Records the driver's report that all writes up to `up_to` are durable. An old or repeated
+    /// report has no effect. Panics if the write was never issued, which is a bug in the driver.
     pub fn persisted(&mut self, up_to: WriteSequence) {
         assert!(
             up_to <= self.issued,
@@ -104,7 +104,7 @@ impl<T> Parked<T> {
         self.waiting.len()
     }
 
-    /// Whether nothing waits.
+    /// Whether no items are parked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()

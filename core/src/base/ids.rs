@@ -19,7 +19,7 @@ pub enum IdError {
     /// Longer than [`ID_BYTES_MAX`].
     #[error("an id of {0} bytes is too long: at most {ID_BYTES_MAX}")]
     Long(usize),
-    /// `.` or `..`, which name directories.
+    /// The string is `.` or `..`, which would refer to a directory if the id were used in a path.
     #[error("'{0}' is not allowed as an id: it names a directory")]
     Directory(String),
     /// The string contains a character that is unsafe in a path or in terminal output.
@@ -115,7 +115,8 @@ string_id! {
     FrameworkId
 }
 string_id! {
-    /// An executor, unique within one framework and agent; chosen by the framework.
+    /// Identifies an executor. The framework chooses this id, which is unique within one framework
+    /// on one agent.
     ExecutorId
 }
 string_id! {
@@ -127,7 +128,7 @@ string_id! {
     OfferId
 }
 string_id! {
-    /// One run of an executor. Assigned by the agent.
+    /// Identifies the container of one run of an executor. The agent assigns this id.
     ContainerId
 }
 string_id! {
@@ -148,8 +149,8 @@ impl fmt::Display for MasterId {
     }
 }
 
-/// Identifies one status update. On the wire it is a UUID. Drawn from the sender's own random
-/// stream.
+/// Identifies one status update. On the wire it is a UUID. The sender generates it with its own
+/// random number generator.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct UpdateId(pub [u8; 16]);
 
@@ -214,7 +215,7 @@ impl fmt::Debug for OperationUuid {
 /// agent, the later one has the greater number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Peer {
-    /// Accepted by the driver.
+    /// An incoming connection that the driver accepted.
     Inbound(u64),
     /// Requested by the core with a `Connect` effect.
     Outbound(u64),

@@ -22,7 +22,7 @@ pub struct Invariant<S: ?Sized> {
     pub id: &'static str,
     /// What the invariant guarantees, in one sentence for users.
     pub why: &'static str,
-    /// What the check costs.
+    /// How expensive the check is. Callers can skip the invariants above a given cost.
     pub cost: Cost,
     /// The check. Its error describes the violation.
     pub holds: fn(&S) -> Result<(), String>,

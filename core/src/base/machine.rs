@@ -19,7 +19,8 @@ use crate::time::{Now, Time};
 pub trait Machine {
     /// What the driver passes in. Serialisable, so that every run can be recorded.
     type Input;
-    /// What the driver must do. Comparable data, never a closure or a channel.
+    /// An action that the state machine asks its driver to perform. It must be plain data that can
+    /// be compared, never a closure or a channel.
     type Effect;
 
     /// Handles one input, and pushes the effects in the order in which they must run.

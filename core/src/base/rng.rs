@@ -12,7 +12,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone, Debug)]
 pub struct Rng {
     key: [u8; 32],
-    /// Created on the first draw, because it takes 300 bytes and many streams are only forked.
+    /// The generator. It is created only when the first random number is requested, because it
+    /// takes 300 bytes and many streams are used only to fork others.
     stream: Option<Box<ChaCha8Rng>>,
 }
 
@@ -52,8 +53,8 @@ impl Rng {
         Rng { key, stream: None }
     }
 
-    /// A separate stream, which depends only on this stream's key and on `name`. Neither earlier
-    /// draws nor other forks change it.
+    /// Creates an independent random stream, which depends only on this stream's key and on `name`.
+    /// Neither the numbers that were generated earlier nor other forks affect it.
     #[must_use]
     pub fn fork(&self, name: &str) -> Rng {
         let mut child = ChaCha8Rng::from_seed(self.key);
@@ -150,13 +151,15 @@ impl SplitMix64 {
     }
 }
 
-/// Spreads the bits of a number: the first draw of [`SplitMix64`] with this seed.
+/// Scrambles the bits of `seed`: returns the first number that [`SplitMix64`] generates from this
+/// seed.
 #[must_use]
 pub const fn mix(seed: u64) -> u64 {
     SplitMix64::new(seed).draw()
 }
 
-/// FNV-1a, 64 bits: turns a stream's name into its number.
+/// Computes the 64-bit FNV-1a hash, which turns the name of a random number stream into that
+/// stream's number.
 fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)

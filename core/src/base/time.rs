@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub struct Time(u64);
 
 impl Time {
-    /// The node's epoch.
+    /// The starting point of the node's monotonic clock.
     pub const ZERO: Time = Time(0);
     /// The latest time: a deadline that never comes.
     pub const MAX: Time = Time(u64::MAX);
@@ -36,7 +36,8 @@ impl Time {
     }
 }
 
-/// Saturates: a timeout of a billion years is "never", not "at once" (MESOS-1575).
+/// The addition saturates instead of overflowing, so a huge timeout never expires instead of
+/// expiring immediately (MESOS-1575).
 impl Add<Duration> for Time {
     type Output = Time;
     fn add(self, duration: Duration) -> Time {
@@ -48,7 +49,7 @@ impl Add<Duration> for Time {
 /// The wait before a retry: `first`, doubled `times` times, but at most `most`.
 #[must_use]
 pub fn doubled(first: Duration, times: u32, most: Duration) -> Duration {
-    // Further doublings exceed any sensible `most`, and would overflow.
+    // Double at most 16 times. More doublings would exceed any sensible `most`, and could overflow.
     first.saturating_mul(1 << times.min(16)).min(most)
 }
 
@@ -60,7 +61,8 @@ pub fn doubled(first: Duration, times: u32, most: Duration) -> Duration {
 )]
 pub struct Wall(pub i64);
 
-/// When an input is handled. The driver passes it with every input.
+/// The time at which an input is handled, on both the monotonic clock and the wall clock. The
+/// driver passes it with every input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
     /// The monotonic time, for all timeouts and for ordering.

@@ -4,7 +4,7 @@ use crate::time::Time;
 use alloc::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
-/// At most one deadline for each key.
+/// A set of timers, each identified by a key. A key has at most one deadline.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "K: Deserialize<'de> + Ord"))]
 pub struct Timers<K> {

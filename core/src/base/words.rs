@@ -1,4 +1,4 @@
-//! Numbers in sentences.
+//! Helpers that phrase numbers in sentences for users.
 
 use alloc::format;
 use alloc::string::{String, ToString};

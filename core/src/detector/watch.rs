@@ -31,10 +31,11 @@ const QUESTION_TIMEOUT: Duration = Duration::from_millis(300);
 /// This adds little delay to a short outage, and causes few requests in a long one.
 const AGAIN_PART: u32 = 8;
 
-/// The shortest wait before a question is repeated.
+/// The shortest wait before the node asks another master again who the leader is.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 
-/// The longest wait before a question is repeated, and the longest wait for an answer.
+/// The maximum wait before a master is asked again who the leader is, and also the maximum wait for
+/// its answer.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// If the leader has sent nothing for this many times the tolerated delay, and another master still
@@ -64,7 +65,7 @@ pub enum Answer<'a> {
 /// master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing.
+    /// Do nothing for now.
     Wait,
     /// Close this connection, if any, and connect to another master to ask it who the leader is.
     Dial(Option<Peer>),
@@ -72,16 +73,18 @@ pub enum Step {
     Ask(Peer),
     /// Register on this connection, because its master leads.
     Adopt(Peer),
-    /// Close this connection, and connect to the leader that was named.
+    /// Close this connection, and connect to the master that the queried master has named as the
+    /// leader.
     Follow(Peer),
-    /// Close this connection, and replace the connection to the unresponsive master.
+    /// Close the given connection, which was used to query another master. Also replace the node's
+    /// connection to its current master, which is unresponsive.
     Replace(Peer),
 }
 
 /// The master that the node uses or tries to use.
 #[derive(Clone, Copy, Debug)]
 pub struct InUse<'a> {
-    /// The master's number, once it has accepted the node.
+    /// The master's id. `None` until that master has accepted this node.
     pub id: Option<MasterId>,
     /// The address at which the master was contacted.
     pub address: &'a str,
@@ -93,7 +96,7 @@ impl InUse<'_> {
     }
 }
 
-/// Watches one connection to a master.
+/// Monitors a node's connection to a master, to detect when that master has stopped responding.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LeaderWatch {
     /// How long the master may send nothing; `None` while no master is watched.
@@ -103,20 +106,24 @@ pub struct LeaderWatch {
     question: Option<(Peer, Stage)>,
     /// The address of the master that was queried last.
     asked_at: String,
-    /// How many questions were sent since the master in use last sent anything.
+    /// How many times the node has asked other masters who leads, since the last message from the
+    /// master that it is connected to.
     asked: u32,
-    /// How often the node has abandoned an unresponsive master since a master last accepted it.
+    /// How many times this node has abandoned an unresponsive master since a master last accepted
+    /// the node. Each time doubles the wait for the next master's response, up to a limit.
     moves: u32,
 }
 
 impl LeaderWatch {
-    /// The node starts to wait for a master to accept it.
+    /// Starts the timeout within which a master must accept this node. The timeout doubles, up to a
+    /// limit, with each unresponsive master that the node has abandoned.
     pub fn expect_answer(&mut self, now: Time) {
         let doubled = 1_u32 << self.moves.min(8);
         self.watch(now, ANSWER_TOLERANCE.saturating_mul(doubled));
     }
 
-    /// The leader has announced that it sends the next `Alive` within `interval`.
+    /// Starts to wait for the leader's next `Alive` message, which the leader has promised to send
+    /// within `interval`.
     pub fn expect_alive(&mut self, now: Time, interval: Duration) {
         self.watch(now, interval.saturating_add(STALL_TOLERANCE));
     }
@@ -129,15 +136,16 @@ impl LeaderWatch {
         }
     }
 
-    /// The leader accepted the node. Nothing is watched until the leader announces an `Alive`.
+    /// Call this when the leader has accepted the node. It clears the timeout, which is set again
+    /// only when the leader announces its next `Alive` message.
     pub fn on_accepted(&mut self) {
         self.moves = 0;
         self.tolerance = None;
         self.due = None;
     }
 
-    /// The master in use sent something. If another master was being asked, returns that
-    /// connection, which the owner must close.
+    /// Handles a message from the master that the node is using. If another master was being asked
+    /// who the leader is, returns the connection to that other master, which the caller must close.
     #[must_use]
     pub fn on_message(&mut self, now: Time) -> Option<Peer> {
         self.heard = now;
@@ -146,8 +154,8 @@ impl LeaderWatch {
         self.question.take().map(|(peer, _)| peer)
     }
 
-    /// No master is in use any more. If another master was being asked, returns that connection,
-    /// which the owner must close.
+    /// Stops watching, because the node no longer uses any master. If a query to another master is
+    /// in progress, returns its connection, which the caller must close.
     #[must_use]
     pub fn stop(&mut self) -> Option<Peer> {
         self.tolerance = None;
@@ -201,7 +209,8 @@ impl LeaderWatch {
         self.due = Some(now + wait.clamp(WAIT_MIN, WAIT_MAX));
     }
 
-    /// The owner opens a connection to another master, to ask it who leads.
+    /// Call this when the node that owns this watch opens a connection to another master, to ask it
+    /// who leads.
     pub fn dialled(&mut self, now: Time, peer: Peer, address: &str) {
         assert!(self.question.is_none(), "one question at a time");
         address.clone_into(&mut self.asked_at);
@@ -232,7 +241,8 @@ impl LeaderWatch {
         self.ask_again(now);
     }
 
-    /// Another master answered.
+    /// Handles the answer of another master that was asked who the leader is, and returns what to
+    /// do next.
     pub fn on_answer(&mut self, now: Time, answer: Answer<'_>, in_use: InUse<'_>) -> Step {
         let Some((peer, stage)) = &mut self.question else {
             return Step::Wait;

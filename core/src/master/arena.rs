@@ -7,7 +7,7 @@ use core::fmt;
 use core::marker::PhantomData;
 use serde::{Deserialize, Serialize};
 
-/// Identifies an agent within the process.
+/// An in-memory handle for an agent, used in place of its id. It is valid only within this process.
 pub type AgentIndex = Index<AgentId>;
 /// Identifies a framework within the process.
 pub type FrameworkIndex = Index<FrameworkId>;
@@ -207,7 +207,8 @@ impl<Id, V: Default> Default for Table<Id, V> {
 }
 
 impl<Id, V: Default> Table<Id, V> {
-    /// The value of an item, to be changed.
+    /// Returns a mutable reference to the value for the item at `index`. If the item has no value
+    /// yet, it gets the default.
     pub fn row(&mut self, index: Index<Id>) -> &mut V {
         let slot = index.slot as usize;
         if self.rows.len() <= slot {

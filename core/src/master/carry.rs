@@ -22,7 +22,8 @@ use core::mem;
 /// The maximum number of rounds in which the state machines exchange effects after one input.
 const SETTLE_ROUNDS_MAX: usize = 64;
 
-/// Whether the message accepts a scheduler's connection, as a subscription or as an instance.
+/// Whether the message tells a scheduler that its connection was accepted: either as a
+/// subscription, or as an instance of a replicated scheduler.
 fn accepts(message: &ToScheduler) -> bool {
     match message {
         ToScheduler::Replicated(message) => {
@@ -36,7 +37,8 @@ fn accepts(message: &ToScheduler) -> bool {
 }
 
 impl MasterNode {
-    /// Passes effects between the state machines until none is left.
+    /// Passes effects between the master's state machines (the log, the registrar and the leader)
+    /// until no effects are pending.
     pub(super) fn settle(&mut self, out: &mut Out<'_>) {
         for _ in 0..SETTLE_ROUNDS_MAX {
             if self.log_fx.is_empty() && self.registrar_fx.is_empty() && self.leading_fx.is_empty()
@@ -208,7 +210,8 @@ impl MasterNode {
             .collect()
     }
 
-    /// Publishes the masters and their addresses after either has changed.
+    /// Emits the current list of masters and their addresses as an `Effect::Membership`. Call this
+    /// after the membership or an address has changed.
     pub(super) fn push_links(&mut self, out: &mut Out<'_>) {
         let links = self.addresses.links(self.log.membership());
         let members = self.members();
@@ -230,7 +233,7 @@ impl MasterNode {
         }
     }
 
-    /// A master with its current address.
+    /// Looks up the master `id` in the log's membership, and returns it with its current address.
     fn find(&self, id: MasterId) -> Option<MasterInfo> {
         let links = self.addresses.links(self.log.membership());
         links.iter().find(|master| master.id == id).cloned()

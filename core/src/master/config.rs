@@ -38,7 +38,8 @@ pub enum ConfigError {
     /// A batch is too small for the largest single operation.
     #[error("registry.batch_bytes_max is {0}: at least {BATCH_BYTES_MIN} are needed")]
     BatchSmall(usize),
-    /// A batch of operations does not fit a record of the log.
+    /// The configured size of a batch of operations is too large for a batch to fit into one record
+    /// of the log.
     #[error(
         "registry.batch_bytes_max ({batch}) must be below half of log.value_bytes_max ({value})"
     )]

@@ -21,24 +21,24 @@ pub enum Effect {
     },
     /// Send a message to an agent.
     ToAgent {
-        /// The connection.
+        /// The connection to the agent that receives the message.
         peer: Peer,
         /// The message.
         message: agent::ToAgent,
     },
     /// Send a message to a scheduler.
     ToScheduler {
-        /// The connection.
+        /// The connection to the scheduler on which the message is sent.
         peer: Peer,
-        /// The message.
+        /// The message to send to the scheduler.
         message: scheduler::ToScheduler,
     },
     /// Close a connection that is no longer needed. No `Disconnected` follows.
     Close {
-        /// The connection.
+        /// The connection to close.
         peer: Peer,
     },
-    /// Write to disk, and send `Persisted` once it is durable.
+    /// Write to disk. The driver must answer with the input `Persisted` once the write is durable.
     Persist {
         /// The lane to write to.
         lane: log::Lane,
@@ -72,7 +72,7 @@ pub enum Effect {
     /// [`Input::SnapshotEncoded`](super::Input::SnapshotEncoded). The master requests no other
     /// snapshot until it has received that input.
     EncodeSnapshot {
-        /// The last position of the log that the registry contains.
+        /// The position of the last log entry that was applied to `registry`.
         through: log::Position,
         /// The registry.
         registry: Frozen,

@@ -53,15 +53,16 @@ impl History {
         }
     }
 
-    /// Call this after a snapshot has replaced the registry.
+    /// Drops the descriptions of agents that the registry no longer lists as gone. Call this after
+    /// a snapshot has replaced the registry.
     pub(super) fn after_snapshot(&mut self, registry: &Registry) {
         self.gone.retain(|id, _| registry.gone().contains_key(id));
     }
 }
 
 impl MasterNode {
-    /// The last description of a gone agent. `None` if this master has started from a snapshot that
-    /// was taken after the agent was marked.
+    /// The last known description of an agent that was marked gone. `None` if this master started
+    /// from a snapshot that was taken after the agent was marked gone.
     #[must_use]
     pub fn gone_agent(&self, id: &AgentId) -> Option<&Arc<AgentInfo>> {
         self.history.gone.get(id)

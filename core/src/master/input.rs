@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 /// The inputs of a master.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// The deadline has passed.
+    /// The time for which the master requested its next tick has been reached.
     Tick,
     /// A message from another master. It may arrive late, twice or never.
     FromMaster {
         /// The sender.
         from: MasterId,
-        /// The message.
+        /// The log message that the other master sent.
         message: log::Message,
     },
     /// The connection to another master broke. If that master is the leader, this master suspects
@@ -29,9 +29,9 @@ pub enum Input {
     },
     /// Another master connected and sent its address.
     MasterAt(MasterInfo),
-    /// A request to change the masters. It is answered at once by
-    /// [`Effect::MastersChange`](super::Effect::MastersChange), and must be repeated until the
-    /// answer is final.
+    /// A request to add or remove a master. It is answered immediately with
+    /// [`Effect::MastersChange`](super::Effect::MastersChange), and the caller must repeat it until
+    /// the answer is final.
     ChangeMasters {
         /// Identifies the request in the answer.
         token: u64,
@@ -40,7 +40,7 @@ pub enum Input {
     },
     /// A message from an agent.
     FromAgent {
-        /// The connection.
+        /// The connection on which the agent's message arrived.
         peer: Peer,
         /// The message.
         message: agent::ToMaster,
@@ -49,15 +49,15 @@ pub enum Input {
     FromScheduler {
         /// The connection.
         peer: Peer,
-        /// The message.
+        /// The message that the scheduler sent.
         message: scheduler::ToMaster,
     },
     /// The connection to an agent or a scheduler broke.
     Disconnected {
-        /// The connection.
+        /// The connection that was lost.
         peer: Peer,
     },
-    /// Writes are durable.
+    /// Reports that the disk writes of one lane, up to and including `up_to`, are now durable.
     Persisted {
         /// The lane of the writes.
         lane: log::Lane,
@@ -74,7 +74,7 @@ pub enum Input {
     },
     /// The result of an [`Effect::EncodeSnapshot`](super::Effect::EncodeSnapshot).
     SnapshotEncoded {
-        /// The value of the same field in the effect.
+        /// The last log position that the snapshot covers, copied from the `EncodeSnapshot` effect.
         through: log::Position,
         /// The encoded registry.
         #[serde(with = "crate::wire::bytes")]
@@ -82,7 +82,7 @@ pub enum Input {
     },
     /// An [`Effect::CheckListening`](super::Effect::CheckListening) has failed.
     NotListening {
-        /// The value of the same field in the effect.
+        /// The address that could not be reached, copied from the effect.
         address: String,
     },
     /// A message from an authenticated scheduler. In contrast, [`Input::FromScheduler`] has all
@@ -97,7 +97,7 @@ pub enum Input {
     },
     /// The permissions of a scheduler's principal have changed.
     RightsChanged {
-        /// The connection.
+        /// The connection of the scheduler whose permissions have changed.
         peer: Peer,
         /// The principal and its new permissions.
         subscriber: Arc<Subscriber>,

@@ -17,8 +17,9 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::mem;
 
-/// Messages are queued while the registry records a new leader. Afterwards, this many of them are
-/// handled with each input.
+/// The maximum number of queued messages that are handled along with each input. Messages are
+/// queued while the registry records a new leader, and are handled in portions of this size
+/// afterwards.
 const HELD_PER_INPUT: usize = 512;
 
 impl MasterNode {
@@ -71,7 +72,8 @@ impl MasterNode {
             registrar,
             held,
         } = *recording;
-        // Each leadership needs its own random stream, because ids are drawn from it.
+        // Fork a separate random number generator for each ballot. The leader generates ids from
+        // it, and these must not repeat those of an earlier leadership.
         let rng = self.rng.fork(&format!("{ballot}"));
         let me = self.me();
         let registry = &self.registry;
@@ -105,8 +107,9 @@ impl MasterNode {
         self.work_off_held(out.now);
     }
 
-    /// Handles the next messages that arrived while this leader was being recorded. There may be
-    /// one from every agent; handling all at once would delay the leader's heartbeats.
+    /// Handles the next batch of the messages that were queued while the registry was storing this
+    /// master as the leader. The queue may contain a message from every agent, so handling all of
+    /// them at once would delay the leader's heartbeats.
     pub(super) fn work_off_held(&mut self, now: Now) {
         let MasterState::Leading(serving) = &mut self.state else {
             return;

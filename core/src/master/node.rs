@@ -29,7 +29,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// One master.
+/// The state machine of one master: its replica of the log, the registry, and its state as a leader
+/// or follower.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MasterNode {
     pub(super) config: Config,
@@ -81,8 +82,8 @@ impl MasterNode {
     }
 
     /// Creates a master from the contents of its disk. `config` must have passed
-    /// [`Config::validate`]. `rng` must produce other numbers at each start, because ids are drawn
-    /// from it.
+    /// [`Config::validate`]. `rng` must produce different numbers at each start, because ids are
+    /// generated from it.
     #[must_use]
     pub fn recover(
         config: Config,
@@ -136,7 +137,8 @@ impl MasterNode {
         }
     }
 
-    /// Replaces the [`Direct`](super::Direct) decoder, for recording or replaying.
+    /// Makes the master decode opaque bytes with `opaque` instead of [`Direct`](super::Direct), so
+    /// that the results can be recorded or replayed.
     pub fn read_opaque_bytes_with(&mut self, opaque: &'static dyn Opaque) {
         self.registry.reader = Reader(opaque);
         self.log.digest_with(Reader(opaque));
@@ -415,8 +417,8 @@ impl Machine for MasterNode {
 
     fn handle(&mut self, now: Now, input: Input, fx: &mut Outbox<Effect>) {
         let out = &mut Out { now, fx };
-        // A master that was suspended may no longer be the leader. So check for an expired lease
-        // before handling this input, or messages that are held.
+        // A master whose process was suspended may no longer be the leader. So check whether its
+        // lease has expired before handling this input or any messages that were queued earlier.
         if self.log.deadline().is_some_and(|due| due <= now.mono) {
             self.feed_log(now, log::Input::Tick);
             self.settle(out);

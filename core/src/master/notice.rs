@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 /// them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Notice {
-    /// An event of the log.
+    /// A notice that comes from the replicated log.
     Log(log::Notice),
     /// An event of the leader, about agents, frameworks, offers and tasks.
     Cluster(leading::Notice),
     /// The leader that this master follows has changed.
     LeaderChanged {
-        /// `None` while no leader is known.
+        /// The new leader; `None` while no leader is known.
         leader: Option<MasterId>,
     },
     /// This master was elected. It now records itself as the leader in the registry.
@@ -26,7 +26,8 @@ pub enum Notice {
         /// The ballot of this leadership.
         ballot: Ballot,
     },
-    /// This master is recorded as the leader and starts to serve.
+    /// The registry has recorded this master as the leader, and the master is now ready for
+    /// requests.
     Leading {
         /// The ballot of this leadership.
         ballot: Ballot,
@@ -42,7 +43,8 @@ pub enum Notice {
         /// The reason.
         why: log::Demotion,
     },
-    /// The registrar ended; the master steps down.
+    /// The registrar, which stores the leader's changes to the registry, has stopped working, so
+    /// this master gives up its leadership.
     RegistrarEnded {
         /// The reason.
         why: Ending,
@@ -68,14 +70,14 @@ pub enum Notice {
     TakingOver {
         /// The leader that is being replaced.
         leader: MasterId,
-        /// How many agents reach this master and not the leader.
+        /// How many agents can reach this master, but cannot reach the leader.
         stranded: u32,
     },
     /// This master's leadership ends, because many agents reach only another master.
     HandedOver {
         /// The master that takes over.
         to: MasterId,
-        /// How many agents reach that master and not this one.
+        /// How many agents can reach the master that takes over, but cannot reach this master.
         stranded: u32,
     },
 }
@@ -88,7 +90,7 @@ fn agents_reach(count: u32) -> String {
     }
 }
 
-/// One line of a timeline, without the time.
+/// Formats the notice as one line of a timeline, without a timestamp.
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

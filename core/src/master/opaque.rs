@@ -1,7 +1,8 @@
-//! The few places where a master computes something from opaque bytes.
+//! The few places where a master computes a result from opaque bytes.
 //!
-//! A flight recording has placeholders instead of these bytes. So the recorder stores each result,
-//! and a replay returns the stored result. The launch reader is the only other such place.
+//! A flight recording contains placeholders instead of these bytes, so a replay cannot repeat the
+//! computation. The recorder therefore stores each result, and a replay returns the stored result.
+//! Outside this module, only the launch reader computes results from such bytes.
 
 use crate::log::{self, Action};
 use crate::message::replicated::Transaction;
@@ -30,9 +31,11 @@ impl OpaqueError {
     }
 }
 
-/// Computes results from opaque bytes. Errors carry the decoder's message.
+/// Encodes and decodes the bytes that the master otherwise treats as opaque: log records, snapshots
+/// and schedulers' transactions. Errors contain the decoder's message.
 pub trait Opaque: Sync {
-    /// The bytes that the log stores for a batch that this master has encoded.
+    /// Returns the bytes to store in the log for `encoded`, a batch of registry operations that
+    /// this master has encoded.
     fn record(&self, encoded: Arc<[u8]>) -> Arc<[u8]>;
 
     /// Decodes a record of the log.
@@ -48,7 +51,8 @@ pub trait Opaque: Sync {
     fn digest(&self, before: u64, action: &Action) -> u64;
 }
 
-/// Computes the results from the bytes, and does nothing else.
+/// The plain implementation of `Opaque`: it computes each result directly from the given bytes,
+/// without side effects.
 #[derive(Clone, Copy, Debug)]
 pub struct Direct;
 

@@ -1,4 +1,5 @@
-//! Where the parts of a master put their output: effects for the driver.
+//! The context that the parts of a master receive with each input: the current time, and the outbox
+//! for the effects that the master's driver executes.
 
 use super::effect::Effect;
 use super::notice::Notice;

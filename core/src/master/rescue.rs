@@ -22,7 +22,7 @@ pub enum RescueError {
 /// The registry, as far as it can be read from one master's disk.
 #[derive(Clone, Debug)]
 pub struct Rescued {
-    /// The registry itself.
+    /// The registry that was reconstructed from the disk.
     pub registry: Registry,
     /// The log position of the last record that was applied to this registry.
     pub through: Position,

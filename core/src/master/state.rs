@@ -24,7 +24,7 @@ pub(super) enum MasterState {
     Leading(Box<Serving>),
     /// This master no longer acts as the leader, and has requested the log to end its leadership.
     SteppingDown {
-        /// The ballot that it led with.
+        /// The ballot under which this master was the leader.
         ballot: Ballot,
     },
 }
@@ -34,13 +34,14 @@ pub(super) enum MasterState {
 pub(super) struct Recording {
     pub(super) ballot: Ballot,
     pub(super) registrar: Registrar,
-    /// Inputs of agents, schedulers and operators that have arrived since the election, in order.
-    /// They are handled once the registry records this master as the leader. There is at most one
-    /// `Disconnected` for each connection.
+    /// Inputs from agents, schedulers and operators that have arrived since the election, in order
+    /// of arrival. They are handled once the registry records this master as the leader. The list
+    /// has at most one `Disconnected` input per connection.
     pub(super) held: Vec<leading::Input>,
 }
 
-/// The state of a leader that is recorded, and serves agents and frameworks.
+/// The state of a master that the registry has recorded as the leader, and that handles agents and
+/// frameworks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Serving {
     pub(super) registrar: Registrar,
@@ -55,8 +56,8 @@ pub(super) struct Serving {
 }
 
 impl Serving {
-    /// Passes an input to the leader's state machine. If held inputs are left, it waits behind
-    /// them.
+    /// Passes an input to the leader's state machine. If earlier inputs are still queued in `held`,
+    /// the input is queued behind them instead.
     pub(super) fn handle(
         &mut self,
         now: Now,
@@ -71,7 +72,8 @@ impl Serving {
         }
     }
 
-    /// Passes an input to the leader's state machine, ahead of held inputs.
+    /// Passes an input to the leader's state machine immediately, ahead of any inputs that are
+    /// queued in `held`.
     pub(super) fn handle_now(
         &mut self,
         now: Now,

@@ -16,7 +16,7 @@ pub type LaunchReader = fn(&TaskInfo, Option<&ExecutorInfo>, &str) -> Result<Lau
 /// no registry, so they recognise the tasks of apps and jobs by the first two prefixes.
 const INSTANCE_PREFIXES: [&str; 3] = ["service/", "cron/", "scheduler/"];
 
-/// DNS truncates longer labels.
+/// The maximum length of one label of a DNS name. Longer labels are truncated.
 const DNS_LABEL_BYTES_MAX: usize = 63;
 
 /// A scheduler that the driver has authenticated.
@@ -26,14 +26,15 @@ pub struct Subscriber {
     pub principal: String,
     /// The principal's permissions.
     pub rights: Arc<Rights>,
-    /// If the scheduler's certificate names a replicated scheduler: that name. It may not run an
-    /// instance of any other replicated scheduler.
+    /// The name of the replicated scheduler that the subscriber's certificate was issued for, if
+    /// any. The subscriber may then not act as an instance of any other replicated scheduler.
     pub scheduler: Option<String>,
 }
 
 impl Subscriber {
-    /// The elected instance of the replicated scheduler `name`. The framework belongs to that name,
-    /// because the instances may have different credentials.
+    /// Creates the subscriber for the elected instance of the replicated scheduler `name`. Its
+    /// principal, which owns the framework, is derived from `name`, because the instances may have
+    /// different credentials.
     pub(super) fn elected(name: &str, rights: Arc<Rights>) -> Subscriber {
         let has_prefix = INSTANCE_PREFIXES[..2]
             .iter()

@@ -1,18 +1,18 @@
-//! Amounts of resources, of machines and of tasks.
+//! Types for the amounts of resources that machines have and that tasks use.
 
 use super::free::{Capacity, Free};
 use super::shape::Shape;
 use core::fmt;
 use core::ops::{AddAssign, Index, IndexMut, SubAssign};
 
-/// A resource that can run out.
+/// A kind of resource of which a machine has a limited amount, such as CPU or memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Dimension {
     /// CPU, in thousandths of a CPU.
     Cpu,
-    /// Measured in MiB.
+    /// Memory, in MiB.
     Memory,
-    /// Measured in MiB.
+    /// Disk space, in MiB.
     Disk,
     /// The number of ports.
     Ports,
@@ -68,7 +68,7 @@ impl fmt::Display for Dimension {
 /// An amount of each resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Amounts {
-    /// Thousandths of a cpu.
+    /// The CPU amount, in thousandths of a CPU.
     pub cpu_milli: i64,
     /// MiB of memory.
     pub memory_mib: i64,

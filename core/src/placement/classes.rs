@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 /// do not count for fragmentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Class {
-    /// Thousandths of a cpu.
+    /// The CPU request of a task in this class, in thousandths of a CPU.
     pub cpu_milli: i64,
-    /// Thousandths of each GPU.
+    /// How much a task needs of each of its GPUs, in thousandths of a GPU.
     pub gpu_milli: i32,
-    /// The number of GPUs.
+    /// The number of GPUs that each task of this class uses.
     pub gpus: u32,
     /// The GPU models that the tasks may use.
     pub models: Models,
@@ -23,7 +23,8 @@ pub struct Class {
 }
 
 impl Class {
-    /// The shape of a task of this class that needs no memory, disk or ports.
+    /// Returns a task shape with the CPU and GPU requirements of this class, and without memory,
+    /// disk or ports.
     #[must_use]
     pub fn shape(&self) -> Shape {
         Shape {

@@ -9,7 +9,7 @@ use super::free::{Capacity, GPUS_MAX};
 use super::shape::{Shape, WHOLE_GPU_MILLI};
 use crate::resources::{CPUS, DENSE, DISK, GPUS, MEM, Quantities, Resources, Value};
 
-/// The lists count scalar resources, such as memory, in thousandths.
+/// `Resources` and `Quantities` store scalar amounts, such as memory, in thousandths of a unit.
 const MILLI: i64 = 1000;
 /// Larger amounts are reduced to this one, so that sums over a machine's tasks never overflow.
 const AMOUNT_MAX: i64 = 1 << 40;

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of GPUs of a machine.
 pub const GPUS_MAX: usize = 16;
 
-/// The resources of a machine: what is free on it without tasks.
+/// The total resources of a machine, which are all free when it runs no tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capacity {
-    /// Thousandths of a cpu.
+    /// The machine's CPUs, in thousandths of a CPU.
     pub cpu_milli: i64,
-    /// MiB of memory.
+    /// The machine's memory, in MiB.
     pub memory_mib: i64,
     /// MiB of disk.
     pub disk_mib: i64,
@@ -62,14 +62,14 @@ impl Kinds {
     }
 }
 
-/// What is free on a machine.
+/// The amount of each resource that is still free on a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Free {
-    /// Thousandths of a cpu.
+    /// The free CPU capacity, in thousandths of a CPU.
     pub cpu_milli: i64,
     /// MiB of memory.
     pub memory_mib: i64,
-    /// MiB of disk.
+    /// The free disk space, in MiB.
     pub disk_mib: i64,
     /// The number of free ports.
     pub ports: i64,
@@ -79,7 +79,7 @@ pub struct Free {
     pub model: Models,
     devices: [i32; GPUS_MAX],
     count: u8,
-    /// The GPU tasks on the machine, by kind.
+    /// The number of GPU tasks of each kind that run on the machine.
     pub kinds: Kinds,
 }
 
@@ -173,7 +173,7 @@ impl Free {
         }
     }
 
-    /// Adds what a task used, once it has ended.
+    /// Adds the resources of a task that has exited back to the machine's free resources.
     pub fn give_back(&mut self, shape: &Shape, devices: Devices) {
         self.change(shape, devices, -1);
         if let Some(kind) = Kinds::of(shape) {

@@ -7,17 +7,17 @@ use alloc::vec::Vec;
 /// The resource that limits how many more tasks of a shape fit on a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lacks {
-    /// Cpus.
+    /// The machine's free CPUs are the limit.
     Cpu,
-    /// Memory.
+    /// The machine runs out of memory first.
     Memory,
-    /// Disk.
+    /// Disk space is the resource that runs out.
     Disk,
-    /// Ports.
+    /// The machine has too few free ports.
     Ports,
-    /// GPUs with enough free capacity.
+    /// The machine lacks GPUs with enough free capacity for another task.
     Gpu,
-    /// GPUs of a suitable model.
+    /// The machine has no GPUs of a model that the task accepts.
     Model,
 }
 

@@ -24,16 +24,18 @@ pub struct Measure {
     by_model: BTreeMap<Models, OfModel>,
 }
 
-/// The classes, prepared for machines whose GPUs are of one model.
+/// The task classes, arranged for measuring fragmentation on machines that have one particular GPU
+/// model.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct OfModel {
     /// The number of tasks in classes that need no GPU or may not use this model.
     never_fitting: i64,
-    /// The other classes, grouped by how much of each GPU their tasks need.
+    /// The classes whose tasks need GPUs and may use this model, grouped by how much of each GPU
+    /// their tasks need.
     levels: Vec<Level>,
 }
 
-/// Classes that need the same amount of each GPU.
+/// The classes of tasks that all need the same share of each GPU that they use.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Level {
     gpu_milli: i32,
@@ -43,7 +45,8 @@ struct Level {
 }
 
 impl Measure {
-    /// Prepares the measure for these classes on machines with these GPU models.
+    /// Prepares the fragmentation measure for these task classes, on machines with these GPU
+    /// models.
     pub fn new(classes: &[Class], models: impl IntoIterator<Item = Models>) -> Measure {
         let mut by_model = BTreeMap::new();
         for model in models {
@@ -58,7 +61,7 @@ impl Measure {
         }
     }
 
-    /// The typical classes.
+    /// The classes of typical tasks against which fragmentation is measured.
     #[must_use]
     pub fn classes(&self) -> &[Class] {
         &self.classes

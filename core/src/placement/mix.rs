@@ -47,13 +47,13 @@ impl Mix {
         }
     }
 
-    /// The number of tasks.
+    /// The total number of tasks in the mix, over all shapes.
     #[must_use]
     pub fn total(&self) -> i64 {
         self.total
     }
 
-    /// How often a task was added or removed so far.
+    /// How many times a task has been added to or removed from the mix.
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.changes

@@ -1,4 +1,5 @@
-//! What is idle in a live cluster, and how much of it typical tasks can use.
+//! Computes which resources of a live cluster are idle, and how much of them tasks of typical sizes
+//! can use.
 
 use super::amounts::Amounts;
 use super::classes::Class;
@@ -15,7 +16,7 @@ pub const SHAPES_MAX: usize = 10;
 /// For tasks of one shape, how many more fit into the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
-    /// The shape.
+    /// The resources that each of these tasks requires.
     pub shape: Shape,
     /// The number of running tasks with this shape.
     pub tasks: i64,
@@ -65,7 +66,8 @@ impl Outlook {
             let mut stranded = !outlook.rooms.is_empty();
             for room in &mut outlook.rooms {
                 let (fits, _) = on_machine(free, &room.shape);
-                // A shape without requirements fits `i64::MAX` times on each machine.
+                // Use a saturating sum, because a shape that requests no resources fits `i64::MAX`
+                // times on each machine.
                 room.fits = room.fits.saturating_add(fits);
                 stranded &= fits == 0;
             }

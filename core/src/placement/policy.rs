@@ -24,7 +24,7 @@ pub(super) const QUANTUM_MILLI: i64 = 40;
 
 const WHOLE_GPU: f64 = WHOLE_GPU_MILLI as f64;
 
-/// How machines are chosen.
+/// A strategy for choosing the machine on which a task is placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, VariantArray, IntoStaticStr)]
 pub enum Policy {
     /// A random machine on which the task fits. The caller makes the random choice: the score is
@@ -48,7 +48,8 @@ pub enum Policy {
     /// scheduler.
     #[strum(to_string = "FGD")]
     Fgd,
-    /// Like [`Policy::Fgd`], but the growth of the fragment is compared exactly.
+    /// Like [`Policy::Fgd`], but compares the growth of unusable GPU capacity exactly, without
+    /// rounding.
     #[strum(to_string = "FGDx")]
     FgdX,
     /// Like [`Policy::Fgd`], but the growth of the fragment is rounded to steps of 40 thousandths
@@ -204,7 +205,7 @@ impl fmt::Display for Policy {
     }
 }
 
-/// There is no policy of this name.
+/// The error for a placement policy name that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("there is no policy '{given}': use one of {names}")]
 pub struct UnknownPolicy {

@@ -36,8 +36,8 @@ impl Policy {
             Policy::BestFit => Rank(left, free.memory_mib, 0),
             Policy::WorstFit => Rank(-left, -free.memory_mib, 0),
             Policy::FgdQ40 => {
-                // Scores are rounded to multiples of this quantum. Machines with equal results keep
-                // their order.
+                // Round scores down to multiples of `quantum`, so that machines with similar scores
+                // get the same rank and stay in their original order.
                 let quantum = STEPS as i64 * QUANTUM_MILLI * typical.count.max(1);
                 let (fitting, score) = mean_score(Policy::FgdX, free, typical);
                 Rank(fitting, -score.div_euclid(quantum), 0)

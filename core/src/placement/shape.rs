@@ -4,7 +4,7 @@ use crate::words::counted;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// Thousandths in a whole GPU.
+/// The number of thousandths in one whole GPU, since GPU amounts are counted in thousandths.
 pub const WHOLE_GPU_MILLI: i32 = 1000;
 
 /// A set of GPU models, with one bit for each model in the cluster. For a task, the empty set means
@@ -15,7 +15,8 @@ pub const WHOLE_GPU_MILLI: i32 = 1000;
 pub struct Models(pub u64);
 
 impl Models {
-    /// Whether a task that may use these models runs on a machine with GPUs of `model`.
+    /// Whether a task that accepts the GPU models in `self` may run on a machine with GPUs of
+    /// `model`. An empty set accepts every model.
     #[must_use]
     pub fn allow(self, model: Models) -> bool {
         self.0 == 0 || self.0 & model.0 != 0
@@ -27,11 +28,11 @@ impl Models {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Shape {
-    /// Thousandths of a cpu.
+    /// The CPUs that the task requests, in thousandths of a CPU.
     pub cpu_milli: i64,
     /// MiB of memory.
     pub memory_mib: i64,
-    /// MiB of disk.
+    /// The disk space that the task needs, in MiB.
     pub disk_mib: i64,
     /// How many ports the task needs, whatever their numbers.
     pub ports: i64,

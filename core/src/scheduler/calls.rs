@@ -1,5 +1,5 @@
-//! Calls to the master: they wait until earlier writes are durable, and are dropped while the
-//! scheduler is not subscribed. Also the framework's shutdown.
+//! Sends the scheduler's calls to the master, and shuts the framework down. A call waits until all
+//! earlier writes are durable, and is dropped if the scheduler is not subscribed.
 
 use super::driver::{Link, Outgoing, Stopping};
 use super::reconcile::Question;

@@ -5,11 +5,11 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// An invalid setting, which was not applied.
+/// The error for an invalid setting in a scheduler's configuration. The setting was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{field}: {why}")]
 pub struct ConfigError {
-    /// The field's name.
+    /// The name of the invalid field.
     pub field: &'static str,
     /// What is wrong, and which values are valid.
     pub why: String,
@@ -32,7 +32,7 @@ pub(crate) fn positive(field: &'static str, value: Duration) -> Result<(), Confi
     Ok(())
 }
 
-/// Rejects a lower bound above its upper bound.
+/// Returns an error for `field` if `high`, the longest wait, is shorter than `low`, the first wait.
 pub(crate) fn ordered(
     field: &'static str,
     low: Duration,

@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// What the driver has done since the process started.
+/// Counts what the scheduler driver has done since the process started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
     /// Subscriptions that a master accepted.
@@ -43,9 +43,10 @@ pub struct Counters {
 pub(super) enum Link {
     /// Not connected. The next attempt to connect starts at `until`.
     Waiting { until: Time },
-    /// Opening a connection.
+    /// The driver is opening a connection to a master.
     Connecting { peer: Peer, until: Time },
-    /// Connected for an instance of a replicated scheduler, which subscribes only if it leads.
+    /// Connected, but not subscribed. Only an instance of a replicated scheduler is in this state,
+    /// because it subscribes only if it is elected as the leader.
     Open { peer: Peer },
     /// Waiting for the answer to this SUBSCRIBE.
     Subscribing {
@@ -53,7 +54,8 @@ pub(super) enum Link {
         call: CallId,
         until: Time,
     },
-    /// Subscribed. If nothing arrives before `until`, the connection counts as broken.
+    /// The scheduler is subscribed. If no message arrives from the master before `until`, the
+    /// driver treats the connection as broken.
     Subscribed {
         peer: Peer,
         heartbeat: Duration,
@@ -72,7 +74,7 @@ pub(super) struct Outgoing {
     pub(super) call: Call,
 }
 
-/// The framework is shutting down.
+/// The state of a framework's shutdown that is in progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Stopping {
     pub(super) teardown: bool,
@@ -180,7 +182,7 @@ impl SchedulerDriver {
         matches!(self.link, Link::Subscribed { .. })
     }
 
-    /// Whether the driver has ended.
+    /// Whether the driver has stopped permanently.
     #[must_use]
     pub fn is_ended(&self) -> bool {
         matches!(self.link, Link::Ended)
@@ -258,7 +260,7 @@ impl SchedulerDriver {
             Link::Subscribed { until, .. } if until <= cx.now.mono => {
                 self.lose(LinkEnd::Silent, cx);
             }
-            // Nothing is due.
+            // No deadline has been reached, so there is nothing to do.
             Link::Waiting { .. }
             | Link::Connecting { .. }
             | Link::Open { .. }
@@ -274,7 +276,7 @@ impl SchedulerDriver {
         self.detector.begin_with_first();
     }
 
-    /// An id for a new connection.
+    /// Allocates an unused id for a new outbound connection to a master.
     pub(super) fn next_peer(&mut self) -> Peer {
         let peer = Peer::Outbound(self.peers);
         self.peers += 1;
@@ -307,7 +309,8 @@ impl SchedulerDriver {
         }
     }
 
-    /// Begins to use an open connection.
+    /// Starts to use a newly opened connection to a master. A replica of a replicated scheduler
+    /// only marks the connection as open; any other scheduler subscribes immediately.
     pub(super) fn begin(&mut self, peer: Peer, cx: &mut Context<'_>) {
         if self.is_instance {
             self.watch.expect_answer(cx.now.mono);
@@ -358,7 +361,8 @@ impl SchedulerDriver {
         }
     }
 
-    /// A connection broke. Does nothing if the driver no longer uses it.
+    /// Handles a broken connection to `peer`. Does nothing if the driver no longer uses that
+    /// connection.
     pub(super) fn on_disconnected(&mut self, peer: Peer, cx: &mut Context<'_>) {
         if self.watch.asks(peer) {
             return self.watch.on_disconnected(cx.now.mono);

@@ -22,22 +22,22 @@ pub enum Effect {
     Connect {
         /// Identifies the new connection.
         peer: Peer,
-        /// `host:port`.
+        /// The address to connect to, as `host:port`.
         address: String,
     },
     /// Close a connection.
     Close {
-        /// The connection.
+        /// The connection to close.
         peer: Peer,
     },
     /// Send a call to the master.
     ToMaster {
-        /// The connection.
+        /// The connection on which to send the message.
         peer: Peer,
         /// The message.
         message: scheduler::ToMaster,
     },
-    /// Make a record durable, and report `Persisted` then.
+    /// Write a record to disk, and report `Persisted` once it is durable.
     Persist {
         /// The number of the write.
         sequence: WriteSequence,

@@ -11,7 +11,7 @@ pub enum Input {
     Tick,
     /// A connection that the node requested is open.
     Connected {
-        /// The connection.
+        /// The connection that has opened.
         peer: Peer,
     },
     /// A connection broke, or could not be opened.
@@ -21,12 +21,12 @@ pub enum Input {
     },
     /// A message from the master.
     FromMaster {
-        /// The connection.
+        /// The connection on which the master's message arrived.
         peer: Peer,
-        /// The message.
+        /// The message that the master sent.
         message: scheduler::ToScheduler,
     },
-    /// Writes are durable.
+    /// The scheduler's writes up to `up_to` are now durable on disk.
     Persisted {
         /// The last durable write. All earlier ones are durable too.
         up_to: WriteSequence,
@@ -37,7 +37,7 @@ pub enum Input {
         #[serde(with = "crate::wire::bytes")]
         body: Arc<[u8]>,
     },
-    /// The process must end.
+    /// A request to stop the scheduler's process.
     Stop {
         /// Whether to remove the framework, which kills its tasks. Otherwise the tasks continue,
         /// and the next scheduler process manages them.

@@ -57,7 +57,8 @@ impl SchedulerDriver {
         is_current
     }
 
-    /// The master has rejected a message while the instance is not subscribed.
+    /// Handles the master's rejection of a message that this process of a replicated scheduler sent
+    /// while it was not subscribed.
     pub(super) fn on_instance_rejected(&mut self, reject: &Reject, cx: &mut Context<'_>) {
         match reject {
             Reject::Invalid(why) | Reject::Refused(why) | Reject::Forbidden(why) => {
@@ -97,7 +98,8 @@ impl SchedulerDriver {
         self.events.drain().collect()
     }
 
-    /// Sends a message at once, if the connection is open.
+    /// Sends a message of the protocol for replicated schedulers to the master immediately. Drops
+    /// the message if no connection is open.
     pub(super) fn send_replicated(&mut self, message: replicated::ToMaster, cx: &mut Context<'_>) {
         if let Some(peer) = self.open_peer() {
             let message = ToMaster {

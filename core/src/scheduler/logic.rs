@@ -32,7 +32,7 @@ pub enum Event {
     Offers(Vec<Arc<Offer>>),
     /// This offer is no longer valid.
     Rescind {
-        /// The offer.
+        /// The offer that was rescinded.
         offer_id: OfferId,
     },
     /// A task's status. It is acknowledged once the logic has handled this event and the records
@@ -46,14 +46,14 @@ pub enum Event {
     /// These tasks cannot be running anywhere: their `ACCEPT` call was dropped, for example because
     /// the subscription had ended before.
     LaunchDropped {
-        /// The tasks.
+        /// The tasks whose launch was dropped.
         task_ids: Vec<TaskId>,
     },
     /// A message from an executor to this framework. The driver does not interpret it.
     Message {
         /// The executor's agent.
         agent_id: AgentId,
-        /// The executor that sent it.
+        /// The executor that sent the message.
         executor_id: ExecutorId,
         /// The payload.
         data: Arc<[u8]>,
@@ -85,7 +85,8 @@ pub enum Event {
     },
 }
 
-/// What the logic asks the driver to do, in this order.
+/// An action that the framework's logic asks the driver to perform. The driver performs actions in
+/// the order in which they were requested.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Send a call to the master. The driver itself sends subscriptions, acknowledgements of task
@@ -100,7 +101,7 @@ pub enum Action {
     Stop {
         /// Whether to remove the framework with all its tasks.
         teardown: bool,
-        /// The exit status and message of the process.
+        /// The exit status and message with which the scheduler's process exits.
         exit: Exit,
     },
     /// Exit the process, because the framework cannot continue. The current event counts as not

@@ -35,7 +35,7 @@ pub struct FrameworkNode<F> {
     writes_since_snapshot: u64,
 }
 
-/// What the logic's actions mean for the node.
+/// What the node must do after it has executed the actions that the scheduler's logic requested.
 enum Outcome {
     Done,
     Stop { teardown: bool, exit: Exit },

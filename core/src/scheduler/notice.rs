@@ -46,7 +46,7 @@ pub enum Notice {
     /// A status update was received again after the logic had handled it. The driver only
     /// acknowledges it again.
     DuplicateUpdate {
-        /// The task.
+        /// The task that the repeated update is about.
         task_id: TaskId,
     },
     /// The master has reported the state of every task that the driver has asked about since the
@@ -54,29 +54,29 @@ pub enum Notice {
     Reconciled {
         /// How many tasks the driver asked about.
         tasks: u64,
-        /// How many times the driver asked.
+        /// How many rounds of reconciliation requests the driver sent to the master.
         rounds: u32,
     },
     /// A task is sent to an agent.
     Launching {
-        /// The task.
+        /// The task that is being launched.
         task_id: TaskId,
-        /// The agent.
+        /// The agent to which the task is sent.
         agent_id: AgentId,
         /// The agent's host name.
         hostname: String,
     },
     /// A task's status was received.
     Task {
-        /// The task.
+        /// The id of the task that the status is about.
         task_id: TaskId,
-        /// Its state.
+        /// The task's state according to the status.
         state: TaskState,
         /// The reason for the state.
         reason: Option<Reason>,
-        /// The agent.
+        /// The task's agent, if the status names one.
         agent_id: Option<AgentId>,
-        /// The status's message, for operators.
+        /// The message in the task's status, for operators to read.
         message: String,
     },
     /// An unwanted task is being killed.
@@ -91,7 +91,8 @@ pub enum Notice {
         /// The task.
         task_id: TaskId,
     },
-    /// A task that had been given up was reported again, and is used again.
+    /// The scheduler had given up on a task, but then received a status update for it, and uses the
+    /// task again.
     Adopted {
         /// The task.
         task_id: TaskId,
@@ -107,12 +108,12 @@ pub enum Notice {
     JobOver {
         /// The job's number.
         job: u64,
-        /// Whether it finished.
+        /// Whether the job completed successfully.
         finished: bool,
-        /// How often it was started.
+        /// How many times the job was started.
         attempts: u32,
     },
-    /// All wanted instances run, or all jobs have ended.
+    /// The framework has reached its goal: all wanted instances are running, or all jobs are over.
     Settled,
     /// A request of the framework's operator was rejected.
     RequestRefused {
@@ -126,14 +127,14 @@ pub enum Notice {
     },
 }
 
-/// Why a connection to a master was given up.
+/// The reason why a scheduler abandoned its connection to a master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkEnd {
     /// The connection could not be opened, or not in time.
     Unreachable,
     /// The connection broke.
     Broken,
-    /// Several heartbeats in a row were missing.
+    /// Several consecutive heartbeats from the master did not arrive.
     Silent,
     /// The master did not answer the subscription in time.
     Unanswered,
@@ -143,7 +144,8 @@ pub enum LinkEnd {
     Refused,
     /// The framework was already accepted by a later leader, with a higher ballot.
     StaleLeader,
-    /// The instance of a replicated scheduler no longer leads, or was dismissed as a candidate.
+    /// This replica of a replicated scheduler is no longer the leader, or was dismissed as a
+    /// candidate.
     TermEnded,
 }
 
@@ -156,7 +158,7 @@ pub enum KillCause {
     Replaced,
     /// The framework has no record of the task.
     Unknown,
-    /// An operator requested it.
+    /// An operator requested the kill.
     Requested,
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Reconciler {
 /// this many requests asks about all tasks.
 const ROUNDS_TO_ALL: u32 = 20;
 
-/// What to ask the master when a question is due.
+/// Which tasks the scheduler asks the master about in its next reconciliation request.
 pub(super) enum Question {
     /// Ask about these tasks by id.
     Explicit(Vec<(TaskId, Option<AgentId>)>),
@@ -45,8 +45,9 @@ pub(super) enum Question {
 }
 
 impl Reconciler {
-    /// Starts to ask about `tasks`, after a subscription. The caller must send the first question,
-    /// about all tasks, itself.
+    /// Starts reconciling `tasks` with the master, after the scheduler has subscribed. This method
+    /// sends nothing: the caller must send the first reconciliation request, which covers all
+    /// tasks.
     pub(super) fn start(&mut self, tasks: Vec<(TaskId, Option<AgentId>)>) {
         self.open = tasks.into_iter().collect();
         self.asked_about = self.open.len() as u64;
@@ -55,7 +56,8 @@ impl Reconciler {
         self.active = true;
     }
 
-    /// Forgets all questions: the subscription has ended, so no answers will arrive.
+    /// Discards all pending reconciliation requests. Call this when the subscription is over,
+    /// because no answers will arrive after that.
     pub(super) fn stop(&mut self) {
         *self = Reconciler::default();
     }
@@ -96,7 +98,8 @@ impl Reconciler {
         self.next = at;
     }
 
-    /// The question to ask now, if one is due.
+    /// Returns the reconciliation request to send to the master now, or `None` if no request is
+    /// due.
     pub(super) fn on_due(&mut self, now: Time) -> Option<Question> {
         if self.next.is_none_or(|at| at > now) {
             return None;
@@ -142,7 +145,8 @@ impl Reconciler {
         Some(doubled(first, self.rounds.saturating_sub(1), most))
     }
 
-    /// How many tasks the master has yet to report since the last subscription.
+    /// The number of tasks that the scheduler has asked about since its last subscription, and
+    /// whose state the master has not reported yet.
     pub(super) fn open(&self) -> usize {
         self.open.len()
     }

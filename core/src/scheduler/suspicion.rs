@@ -24,13 +24,14 @@ impl SchedulerDriver {
         self.follow_step(step, None, cx);
     }
 
-    /// The connection to another master is open. The driver can now ask it who leads.
+    /// Called when the connection to another master has opened. The driver can now ask that master
+    /// who the leader is.
     pub(super) fn on_question_connected(&mut self, peer: Peer, cx: &mut Context<'_>) {
         let step = self.watch.on_connected(peer);
         self.follow_step(step, None, cx);
     }
 
-    /// Another master has answered the question who leads.
+    /// Handles another master's reply to the driver's query about which master is the leader.
     pub(super) fn on_answer(&mut self, message: &ToScheduler, cx: &mut Context<'_>) {
         let ToScheduler::Reply { result, .. } = message else {
             return;

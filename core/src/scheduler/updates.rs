@@ -82,7 +82,7 @@ impl Updates {
         self.tasks.len()
     }
 
-    /// For how many ended tasks updates are remembered.
+    /// The number of terminated tasks whose updates are still remembered.
     pub(super) fn completed(&self) -> usize {
         self.completed.len()
     }

@@ -20,7 +20,8 @@ pub enum Write {
     /// A leader with this ballot has accepted the framework. From now on, even after a restart, the
     /// driver rejects leaders with a lower ballot, because they would report outdated task states.
     Leader(Ballot),
-    /// The state after all earlier records. These may be deleted once the snapshot is durable.
+    /// A snapshot of the state after all earlier records. Those records may be deleted once the
+    /// snapshot is durable.
     Snapshot {
         /// The framework's id, if one was assigned.
         framework_id: Option<FrameworkId>,
@@ -46,6 +47,6 @@ impl Write {
 pub struct RecoverError {
     /// The record's index in the list of writes, from 0.
     pub index: usize,
-    /// What is wrong with it.
+    /// Why the record cannot be decoded.
     pub why: DecodeError,
 }

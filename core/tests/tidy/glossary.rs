@@ -85,7 +85,7 @@ const PHRASES: &[(&str, &str)] = &[
         "is silent|are silent|falls silent|silent agent|silent master",
         "unresponsive",
     ),
-    ("that is no §|it is no §|is no valid", "is not a"),
+    ("that is no §|it is no §", "is not a"),
     ("needed is|needed are", "requires"),
     (
         ", also if|, also when|, also after|, also while",

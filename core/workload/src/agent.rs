@@ -16,7 +16,8 @@ pub struct Agent {
     pub hostname: String,
     /// The port of the agent's own HTTP API.
     pub port: u16,
-    /// Names and values. Numbers and ranges are written as text, such as `1.5` and `[1-5]`.
+    /// The agent's attributes, as names and values. Numbers and ranges are written as text, such as
+    /// `1.5` and `[1-5]`.
     pub attributes: Vec<(String, String)>,
     /// The region and zone, if the operator configured them.
     pub domain: Option<Domain>,

@@ -15,7 +15,8 @@ const KILLS_PER_STEP: usize = 1_000;
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// The tasks that are being killed. This is not stored: a new leader adds them again.
+/// The tasks that the scheduler is killing. This set is only in memory: after a failover, the new
+/// leader adds the tasks again.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Kills {
     /// The agent of each task, and the number of kills that were sent.
@@ -34,7 +35,7 @@ impl Kills {
         }
     }
 
-    /// Stops killing a task. Returns whether it was listed.
+    /// Stops repeating the kill request for a task. Returns whether the task was being killed.
     pub fn remove(&mut self, task_id: &TaskId) -> bool {
         self.timers.cancel(task_id);
         self.tasks.remove(task_id).is_some()

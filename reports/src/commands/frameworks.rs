@@ -189,7 +189,8 @@ async fn failover(cluster: &mut Cluster) -> Result<f64, Error> {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     let took = killed.elapsed().as_secs_f64() * 1e3;
-    // Spark waits for its executor to exit, which only a connected agent reports.
+    // Wait for all agents to reconnect. Spark waits for its executor to exit, and only a connected
+    // agent can report that exit.
     cluster.wait_for_all_agents(TIMEOUT).await.map_err(Error)?;
     cluster.restart(old_leader)?;
     Ok(took)

@@ -41,7 +41,7 @@ impl Options {
 /// The program that launches tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Driver {
-    /// The script with which Mesos was measured.
+    /// The same script that launched the tasks in the measurement of Mesos.
     Script,
     /// `tepui measure launch`. It is used in trials where the script, not the cluster, would be the
     /// bottleneck.
@@ -143,7 +143,7 @@ const TRIALS: [Trial; 8] = [
     SHARED_1000.by(Driver::Own),
 ];
 
-/// The output of the driver.
+/// The results that the benchmark's driver reports for one run.
 #[derive(Debug, Deserialize)]
 struct Measured {
     finished: u32,

@@ -165,7 +165,8 @@ fn write_cluster(directory: &Path, hosts: usize) -> Result<(), Error> {
                     .all(|(free, needs)| *free >= needs);
                 fits && (rule.is_empty() || !taken.contains(host))
             };
-            // The GPUs run out, so an instance may find no host.
+            // Skip the instance if no host has capacity for it, which happens when the GPUs run
+            // out.
             let Some(host) = (0..300).map(|_| below(hosts)).find(has_room) else {
                 continue;
             };

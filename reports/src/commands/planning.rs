@@ -62,7 +62,7 @@ fn load(directory: &Path, nodes: &str) -> Result<Trace, Error> {
     })
 }
 
-/// The median of a few measurements, in milliseconds.
+/// Runs `work` `repeats` times, but at least once, and returns the median duration in milliseconds.
 fn median_ms(repeats: usize, mut work: impl FnMut()) -> f64 {
     let mut nanos: Vec<usize> = (0..repeats.max(1))
         .map(|_| {
@@ -75,7 +75,7 @@ fn median_ms(repeats: usize, mut work: impl FnMut()) -> f64 {
     nearest_rank(&nanos, 50) as f64 / 1e6
 }
 
-/// One measurement.
+/// One timed operation of the planner: its description, and how many milliseconds it took.
 struct Figure {
     what: String,
     took_ms: f64,

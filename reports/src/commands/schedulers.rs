@@ -20,7 +20,7 @@ pub struct Options {
     timeout_factor: u32,
 }
 
-/// One run of `tepui measure schedulers`.
+/// One part of the report, which is measured by a single run of `tepui measure schedulers`.
 struct Part {
     name: &'static str,
     size: u32,

@@ -19,8 +19,9 @@ pub struct Options {
     pairs: u8,
 }
 
-/// The arguments of `tepui measure`, and its rows: a description, the JSON pointer to the figure
-/// in the output, and the factor that converts it to milliseconds.
+/// One benchmark: the arguments for `tepui measure`, and the report rows that it produces. Each row
+/// has a description, the JSON pointer to its value in the output, and the factor that converts
+/// that value to milliseconds.
 type Trial = (&'static str, &'static [(&'static str, &'static str, f64)]);
 
 const TRIALS: [Trial; 4] = [
@@ -69,7 +70,7 @@ const TRIALS: [Trial; 4] = [
     ),
 ];
 
-/// Measures and writes `security.md`.
+/// Runs the security measurements, and writes their results to `security.md`.
 ///
 /// # Errors
 /// If a run fails.
@@ -120,7 +121,7 @@ fn pair(setup: &Setup, arguments: &str, number: u8) -> Result<[Value; 2], Error>
     Ok(outputs)
 }
 
-/// The minimum, the median and the maximum.
+/// Returns the minimum, the median and the maximum of the values in `all`, which must not be empty.
 fn spread(mut all: Vec<f64>) -> [f64; 3] {
     all.sort_by(f64::total_cmp);
     [all[0], all[all.len() / 2], all[all.len() - 1]]

@@ -110,10 +110,11 @@ fn from_benchmark(name: &str) -> Result<(u64, f64), Error> {
     result.ok_or_else(|| Error(format!("no results of {id}: run the benchmark first")))
 }
 
-/// The seeds that are profiled.
+/// The range of seeds whose simulation runs are profiled.
 const SEEDS: &str = "1..8";
 
-/// Adds a paragraph about the parts in which a run spends its time.
+/// Profiles simulation runs of `scenario`, and adds a paragraph to the report on which parts of the
+/// code take the time.
 fn explain(setup: &Setup, name: &str, scenario: &str, report: &mut Report) -> Result<(), Error> {
     let file = write_scenario(name, scenario)?;
     let run = [

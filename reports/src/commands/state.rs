@@ -47,7 +47,8 @@ struct Pages {
     calls_during_pages: Figures,
 }
 
-/// Results of Mesos 1.12.0 with 1,000 tasks, measured on the same kind of machine as Tepui.
+/// The number of tasks with which Mesos 1.12.0 was measured, on the same kind of machine as Tepui.
+/// The following constants are the results.
 const MESOS_TASKS: u32 = 1_000;
 const MESOS_STATE_BYTES: u64 = 720_049;
 const MESOS_STATE_P50_MS: f64 = 11.8;

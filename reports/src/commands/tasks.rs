@@ -43,7 +43,8 @@ struct Point {
     seconds: f64,
 }
 
-/// Nomad's "two million container challenge" (HashiCorp, 2020).
+/// How many seconds Nomad took in its "two million container challenge" (HashiCorp, 2020). The next
+/// constants are that test's numbers of tasks and agents.
 const NOMAD_SECONDS: f64 = 22.0 * 60.0 + 14.0;
 const NOMAD_TASKS: f64 = 2_000_000.0;
 const NOMAD_AGENTS: u32 = 6_100;

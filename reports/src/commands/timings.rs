@@ -67,7 +67,7 @@ pub struct Options {
     only: Vec<String>,
 }
 
-/// Measures and writes `timings.md`.
+/// Runs the timing measurements, and writes their results to `timings.md`.
 ///
 /// # Errors
 /// If a run did not pass.

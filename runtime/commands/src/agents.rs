@@ -8,7 +8,7 @@ use tepui_core::ids::AgentId;
 use tepui_node::http::client;
 use tepui_node::net::find::Masters;
 
-/// The timeout for each of an agent's addresses.
+/// How long to wait for an agent's response at each of its possible addresses.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queries the masters for the `host:port` of an agent.
@@ -94,7 +94,8 @@ async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, S
     Err(errors.join("; "))
 }
 
-/// Fails if the server refused the caller, since every other server would too.
+/// Returns an error if `answer` shows that the server rejected the caller's credentials or
+/// permissions. Trying another server is then pointless, because it would reject them too.
 pub(super) fn allowed(address: &str, answer: &client::Answer) -> Result<(), String> {
     let refusal = credentials::refusal(address, answer.status.as_u16(), &answer.body);
     refusal.map_or(Ok(()), |refusal| Err(refusal.message))

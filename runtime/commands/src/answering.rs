@@ -51,7 +51,8 @@ pub(crate) async fn probed(masters: &Masters, timeout: Duration) -> Result<Maste
     Err(failures.join("; "))
 }
 
-/// Like [`probed`], for callers that try every master anyway, and report the failures themselves.
+/// Like [`probed`], but returns the list unchanged if probing fails. This suits callers that try
+/// every master anyway, and report the failures themselves.
 pub async fn ordered(masters: &Masters) -> Masters {
     let probed = probed(masters, PROBE_TIMEOUT).await;
     probed.unwrap_or_else(|_| masters.clone())

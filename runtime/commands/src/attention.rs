@@ -109,7 +109,8 @@ fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault
 /// Explains which agents are out of service and why. A scheduler only sees that they send no
 /// offers.
 pub fn of_agents(session: &mut Session<'_, '_>) -> Vec<String> {
-    // Ignore errors: the scheduler's own reasons are still useful without these.
+    // Ignore a failure to fetch the cluster's problems. The scheduler's own reasons are still
+    // useful without the explanations about agents.
     let faults = session.view::<Vec<Fault>>("faults").unwrap_or_default();
     let faults = faults
         .iter()

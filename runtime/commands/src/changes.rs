@@ -14,7 +14,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The escape sequence that moves the cursor to the top left and clears the terminal.
 pub const CLEAR: &str = "\x1b[H\x1b[2J";
 
-/// The stream of changes. It is opened lazily, and reopened when it breaks.
+/// The stream of notifications that the cluster has changed. It is opened on first use, and
+/// reopened when it breaks.
 #[derive(Default)]
 pub struct Changes {
     lines: Option<BufReader<Box<dyn Read>>>,
@@ -78,7 +79,8 @@ impl Changes {
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::TimedOut => break,
-                // The leader is gone. The next call asks another master.
+                // The connection to the leader has closed or failed. Stop reading, so that the next
+                // call connects to another master.
                 Ok(0) | Err(_) => break,
             }
         }

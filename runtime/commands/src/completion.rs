@@ -20,7 +20,8 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 /// The maximum number of names offered as completions.
 const NAMES: usize = 50;
 
-/// Prefixes a placeholder candidate, which is later replaced by names from the cluster.
+/// The first character of a shell completion candidate that is only a placeholder. Such a candidate
+/// is later replaced by names from the cluster.
 const MARK: char = '\u{1}';
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -160,9 +161,11 @@ pub fn candidates(around: &mut Environment<'_>, flags: &Words) -> Result<(), Fai
     let mut program = all_marked((around.program)());
     let arguments: Vec<OsString> = words.iter().map(OsString::from).collect();
     let index = arguments.len().saturating_sub(1);
-    // Without candidates, the shell completes names of files.
+    // Treat an error as an empty list of candidates. The shell then falls back to completing file
+    // names.
     let found = complete(&mut program, arguments, index, None).unwrap_or_default();
-    // Bash replaces only the text after the last of these characters.
+    // Bash treats `:` and `=` as word separators, so it replaces only the text after the last of
+    // them.
     let kept = match flags.shell {
         Shell::Bash => current.rfind([':', '=']).map_or(0, |at| at + 1),
         _ => 0,

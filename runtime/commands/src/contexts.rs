@@ -254,7 +254,8 @@ fn find(to: &To, settings: Option<&Path>, mesos_master: Option<&str>) -> Result<
 mod tests {
     use super::*;
 
-    /// Earlier releases reject unknown keys, so a new key is written only if it is set.
+    /// Checks the format of the contexts file against its pinned schema. Earlier releases reject
+    /// unknown keys, so a new key must be written only if it is set.
     #[test]
     fn the_schema_only_grows() {
         let mut tracer = tepui_schema::Tracer::json("a");

@@ -145,7 +145,8 @@ impl World for Outside {
                     answer.map_err(|error| error.to_string())
                 };
                 match tokio::time::timeout(start, asked).await {
-                    // That master did not forward the request, so it is safe to retry.
+                    // Status 421 means that this master did not forward the request to the leader,
+                    // so it is safe to send the request again.
                     Ok(Ok(answer)) if answer.status().as_u16() == 421 => {
                         failures.push(format!("{address} is refused by the leader"));
                     }

@@ -54,9 +54,9 @@ struct Written {
     read: Option<String>,
 }
 
-/// Returns the `--before` bound. A time of day that is still in the future normally means
-/// yesterday. But if `--since` is today, it means later today, so no event exceeds it and this
-/// returns `None`.
+/// Returns the upper time bound for events, from `--before`. A time of day that has not been
+/// reached yet normally refers to yesterday. But if `--since` is a time earlier today, it refers to
+/// later today. No event can be later than that, so this returns `None`.
 fn end(flags: &Flags, now: Moment) -> Option<&String> {
     let clock = now.0 % DAY;
     let is_past = |text: &Option<String>| {

@@ -282,7 +282,8 @@ async fn serve(
     exit_code(&exit, output_failed, shown)
 }
 
-/// Waits until the last messages have reached the master.
+/// Closes the connections to the masters, and waits up to `LEAVE_TIMEOUT` for the last queued
+/// messages to be sent.
 async fn leave(ports: &mut FrameworkPorts<Execute>) {
     ports.masters.close_all();
     if let Some(link) = ports.last_link.take() {

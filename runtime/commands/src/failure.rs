@@ -7,15 +7,16 @@ use std::io::{self, ErrorKind};
 /// The exit codes of all commands, unless a command documents its own.
 pub mod code {
     pub const DONE: u8 = 0;
-    /// The command failed, or the condition that it waits for can no longer be met.
+    /// The exit code if the command failed, or if the condition that it waits for can no longer be
+    /// met.
     pub const FAILED: u8 = 1;
     /// Invalid flags, or an invalid filter.
     pub const USAGE: u8 = 2;
-    /// The name matches nothing, or is ambiguous.
+    /// The exit code for a name on the command line that matches no object, or is ambiguous.
     pub const MISSING: u8 = 3;
     /// No master is reachable, or there is no leader.
     pub const NO_MASTER: u8 = 4;
-    /// Not allowed, or not confirmed.
+    /// The exit code if the action is not permitted, or the user did not confirm it.
     pub const REFUSED: u8 = 5;
     /// A deployment failed and was rolled back to the last working version.
     pub const REVERTED: u8 = 6;

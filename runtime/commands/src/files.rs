@@ -115,7 +115,8 @@ impl<'a> Place<'a> {
 /// why.
 pub fn explained(failure: &Failure, task: &TaskRow, file: &str) -> Failure {
     let id = short(&task.task_id);
-    // Some error responses have a message, others only a status.
+    // Detect a missing file by either the failure's code or its message, because some error
+    // responses have a message and others only a status.
     let is_missing = failure.code == code::MISSING || failure.message.contains("no such file");
     if !is_missing {
         return Failure::new(failure.code, format!("{id}: {}", failure.message));

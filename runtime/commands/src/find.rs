@@ -14,7 +14,7 @@ const LISTED: usize = 10;
 /// The maximum length of a name quoted in an error.
 const SHOWN: usize = 60;
 
-/// Whether a field of a row has this value.
+/// A function that tests whether one particular field of a row equals the given value.
 type Equals<R> = fn(&R, &str) -> bool;
 
 /// Describes how to look up one kind of object by name.
@@ -38,7 +38,8 @@ pub struct Finder<R: 'static> {
     pub whole: &'static [(&'static str, Equals<R>)],
     /// The filter that selects the objects that can still be changed.
     pub live: &'static str,
-    /// Describes an object that can no longer be changed, as in `is gone already`.
+    /// The phrase that messages use for an object that can no longer be changed, such as `is gone
+    /// already`.
     pub over: &'static str,
 }
 
@@ -46,7 +47,7 @@ pub struct Finder<R: 'static> {
 pub enum Lookup<R> {
     Nothing,
     One(R),
-    /// The first matches, and the total count.
+    /// More than one object matches. Holds the first matches, and the total number of matches.
     Several(Vec<R>, usize),
 }
 
@@ -59,7 +60,8 @@ pub fn find<R: DeserializeOwned>(
     find_among(session, finder, name, None)
 }
 
-/// Looks up the objects that match a name and pass a test.
+/// Looks up the objects that match `name`. If `test` is given, only the objects for which it
+/// returns true are included.
 pub fn find_among<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
@@ -139,7 +141,8 @@ pub fn exact<R: DeserializeOwned>(
     Ok(Lookup::Nothing)
 }
 
-/// All rows that match a filter and pass a test.
+/// Fetches the rows that match `filter` from the master, and returns those for which `test` is
+/// true.
 fn all<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,

@@ -8,7 +8,7 @@ use tepui_node::http::client;
 use tepui_page::time::Moment;
 use tepui_page::view::{Masters, Overview};
 
-/// How long another master may take to answer.
+/// The timeout for a request to another master while the command looks for the leader.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The delay between attempts, to allow for an election or a master's startup.

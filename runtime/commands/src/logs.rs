@@ -101,7 +101,8 @@ fn containers(session: &mut Session<'_, '_>, instance: &str) -> Option<MatchingT
     let asked = ListRequest::first(&filter, TASKS_MAX);
     let (mut tasks, _) = first::<TaskRow>(session, "tasks", &asked).ok()?;
     let prefix = format!("{instance}_");
-    // Exclude the tasks of apps in a group. Their ids also contain `_`, but have a dot after it.
+    // Keep only the pod's containers. The task id of an app in a group, such as `shop_web.UUID`,
+    // also contains `_`, but has a dot after it.
     tasks.retain(|task| (task.task_id.strip_prefix(&prefix)).is_some_and(|own| !own.contains('.')));
     let total = tasks.len();
     (instance.contains('.') && total > 0).then_some(MatchingTasks {
@@ -178,13 +179,15 @@ fn named_exactly(
 struct Names {
     /// Whether the tasks are on several hosts.
     has_host: bool,
-    /// Whether tasks of several frameworks have the same id.
+    /// Whether the prefix must include the framework, because tasks of different frameworks have
+    /// the same task id.
     has_framework: bool,
     wide: usize,
 }
 
 impl Names {
-    /// Returns `None` for a single task, whose lines need no prefix.
+    /// Works out how to prefix each log line with the name of its task. Returns `None` if there is
+    /// only one task, whose lines need no prefix.
     fn of(sources: &[Source]) -> Option<Names> {
         let [first, rest @ ..] = sources else {
             return None;
@@ -245,7 +248,7 @@ fn write(
     Ok(())
 }
 
-/// Writes the last lines of one task.
+/// Prints the last `lines` lines of one task's output file `file`.
 pub fn last(
     session: &mut Session<'_, '_>,
     task: &TaskRow,
@@ -349,7 +352,8 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
         if !source.has_more {
             session.around.world.sleep(PAUSE);
         }
-        // The task may not have started yet, or a new leader may still be recovering.
+        // Report a read error but continue polling, because the task may not have started yet, or a
+        // new leader may still be recovering.
         let lines = source.new_lines(session).unwrap_or_else(|failure| {
             complain(session, source, &failure);
             Vec::new()
@@ -415,7 +419,8 @@ fn follow_app(
                 sources.push(Source::new(task, file));
             }
         }
-        // Keep the line prefixes even when only one instance is left.
+        // Keep prefixing each log line with its task's name, even when only one of the app's tasks
+        // is left.
         *names = Names::of(sources).or(*names);
     }
     Ok(())

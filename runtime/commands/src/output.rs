@@ -17,13 +17,14 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// After this many consecutive failures to read a finished task's output, the rest counts as lost.
 const TRIES_MAX: usize = 50;
 
-/// How much of a file is read at a time. A task may write faster than this process reads.
+/// The maximum number of bytes that are read from a file at a time. The limit is needed because a
+/// task may write faster than this process reads.
 const READ_BYTES: usize = 4 << 20;
 
 /// The exit status that shells report for a command that wrote to a closed pipe.
 const PIPE_CLOSED: u8 = 141;
 
-/// Where one task's output is.
+/// Identifies the task whose output is read, and the agent to read it from.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// Masters to ask where the agent is.
@@ -40,7 +41,7 @@ pub struct Source {
     pub unwritable: Arc<Notify>,
 }
 
-/// One of a task's output files, and how much of it was shown.
+/// Tracks how much of one of a task's output files has been printed.
 #[derive(Debug, Default)]
 struct Shown {
     offset: u64,
@@ -174,7 +175,7 @@ async fn round(
             .get_start(&agent, &path, READ_BYTES)
             .await
             .map_err(|error| error.to_string())?;
-        // A task that never started has no files.
+        // Skip a missing file, because a task that never started has no files.
         if answer.status == hyper::StatusCode::NOT_FOUND {
             continue;
         }

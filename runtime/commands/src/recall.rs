@@ -20,7 +20,8 @@ pub fn tasks(session: &mut Session<'_, '_>, part: &str) -> bool {
     !part.contains('/') && ask().is_ok_and(|answer| answer.added > 0)
 }
 
-/// Like [`tasks`], for the other instances of a task's app, if the leader changed since `since`.
+/// Like [`tasks`], but searches for the sandboxes of the other instances of `task`'s app. It
+/// searches only if the leading master has changed since the time `since`.
 pub fn instances(session: &mut Session<'_, '_>, task: &TaskRow, since: &str) -> bool {
     let filter = format!("kind:master {}", term("since", ':', since));
     let elections = first::<IgnoredAny>(session, "timeline", &ListRequest::first(&filter, 1));

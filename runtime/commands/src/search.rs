@@ -1,4 +1,5 @@
-//! `tepui search`: everything that matches, by kind.
+//! `tepui search`: lists all objects in the cluster that match a search text, grouped by their
+//! kind.
 
 use crate::contexts::To;
 use crate::failure::Failure;

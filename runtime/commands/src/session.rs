@@ -20,7 +20,7 @@ pub const API: &str = "/tepui/v1/";
 /// The default request timeout.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The maximum length shown of an error response that is not in the API's format.
+/// The maximum length that is shown of an error response that is not in the API's error format.
 const SHOWN: usize = 600;
 
 /// The maximum length of untrusted text within a sentence on a terminal, in columns.
@@ -92,7 +92,7 @@ impl Session<'_, '_> {
         }
     }
 
-    /// The failure for a truncated response.
+    /// Builds the error to report when a master's response was cut off before its end.
     pub fn broken(&self, error: &std::io::Error) -> Failure {
         let masters = &self.target.masters;
         Failure::new(

@@ -1,4 +1,4 @@
-//! Flags of lists that are always short, and so have no filter.
+//! The flags of list commands whose output is always short. These commands need no filter flags.
 
 use crate::list::{Listing, Output, span};
 use clap::Args;

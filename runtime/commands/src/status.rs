@@ -64,7 +64,8 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     }
 }
 
-/// Prints an overview. Returns its position in the cluster's history.
+/// Prints an overview of the cluster. Returns the position in the cluster's history that the
+/// overview reflects.
 fn show(session: &mut Session<'_, '_>, state: &State, is_json: bool) -> Result<String, Failure> {
     let mut view = state.view.clone();
     attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
@@ -94,7 +95,8 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
     let has_leader = view.masters.leader.is_some();
     let agents = agents(view);
     if !has_leader && agents == 0 {
-        // The error that the command exits with already explains this.
+        // Print nothing: the command exits with an error that already explains that there is no
+        // leader.
         return Ok(());
     }
     let name = toned(&name, Tone::Strong, session.around.has_colour).into_owned();
@@ -182,8 +184,8 @@ pub fn load(view: &Overview) -> String {
 /// The maximum length of a problem's text. Monitoring tools read only a few thousand bytes.
 const SENTENCE_MAX: usize = 300;
 
-/// The limit for a problem about data is higher, because its text ends with the commands that fix
-/// it.
+/// The maximum length of the text of a problem with an app's data. It is higher than
+/// `SENTENCE_MAX`, because such a text ends with the commands that fix the problem.
 const DATA_SENTENCE_MAX: usize = 1_000;
 
 fn text_max(fault: &Fault) -> usize {

@@ -41,7 +41,7 @@ impl<T: Into<String>> From<T> for Cell {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     pub title: &'static str,
-    /// Numbers are right-aligned.
+    /// Whether the column contains numbers, which are right-aligned.
     pub is_number: bool,
 }
 
@@ -55,7 +55,8 @@ pub struct Table {
     screen: Option<usize>,
     has_colour: bool,
     has_begun: bool,
-    /// Whether a reason that does not fit into its column is written below its row.
+    /// Whether a reason (an explanatory cell) that is too long for its column is printed in full
+    /// below its row.
     keeps_reasons: bool,
 }
 

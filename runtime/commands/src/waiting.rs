@@ -15,7 +15,7 @@ use tepui_page::view::{Cause, Why};
 use tepui_plan::fit::explain::why_waiting;
 use tepui_plan::input::Wanted;
 
-/// How long tasks wait before the reason is printed.
+/// How long tasks must have waited for an offer before the command prints why they are waiting.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 
 /// The interval at which the reason for the wait is checked again.
@@ -24,7 +24,8 @@ const INTERVAL: Duration = Duration::from_secs(30);
 /// The resources that a task can ask for.
 const NAMES: [&str; 5] = ["cpus", "mem", "disk", "ports", "gpus"];
 
-/// Tasks that wait for an offer.
+/// Describes tasks that are waiting for an offer: their resources, role and number, and the masters
+/// to query about them.
 #[derive(Clone, Debug)]
 pub(super) struct Waiting {
     pub(super) masters: Masters,
@@ -139,6 +140,8 @@ impl Waiting {
         }
     }
 
+    /// Returns the reasons why the tasks are still waiting for resources.
+    ///
     /// # Errors
     /// When no master answers.
     fn reasons(&self, runtime: &tokio::runtime::Handle) -> Result<Vec<String>, String> {
@@ -208,7 +211,8 @@ impl Waiting {
                 Value::Ranges(ranges) => ranges.count() as f64,
                 Value::Set(set) => set.as_slice().len() as f64,
             };
-            // Without a unit, the planner would reject a small amount of memory as a mistake.
+            // Add a unit to the amount of memory. The planner would reject a small amount without a
+            // unit as a likely mistake.
             let unit = if resource.name() == "mem" { "MB" } else { "" };
             parts.push(format!("{}={amount}{unit}", resource.name()));
         }

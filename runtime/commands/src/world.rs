@@ -108,7 +108,8 @@ pub struct Environment<'a> {
     pub settings: Option<PathBuf>,
     /// The variable `MESOS_MASTER`. It is used if nothing else names a master.
     pub mesos_master: Option<String>,
-    /// The whole command line of the program, for completion and man pages.
+    /// Returns the definition of the program's command line, with all subcommands and flags. Shell
+    /// completions and man pages are generated from it.
     pub program: fn() -> clap::Command,
 }
 

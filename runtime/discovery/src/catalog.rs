@@ -41,7 +41,8 @@ pub struct Catalog {
 pub struct App {
     pub id: String,
     pub framework: String,
-    /// The name from the discovery information, or else that of the tasks.
+    /// The app's name from its discovery information. Without one, this is the name of the app's
+    /// tasks.
     pub name: String,
     pub labels: BTreeMap<String, String>,
     /// The app's ports. Its tasks list their ports in the same order.
@@ -98,7 +99,8 @@ impl Port {
             number,
             is_in_container: false,
             name: name.map(str::to_owned),
-            // Some frameworks give an application protocol here, such as `http`.
+            // Assume TCP unless only UDP is named, because some frameworks name an application
+            // protocol instead, such as `http`.
             is_tcp: has("tcp") || !has("udp"),
             is_udp: has("udp") || protocols.is_empty(),
         }
@@ -116,7 +118,7 @@ impl Catalog {
     }
 }
 
-/// A catalog, and the addresses of its host names.
+/// The catalog of services, together with the IP addresses to which its host names resolve.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     pub catalog: Arc<Catalog>,

@@ -27,7 +27,7 @@ const HEADERS_MAX: usize = 64 * 1024;
 /// A request without its URL.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// For example GET.
+    /// The HTTP method, such as GET.
     pub method: Method,
     /// All headers except `Host`, `User-Agent` and `Connection`.
     pub headers: HeaderMap,
@@ -53,7 +53,7 @@ pub struct Response {
     pub url: Url,
     /// The status, which may be an error.
     pub status: StatusCode,
-    /// All headers.
+    /// All headers of the response.
     pub headers: HeaderMap,
     body: Incoming,
     timeouts: Timeouts,
@@ -83,7 +83,7 @@ pub struct Http {
 }
 
 impl Http {
-    /// Creates a client.
+    /// Creates an HTTP client with these TLS settings, timeouts and proxies.
     #[must_use]
     pub fn new(tls: TlsConnector, timeouts: Timeouts, proxies: Proxies) -> Http {
         Http {
@@ -104,7 +104,7 @@ impl Http {
         Http { cluster, ..self }
     }
 
-    /// Replaces the advice in errors about an untrusted certificate.
+    /// Sets the advice that error messages give the user when a server's certificate is untrusted.
     #[must_use]
     pub fn with_advice(self, advice: &'static str) -> Http {
         Http { advice, ..self }
@@ -291,7 +291,8 @@ impl Response {
                 }
             };
             self.stall_time_left = self.stall_time_left.saturating_sub(start.elapsed());
-            // Trailers are not used.
+            // Skip frames without body data. They carry HTTP trailers, which this client does not
+            // use.
             let Ok(data) = frame.into_data() else {
                 continue;
             };
@@ -380,7 +381,8 @@ impl Response {
     }
 }
 
-/// Adds the cause, such as "connection reset by peer", which hyper's message omits.
+/// Formats a hyper error together with its cause, such as "connection reset by peer", which hyper's
+/// own message omits.
 fn describe(error: &hyper::Error) -> String {
     match std::error::Error::source(error) {
         Some(cause) => format!("{error}: {cause}"),

@@ -74,7 +74,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// The start of the body, for a message.
+    /// The beginning of the response body, for quoting in an error message.
     #[must_use]
     pub fn excerpt(&self) -> String {
         crate::excerpt(&String::from_utf8_lossy(&self.body))
@@ -121,7 +121,8 @@ impl Expect {
         fetch(self, address, path, None, bytes_wanted).await
     }
 
-    /// Like [`follow`].
+    /// Like the free function [`follow`], but requires the server to have the identity that `self`
+    /// expects.
     pub async fn follow(
         &self,
         url: &str,
@@ -130,7 +131,8 @@ impl Expect {
         follow_from(Route::Cluster(self), url, json, None).await
     }
 
-    /// Like [`send`].
+    /// Like [`send`], but the server at `host` must be the kind of cluster node that `self`
+    /// describes.
     pub async fn send(
         &self,
         host: &str,
@@ -207,11 +209,11 @@ pub async fn follow(url: &str, json: Option<&[u8]>) -> Result<Response<Incoming>
     Expect::Master.follow(url, json).await
 }
 
-/// Like [`follow`], with Basic authentication if there is a `login` of the form `USER:PASSWORD`,
-/// and the process has no token.
+/// Like [`follow`], but uses Basic authentication if `login` is given, as `USER:PASSWORD`, and the
+/// process has no token.
 ///
 /// # Errors
-/// If the request fails. The text names the address.
+/// If the request fails. The error message names the address.
 pub async fn follow_as(
     url: &str,
     json: Option<&[u8]>,
@@ -266,7 +268,7 @@ fn resolve(url: &str, location: &str, has_tls: bool) -> Option<String> {
     is_known.then(|| location.to_owned())
 }
 
-/// The host, with its port if there is one, and the path with the query.
+/// Splits `url` into its host, including any port, and its path, including any query.
 fn split(url: &str) -> (&str, String) {
     let rest = url
         .strip_prefix("http://")
@@ -308,11 +310,12 @@ fn user() -> Option<HeaderValue> {
     names.find_map(|name| HeaderValue::try_from(name).ok())
 }
 
-/// Sends a request on a new connection. The body of the response is still to be read. A request
-/// into another `network` namespace is plain, as for [`status`].
+/// Sends a request on a new connection, and returns the response without reading its body. If
+/// `network` names another network namespace, the request is sent there without TLS, as in
+/// [`status`].
 ///
 /// # Errors
-/// If the request fails. The text names the address.
+/// If the request fails. The error message names the address.
 pub async fn send(
     network: Option<&Path>,
     host: &str,

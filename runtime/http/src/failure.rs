@@ -5,7 +5,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{server}: {reason}")]
 pub struct Failure {
-    /// Host and port.
+    /// The host and port of the server to which the request was sent.
     pub server: String,
     /// What failed.
     pub reason: String,

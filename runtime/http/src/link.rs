@@ -29,8 +29,9 @@ const NAMESPACE_TIMEOUT: Duration = Duration::from_secs(10);
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Connects directly to `host:port`, never through a proxy. `network` is the network namespace of
-/// the address, unless it is this process' own; then the host must be an IP address.
+/// Connects directly to `host:port`, never through a proxy. `network` is the network namespace to
+/// connect from, or `None` for this process' own. If `network` is set, the host must be an IP
+/// address.
 ///
 /// # Errors
 /// If there is no answer, or this process may not enter the namespace.
@@ -56,7 +57,8 @@ pub async fn connect(network: Option<&Path>, address: &str) -> io::Result<TcpStr
     stream.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out"))?
 }
 
-/// A connection without time limits. It ends when the link and its last response are dropped.
+/// An HTTP connection to a server, without timeouts. The connection closes once both this value and
+/// its last response have been dropped.
 pub struct Link {
     host: HeaderValue,
     /// The `Authorization` header that this process sends to this server.
@@ -124,7 +126,7 @@ impl Link {
     /// added if the request has none.
     ///
     /// # Errors
-    /// If the connection breaks, or the server speaks no HTTP.
+    /// If the connection breaks, or the server's response is not valid HTTP.
     pub async fn send<B>(mut self, request: Request<B>) -> hyper::Result<Response<Incoming>>
     where
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,

@@ -66,7 +66,8 @@ impl Proxies {
         }
     }
 
-    /// The proxy for a request.
+    /// Returns the proxy through which a request to `url` must go, or `None` for a direct
+    /// connection.
     pub(crate) fn of(&self, url: &Url) -> Result<Option<&Proxy>, Failure> {
         let is_direct = |exception: &Exception| exception.covers(&url.host);
         if url.is_loopback() || self.exceptions.iter().any(is_direct) {
@@ -116,7 +117,8 @@ impl Proxy {
         };
         let written = stream.write_all(request.as_bytes()).await;
         written.map_err(|error| failed(error.to_string()))?;
-        // Read single bytes: what follows the headers belongs to the connection.
+        // Read the proxy's response one byte at a time, so that nothing after its headers is
+        // consumed. Those later bytes belong to the tunnelled connection.
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
             if head.len() == HEAD_MAX {
@@ -129,7 +131,8 @@ impl Proxy {
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         match status.unwrap_or(0_u16) {
             200..300 => Ok(()),
-            // For example 403 and 407: the proxy will reject the next request too.
+            // Only a 5xx status is worth a retry. After other statuses, such as 403 and 407, the
+            // proxy would reject the next request too.
             code => Err(Failure {
                 temporary: code >= 500,
                 ..failed(head.lines().next().unwrap_or_default().to_owned())

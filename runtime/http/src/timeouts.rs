@@ -1,13 +1,14 @@
 use std::time::Duration;
 
-/// Time limits for requests. There is no limit for a whole transfer: drop it to cancel it.
+/// Time limits for the stages of an HTTP request. The transfer as a whole has no time limit, but
+/// the caller can cancel it by dropping it.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// For opening a connection, including TLS.
+    /// The time limit for opening a connection, including the TLS handshake.
     pub connect: Duration,
-    /// From the request to the headers of the response.
+    /// The time limit from sending a request until the response's headers have arrived.
     pub response: Duration,
-    /// For each [`Timeouts::stall_bytes`] of a body.
+    /// The time within which each further [`Timeouts::stall_bytes`] bytes of a body must arrive.
     pub stall: Duration,
     /// A transfer counts as stalled if fewer than this many bytes arrive within
     /// [`Timeouts::stall`]. Otherwise a server could keep a transfer open forever by sending single

@@ -1,4 +1,4 @@
-//! TLS and its trusted certificates.
+//! Sets up TLS for clients, including the certificates that they trust.
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {action}: {reason}")]
 pub struct TlsError {
-    /// What was tried.
+    /// The action that failed, in words that can follow "cannot" in the error message.
     pub action: String,
     /// Why it failed.
     pub reason: String,
@@ -151,7 +151,8 @@ fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     )))
 }
 
-/// Verifies server certificates. With `None`, it accepts every server.
+/// Verifies server certificates against the given trust settings. Without settings (`None`), it
+/// accepts every certificate.
 #[derive(Debug)]
 struct Verifier(Option<Trust>);
 

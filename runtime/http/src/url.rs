@@ -40,7 +40,7 @@ pub struct Url {
     pub host: String,
     /// The port, even if it is the scheme's default.
     pub port: u16,
-    /// Path and query.
+    /// The path and the query of the URL, as they are sent in an HTTP request.
     pub target: String,
 }
 

@@ -25,7 +25,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long `join` waits for the callback `error` to return.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `Protos.Status`.
+/// The state of a driver. It corresponds to the enum `Protos.Status` of Mesos' Java API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Status {
     #[default]
@@ -57,7 +57,7 @@ impl Argument {
 pub struct Callback {
     pub method: &'static str,
     pub arguments: Vec<Argument>,
-    /// A call to send after the user's method has returned.
+    /// An encoded call that the driver sends after the user's callback method has returned.
     pub then: Option<Vec<u8>>,
 }
 
@@ -106,7 +106,7 @@ struct State {
     /// The callback thread, while it is inside a callback.
     calling: Option<ThreadId>,
     has_session: bool,
-    /// Whether the callback `error` has begun.
+    /// Whether the driver has started to call the framework's `error` callback.
     has_failed: bool,
 }
 
@@ -301,7 +301,8 @@ impl Driver {
     }
 }
 
-/// The methods that sessions use. All waits can be cancelled.
+/// The methods that a session with a master calls on the driver. The asynchronous ones can be
+/// cancelled while they wait.
 impl Driver {
     pub fn call_back(&self, callback: Callback) {
         let mut state = self.state.lock();
@@ -327,9 +328,12 @@ impl Driver {
         self.called_back.notify_one();
     }
 
-    /// Aborts the driver after the earlier callbacks, and tells the user why.
+    /// Prints `why`, and queues an `error` callback with it. The driver is aborted when the
+    /// callbacks that were queued earlier have been delivered, just before the `error` callback
+    /// runs.
     pub fn fail(&self, why: String) {
-        // Also print the reason, because some schedulers ignore the `error` callback.
+        // Print the reason as well as passing it to the `error` callback, because some schedulers
+        // ignore that callback.
         say(&why);
         self.call_back(Callback::error(why));
     }

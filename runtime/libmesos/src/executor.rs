@@ -17,11 +17,13 @@ use tepui_mesos_v1::v1::{AgentId, ExecutorId, FrameworkId, TaskInfo, TaskState, 
 /// How often to retry connecting to a restarting agent.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Mesos' defaults for the variables of these names.
+/// Mesos' defaults for the environment variables that set an executor's recovery timeout and its
+/// shutdown grace period.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-/// A call with empty ids, which the session replaces.
+/// Builds a call of this type with empty framework and executor ids. The session fills in the real
+/// ids later.
 fn blank(r#type: call::Type) -> Call {
     let value = || Some(String::new());
     Call {
@@ -32,7 +34,7 @@ fn blank(r#type: call::Type) -> Call {
     }
 }
 
-/// The call of `sendStatusUpdate`.
+/// Builds the executor API call for the driver's method `sendStatusUpdate`.
 pub fn update(status: TaskStatus) -> Call {
     let update = Some(call::Update {
         status: Some(status),
@@ -43,7 +45,7 @@ pub fn update(status: TaskStatus) -> Call {
     }
 }
 
-/// The call of `sendFrameworkMessage`.
+/// Builds the executor API call that implements the driver's method `sendFrameworkMessage`.
 pub fn message(data: Vec<u8>) -> Call {
     let message = Some(call::Message { data: Some(data) });
     Call {
@@ -101,7 +103,8 @@ pub struct Session {
 }
 
 impl Session {
-    /// Reads the variables that the agent has set.
+    /// Creates a session from the environment variables that the agent sets for an executor. Fails
+    /// if a required one is missing.
     pub(crate) fn new() -> Result<Session, String> {
         let needed = |name| {
             variable(name).ok_or(format!(
@@ -215,7 +218,8 @@ impl Session {
         Err(io::Error::new(kind, text(response).await?))
     }
 
-    /// Passes events on, and returns the text of an error event.
+    /// Passes the agent's events to the executor's callbacks. If an error event arrives, returns
+    /// its text.
     async fn read(
         &self,
         driver: &Driver,
@@ -263,7 +267,8 @@ impl Session {
         }
     }
 
-    /// Sends the user's calls until the driver stops.
+    /// Sends the calls that the executor makes through the driver to the agent, until the driver
+    /// stops.
     async fn write(&self, driver: &Driver) -> io::Result<()> {
         let mut client = Client::new(self.endpoint.clone());
         loop {

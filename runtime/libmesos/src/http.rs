@@ -17,15 +17,15 @@ use tepui_mesos_v1::reflect::Message;
 /// How long a server may take to answer a call. This equals Mesos' ZooKeeper session timeout.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest event, and the longest answer to a call.
+/// The maximum size in bytes of an event, and (in the next constant) of the response to a call.
 const EVENT_BYTES_MAX: usize = 256 << 20;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// How much of a refusal is shown.
+/// The maximum number of characters shown from the server's response to a refused request.
 const REFUSAL_CHARACTERS_MAX: usize = 1_000;
 
-/// How long to keep an idle connection. Servers close it after 30 s, which could race with a
-/// request.
+/// How long the client keeps an idle connection for reuse. Servers close idle connections after 30
+/// s, so a longer time would risk sending a request just as the server closes the connection.
 pub const IDLE: Duration = Duration::from_secs(2);
 
 /// Fails with `TimedOut` if the server takes longer than `limit`.
@@ -130,7 +130,7 @@ impl Client {
     }
 }
 
-/// The start of a response's body.
+/// Reads a response's body and returns it as text, trimmed and cut to a maximum length.
 pub async fn text(response: Response<Incoming>) -> io::Result<String> {
     let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
     let body = body.await.map_err(io::Error::other)?.to_bytes();
@@ -154,7 +154,8 @@ impl Events {
         }
     }
 
-    /// The next event. The end of the stream is an error. This can be cancelled.
+    /// Waits for the next event on the stream. Returns an error if the stream closes. The future is
+    /// safe to cancel: no event is lost.
     pub async fn next<M: Message>(&mut self) -> io::Result<M> {
         loop {
             if let Some(record) = self.records.pop_front() {

@@ -18,7 +18,7 @@ fn say(text: &str) {
         "libmesos (Tepui): {}\n",
         text.replace(char::is_control, " ")
     );
-    // A program may have closed its standard error.
+    // Ignore errors: the program that loaded this library may have closed its standard error.
     let _ = std::io::stderr().write_all(line.as_bytes());
 }
 
@@ -33,7 +33,7 @@ fn duration(name: &str) -> Result<Option<std::time::Duration>, String> {
     parsed.transpose().map_err(|why| format!("{name}: {why}"))
 }
 
-/// The time of a status update.
+/// The current time in seconds since the Unix epoch, for use as the timestamp of a status update.
 fn timestamp() -> Option<f64> {
     let elapsed = std::time::SystemTime::UNIX_EPOCH.elapsed();
     elapsed.ok().map(|time| time.as_secs_f64())

@@ -1,5 +1,5 @@
-//! A release builds this library separately from the `tepui` binary, so each of the library's
-//! dependencies is built twice.
+//! Checks which of Tepui's packages this library depends on. A release builds the library
+//! separately from the `tepui` binary, so each dependency of the library is built twice.
 
 use std::collections::BTreeSet;
 

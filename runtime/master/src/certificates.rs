@@ -28,8 +28,9 @@ use x509_parser::extensions::GeneralName;
 /// `certificate` or a `problem`.
 pub const PATH: &str = "/security/secrets/certificates";
 
-/// Among a principal's patterns for secrets, only those with this prefix grant access to this
-/// route. They cannot be mistaken for ordinary patterns, because secret names contain no colon.
+/// A principal's permissions list the secrets that it may access as name patterns. Only patterns
+/// with this prefix grant access to certificates through `PATH`. They cannot be mistaken for
+/// ordinary patterns, because secret names contain no colon.
 const PERMISSION_PREFIX: &str = "tls:";
 const NAMES_MAX: usize = 100;
 const VALUE_BYTES_MAX: usize = 64 << 10;
@@ -40,7 +41,8 @@ struct Certificate {
     pem: String,
     /// Host names in lower case. They may begin with `*.`.
     names: Vec<String>,
-    /// Seconds since 1970.
+    /// `from` and `until` are the start and the end of the certificate's validity, in seconds since
+    /// the Unix epoch.
     from: i64,
     until: i64,
 }
@@ -125,7 +127,8 @@ fn read(value: &[u8]) -> Result<Certificate, &'static str> {
             "PRIVATEKEY" => keys.push(("PRIVATE KEY", der()?)),
             "RSAPRIVATEKEY" => keys.push(("RSA PRIVATE KEY", der()?)),
             "ECPRIVATEKEY" => keys.push(("EC PRIVATE KEY", der()?)),
-            // For example, `openssl ecparam` writes its parameters before the key.
+            // Ignore all other PEM blocks, such as the parameters that `openssl ecparam` writes
+            // before the key.
             _ => {}
         }
     }
@@ -183,7 +186,8 @@ mod tests {
     use super::*;
     use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 
-    /// A server's certificate, its issuer's, and its key.
+    /// Generates three PEM strings: a server's certificate, the certificate of the CA that issued
+    /// it, and the server's private key.
     fn parts() -> [String; 3] {
         let key = KeyPair::generate().unwrap();
         let issuer_key = KeyPair::generate().unwrap();

@@ -113,7 +113,7 @@ impl Counters {
         self.counts[counter as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Names and counts.
+    /// Returns the name and the current value of each counter.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let counts = self
             .counts
@@ -135,7 +135,8 @@ impl Counters {
         self.statistics.lock()
     }
 
-    /// Counts an input of the node.
+    /// Updates the counters for one input of the master's state machine: a message from an agent or
+    /// a scheduler, or a disconnection.
     pub fn on_input(&mut self, now: Now, input: &Input) {
         self.statistics().begin(now);
         match input {
@@ -298,7 +299,8 @@ impl Counters {
         }
     }
 
-    /// Completes the counts of an input, after its effects were performed.
+    /// Finishes updating the counters for one input. Call this after the input's effects were
+    /// performed.
     pub fn settle(&mut self, node: &MasterNode) {
         if let Some(judged) = self.judged.take() {
             self.count(if judged.is_valid {

@@ -1,4 +1,4 @@
-//! Checks whether the leading instance of a scheduler still accepts connections.
+//! Checks whether the leading replica of a scheduler still accepts connections.
 
 use tepui_core::master::{Input, LISTENS_WITHIN, MasterNode};
 use tepui_node::driver::Handle;
@@ -7,7 +7,8 @@ use tokio::time::timeout;
 
 /// Performs [`Effect::CheckListening`](tepui_core::master::Effect::CheckListening).
 pub async fn check(address: String, node: Handle<MasterNode>) {
-    // A slow or failed DNS lookup does not show that the instance is down.
+    // If the DNS lookup fails, report nothing: a slow or failed lookup does not prove that the
+    // scheduler instance at `address` is down.
     let Ok(resolved) = lookup_host(address.clone()).await else {
         return;
     };

@@ -38,7 +38,7 @@ const SECRETS_SINCE_VERSION: u16 = 6;
 /// For each other master, a signal that makes the link to that master reconnect immediately.
 pub type Wakers = Arc<Mutex<BTreeMap<MasterId, Arc<Notify>>>>;
 
-/// Performs a master's effects.
+/// Performs the effects that the master's state machine requests.
 #[derive(Debug)]
 pub struct MasterPorts {
     /// The state machine, which receives the results of checking whether a scheduler instance still
@@ -46,7 +46,7 @@ pub struct MasterPorts {
     pub node: Handle<MasterNode>,
     /// The file to which the log's records are appended.
     pub journal: Wal,
-    /// The file with the latest snapshot. Each one replaces the one before.
+    /// The file with the latest snapshot. Each new snapshot replaces the previous one.
     pub snapshot: ReplacedFile,
     /// Holds a snapshot that a background thread has encoded, until it is passed to the state
     /// machine.
@@ -61,11 +61,12 @@ pub struct MasterPorts {
     pub schedulers: Links<scheduler::ToScheduler>,
     /// Subscriptions of schedulers over HTTP.
     pub streams: Streams,
-    /// Which master leads, for the tokio tasks that serve clients.
+    /// Publishes which master currently leads to the tokio tasks that serve clients.
     pub leader: Leader,
     /// The principals and their permissions, for the tokio tasks that serve clients.
     pub access: crate::security::Replica,
-    /// Where the refusals of the state machine go, for the audit log.
+    /// The open connections. When the state machine refuses an action, the refusal is passed here
+    /// to be written to the audit log.
     pub connections: Connections,
     /// Operators' requests that wait for an answer.
     pub requests: Requests,
@@ -82,7 +83,7 @@ pub struct MasterPorts {
     pub mirror: Mirror,
     /// Timeline events that are queued until the failure reasons of their tasks are known.
     pub unexplained: Unexplained,
-    /// The metrics.
+    /// The counters from which the master's metrics are built.
     pub counters: Counters,
     /// The last write to `journal` that was reported to the state machine as durable.
     pub reported_log: WriteSequence,
@@ -288,9 +289,9 @@ pub struct MasterPeers {
     pub cluster: ClusterIdentity,
     /// The newest link from each other master.
     pub newest: NewestLinks,
-    /// The node's own runtime, on which links from other masters are read.
+    /// The async runtime of this master's node. The connections from other masters are read on it.
     pub own: Runtime,
-    /// The nodes with version 1 of the wire format that have connected.
+    /// The nodes that have connected to this master using version 1 of the wire format.
     pub old_callers: Arc<OldCallers>,
     /// Authenticates peers.
     pub guard: PeerGuard,
@@ -371,7 +372,8 @@ impl MasterPeers {
             Kind::Scheduler => {
                 let requests = self.schedulers.open(peer);
                 let to_input = |message| peers::call(peer, admitted.subscriber(), message);
-                // A scheduler that is disconnected here receives the reason when it reconnects.
+                // `follow` may close the connection. The scheduler is not told the reason now, but
+                // receives it when it reconnects.
                 let ended = tokio::select! {
                     ended = converse(stream.split(), requests, &self.node, to_input) => Ok(ended),
                     why = admitted.follow(&self.node) => Err(why),
@@ -419,7 +421,8 @@ impl MasterPeers {
         }
     }
 
-    /// Reads another master's messages. The answers are sent over this master's own link.
+    /// Reads the messages that another master sends on this connection. Replies use a separate
+    /// connection, which this master opens to that master.
     async fn read_master(
         &self,
         from: MasterId,

@@ -24,7 +24,8 @@ use tokio::sync::{Notify, watch};
 /// no polling, because they trigger a check at once.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// How many refusals of the core may wait for the audit log. Further ones are only logged.
+/// The maximum number of access denials from the master's state machine that may be queued for the
+/// audit log. Further denials are written only to the ordinary log.
 const DENIALS_MAX: usize = 1_024;
 
 /// Each cause of refusal is audited at most once per peer in this interval. A refused node retries
@@ -37,14 +38,15 @@ const REFUSALS_MAX: usize = 4_096;
 
 const NO_NAME: &str = "The cluster is secure now, and this connection is not authenticated.";
 
-/// The open connections of masters, agents and schedulers.
+/// Tracks the open connections from other masters, agents and schedulers to this master.
 #[derive(Clone, Debug, Default)]
 pub struct Connections(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
     open: Mutex<BTreeMap<Peer, Entry>>,
-    /// The core's refusals that wait for the audit log: the caller, the action, and the reason.
+    /// Actions that the core has denied, and that have yet to be written to the audit log. Each
+    /// entry has the caller, the action, and the reason.
     denials: Mutex<Vec<[String; 3]>>,
     has_denials: Notify,
     /// When the current [`REFUSAL_INTERVAL`] started, and the causes that were audited in it.
@@ -327,7 +329,8 @@ pub(crate) fn principal(caller: &Caller) -> Option<&str> {
     (!is_master && !caller.is_open()).then_some(&caller.identity().name)
 }
 
-/// The caller as the core sees it.
+/// Converts a caller to the core's description of a subscriber: its principal and its permissions.
+/// `None` if the caller has no principal.
 pub(crate) fn subscriber(caller: &Caller) -> Option<Arc<Subscriber>> {
     Some(Arc::new(Subscriber {
         principal: principal(caller)?.to_owned(),
@@ -380,10 +383,10 @@ impl Admitted {
         message
     }
 
-    /// Waits until a scheduler's permissions change.
+    /// Waits until the permissions of the connected scheduler change.
     ///
     /// # Errors
-    /// The reason why its connection must be closed.
+    /// If the connection must be closed. The error says why.
     async fn next_rights(&self) -> Result<Arc<Subscriber>, String> {
         let Some(before) = self.subscriber() else {
             self.cut().await;
@@ -457,7 +460,8 @@ mod tests {
     use std::net::IpAddr;
     use tepui_node::access::{Audit, Identifying, IdentityProvider};
 
-    /// A master created by `tepui init` is secure from the start, even while its registry is empty.
+    /// Stands in for the identity provider of a master that `tepui init` created. Such a master is
+    /// secure from the start, even while its registry is empty.
     #[derive(Debug)]
     struct Founder;
 

@@ -58,7 +58,8 @@ pub fn router(master: MasterHttp) -> Routes {
         .with_state(master)
 }
 
-/// What a request for `path` needs; `None` for other routes.
+/// The authorization that a request for `path` requires. `None` if `path` is not one of the routes
+/// for secrets.
 pub fn need(path: &str) -> Option<Need> {
     match path {
         // Require only authentication: scheduler instances need the list, but have no permission
@@ -71,7 +72,8 @@ pub fn need(path: &str) -> Option<Need> {
     }
 }
 
-/// Redirects to the leader, or reads the body.
+/// Reads and decodes the JSON body of a request. If this master is not the leader, the error is a
+/// redirect to the leader.
 pub async fn read<T: DeserializeOwned>(
     master: &MasterHttp,
     head: &Parts,
@@ -79,7 +81,8 @@ pub async fn read<T: DeserializeOwned>(
 ) -> Result<T, Response> {
     let body = json_body(master, head, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
     master.elsewhere(head.uri.path()).map_or(Ok(()), Err)?;
-    // The decoder's error could quote a value.
+    // Use a fixed message instead of the JSON decoder's error, which could quote the value of a
+    // secret.
     let invalid = "The body is not the JSON of this route. A value must be Base64.";
     serde_json::from_slice(&body).map_err(|_| text(StatusCode::BAD_REQUEST, invalid))
 }
@@ -143,7 +146,8 @@ async fn list(State(master): State<MasterHttp>, caller: Caller, uri: Uri) -> Ans
     }
 }
 
-/// The name as it is stored, if the caller may change that secret.
+/// Checks that `name` is a valid secret name and that the caller may change that secret. Returns
+/// the name without a leading `/`, which is how it is stored.
 #[allow(clippy::result_large_err)]
 fn writable<'a>(caller: &Caller, name: &'a str) -> Result<&'a str, Response> {
     let name = name.strip_prefix('/').unwrap_or(name);
@@ -276,7 +280,8 @@ async fn fetch(
         let may_pin = schedulers.any(|one| one.term().framework_id == asked.framework_id);
         Some((task.cloned(), is_inherited, may_pin))
     });
-    // After an election, the agent repeats its request until it has registered again.
+    // After an election, this leader may not know the agent yet. The agent then gets an error, and
+    // repeats its request until it has registered again.
     let (task, is_inherited, may_pin) = found
         .await
         .flatten()

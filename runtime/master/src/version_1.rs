@@ -19,19 +19,22 @@ use tokio::net::TcpStream;
 /// How often the same warning is repeated. Old nodes connect many times a second.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
-/// The old nodes that have connected since this master started.
+/// Tracks the nodes with version 1 of the wire format that have connected since this master
+/// started.
 #[derive(Debug)]
 pub struct OldCallers {
     me: MasterId,
     /// The addresses in `--masters`.
     masters: BTreeMap<MasterId, String>,
-    /// The last warning about each of `masters`, and under `None` about any other node.
+    /// When a warning was last logged about each master in `masters`. The key `None` stands for all
+    /// other nodes.
     warned: Mutex<BTreeMap<Option<MasterId>, Instant>>,
     has_blocked: AtomicBool,
 }
 
 impl OldCallers {
-    /// For the master `me`, which was started with these `masters`.
+    /// Creates the tracker of callers that use the old wire format. `me` is this master, and
+    /// `masters` is the list that it was started with.
     #[must_use]
     pub fn new(me: MasterId, masters: BTreeMap<MasterId, String>) -> Arc<OldCallers> {
         Arc::new(OldCallers {
@@ -69,7 +72,7 @@ impl OldCallers {
             let mut stream = TcpStream::connect(address).await?;
             stream.write_all(&opening_of_version_1(self.me)).await
         };
-        // If this fails, the next warning tries again.
+        // Ignore failures: the hello is sent again with the next warning about this master.
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, greet).await;
     }
 

@@ -36,22 +36,23 @@ pub(crate) fn acls(address: &Address) -> Acls<'static> {
     }
 }
 
-/// The bridge of one master.
+/// The settings with which one master publishes its leadership in ZooKeeper.
 #[derive(Clone, Debug)]
 pub struct Bridge {
     /// The ZooKeeper servers, and the path under which the leader's node is created.
     pub address: Address,
     /// ZooKeeper removes a master's node after this long without a sign of life.
     pub session_timeout: Duration,
-    /// This master.
+    /// The description of the master that runs this bridge.
     pub me: MasterInfo,
     /// The addresses of all masters of the cluster. Nodes with other addresses are never removed.
     pub members: Vec<String>,
 }
 
 impl Bridge {
-    /// Keeps the node for as long as this master leads. Never returns: errors are logged and the
-    /// session is started again, since the cluster works without ZooKeeper.
+    /// Maintains a ZooKeeper node with this master's address for as long as this master leads.
+    /// Never returns: after an error, it logs the error and starts a new session, because the
+    /// cluster also works without ZooKeeper.
     pub async fn run(self, leader: Leader) {
         let mut view = leader.subscribe();
         loop {
@@ -102,7 +103,8 @@ impl Bridge {
     /// Creates the path of the nodes, unless it exists.
     async fn make_directory(&self, client: &Client) -> Result<(), Error> {
         let path = &self.address.path;
-        // Look first: creating a node that exists fails too if its parent is read-only.
+        // Check whether the path exists before creating it. If its parent is read-only, ZooKeeper
+        // rejects the creation even when the path already exists.
         if client.check_stat(path).await?.is_none() {
             let persistent = CreateMode::Persistent.with_acls(acls(&self.address));
             return client.mkdir(path, &persistent).await;
@@ -135,7 +137,8 @@ impl Bridge {
     ) -> Result<OneshotWatcher, Error> {
         let path = &self.address.path;
         let (children, changed) = client.list_and_watch_children(path).await?;
-        // Another client may have deleted the node.
+        // If another ZooKeeper client has deleted this master's node, forget the node's name, so
+        // that the node is created again below.
         if !mine.as_ref().is_some_and(|name| children.contains(name)) {
             *mine = None;
         }

@@ -1,4 +1,4 @@
-//! Sizes as text, in Mesos' units.
+//! Parses and formats sizes in bytes, with the units that Mesos uses.
 
 /// Mesos' units. The largest comes first, because `format` uses the first one that fits.
 const UNITS: [(&str, u64); 5] = [

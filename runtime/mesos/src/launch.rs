@@ -21,7 +21,7 @@ const HARMLESS: &str = "add-host cap-drop dns dns-opt dns-option dns-search doma
 /// The rlimits that, if raised, let a task delay other tasks.
 const PRIORITIES: [&str; 3] = ["RLMT_NICE", "RLMT_RTPRIO", "RLMT_RTTIME"];
 
-/// Why the description of a task cannot be checked for permissions.
+/// Why a task's description is too malformed to determine which permissions its launch needs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs)]
 pub enum InvalidLaunch {
@@ -204,7 +204,8 @@ fn add_parts(
             linux.ipc_mode == Some(IpcMode::ShareParent),
             "linux_info.ipc_mode",
         );
-        // A named profile may allow more than the default one.
+        // Specifying a seccomp profile requires a privilege, because that profile may allow more
+        // system calls than the default one.
         add_privilege(launch, linux.seccomp.is_some(), "linux_info.seccomp");
     }
 }
@@ -246,7 +247,8 @@ fn add_volume(launch: &mut Launch, volume: &v1::Volume, has_driver: bool) {
     let Some(source) = volume.source.as_deref() else {
         return;
     };
-    // These volumes outlast the task, and may be those of another principal.
+    // Docker and CSI volumes require a privilege, because they outlive the task and may belong to
+    // another principal.
     add_privilege(launch, source.docker_volume.is_some(), "a Docker volume");
     add_privilege(launch, source.csi_volume.is_some(), "a CSI volume");
     if let Some(own) = &source.host_path {

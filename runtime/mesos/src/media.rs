@@ -1,4 +1,5 @@
-//! Selects the codecs of a request and of its response.
+//! Selects the encoding (JSON or protobuf) of a request and of its response from the media types in
+//! the request's headers.
 
 use super::json;
 use super::protobuf;
@@ -19,14 +20,14 @@ pub const MESSAGE_ACCEPT: &str = "Message-Accept";
 /// The encoding of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codec {
-    /// As JSON.
+    /// The message is encoded as JSON.
     Json,
-    /// As protobuf.
+    /// The message is encoded as protobuf.
     Protobuf,
 }
 
 impl Codec {
-    /// Its media type.
+    /// The HTTP media type of this encoding.
     #[must_use]
     pub const fn media_type(self) -> &'static str {
         match self {
@@ -73,7 +74,7 @@ impl Codec {
 pub struct Refusal {
     /// The HTTP status.
     pub status: u16,
-    /// The body.
+    /// The body of the HTTP response that refuses the request.
     pub text: String,
     /// The header `Allow`, which status 405 requires: the methods that the endpoint supports.
     pub allow: Option<&'static str>,
@@ -116,7 +117,7 @@ pub struct Headers<'a> {
     pub accept: Option<&'a str>,
     /// `Message-Content-Type`
     pub message_content_type: Option<&'a str>,
-    /// `Message-Accept`
+    /// The value of the `Message-Accept` header.
     pub message_accept: Option<&'a str>,
 }
 

@@ -1,4 +1,4 @@
-//! Secrets in the descriptions of tasks and executors.
+//! Finds the secrets inside the Mesos messages that describe tasks and executors.
 
 use crate::v1::{
     CheckInfo, CommandInfo, ContainerInfo, ExecutorInfo, HealthCheck, Image, Secret, TaskInfo,
@@ -6,7 +6,7 @@ use crate::v1::{
 };
 use std::collections::BTreeSet;
 
-/// A description that may contain secrets.
+/// A description of a task or executor, or a part of one, that may contain secrets.
 pub trait Secrets {
     /// Calls `visit` for each secret.
     fn each(&mut self, visit: &mut dyn FnMut(&mut Secret));
@@ -17,7 +17,8 @@ pub trait Secrets {
     }
 }
 
-/// The name of the secret that `reference` refers to: its name without a leading `/`, and its key.
+/// The name of the secret that `reference` refers to. This is the reference's name without a
+/// leading `/`, followed by `/` and the reference's key if it has one.
 #[must_use]
 pub fn name_of(reference: &Reference) -> String {
     let name = reference.name.as_deref().unwrap_or_default();

@@ -12,8 +12,8 @@ pub fn get() -> &'static Format {
     FORMAT.get_or_init(|| Format::PRESENT)
 }
 
-/// Chooses another format. Call this before anything is written or read, as only the first choice
-/// counts.
+/// Sets the wire format of this process. Call this before anything is written or read, because the
+/// format cannot change once it has been set or used.
 pub fn set(format: Format) {
     let _ = FORMAT.set(format);
 }

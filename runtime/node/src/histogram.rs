@@ -103,7 +103,7 @@ impl Histogram {
     }
 }
 
-/// The durations of the last minute or two.
+/// A view of a histogram that covers only the durations recorded in the last one to two minutes.
 #[derive(Debug)]
 pub struct Window {
     histogram: &'static Histogram,
@@ -155,7 +155,8 @@ impl Window {
     }
 }
 
-/// Assumes that durations are distributed evenly within each bucket.
+/// Estimates the duration below which the fraction `share` of all samples lies, from the `counts`
+/// of the buckets. Assumes that durations are distributed evenly within each bucket.
 fn quantile(counts: &[u64], share: f64) -> Option<Duration> {
     let total: u64 = counts.iter().sum();
     let mut left = total as f64 * share;

@@ -8,17 +8,17 @@ use tracing_subscriber::{Registry, reload};
 
 type Changeable = (LevelFilter, reload::Handle<LevelFilter, Registry>);
 
-/// How much is logged, to be changed while the process runs.
+/// The usual log level, and the handle through which the level is changed while the process runs.
 static CHANGEABLE: OnceLock<Changeable> = OnceLock::new();
 
-/// Sets the filter that [`Verbosity`] changes, and its usual level. Only the first call counts, as
-/// a process has one log.
+/// Registers the log filter that [`Verbosity`] adjusts, and the level that applies normally. Only
+/// the first call has an effect, because a process has only one log.
 pub fn set_filter(usual: LevelFilter, handle: reload::Handle<LevelFilter, Registry>) {
     let _ = CHANGEABLE.set((usual, handle));
 }
 
-/// How much more than usual is logged, in Mesos' levels. At level 0, the flags of the process
-/// decide.
+/// The verbosity level, as in Mesos, by which logging is raised above its usual level. At level 0,
+/// only the process's flags determine what is logged.
 #[derive(Clone, Debug, Default)]
 pub struct Verbosity {
     level: Arc<AtomicU32>,
@@ -32,15 +32,15 @@ impl Verbosity {
         self.level.load(Ordering::Relaxed)
     }
 
-    /// Raises the level for `duration`.
+    /// Sets the logging level to `level`, and resets it to 0 after `duration`.
     pub fn set(&self, level: u32, duration: Duration) {
         let change = self.changes.fetch_add(1, Ordering::Relaxed) + 1;
         self.change_to(level);
         let later = self.clone();
         tokio::spawn(async move {
             tokio::time::sleep(duration).await;
-            // Do nothing if the level was changed again meanwhile: that change ends at its own
-            // time.
+            // Reset the log level only if it was not changed again meanwhile. A later change has
+            // its own timer.
             if later.changes.load(Ordering::Relaxed) == change {
                 later.change_to(0);
             }

@@ -63,7 +63,8 @@ impl World {
         Moment(sample::NOW.0 + self.started.elapsed().as_millis() as u64)
     }
 
-    /// Stops a task and starts another one.
+    /// Simulates activity in the sample cluster: after one second, marks a running task as
+    /// finished, and adds a running replacement.
     fn change(&self, number: u64) {
         std::thread::sleep(Duration::from_secs(1));
         let mut cluster = self.cluster.write().expect("no thread panicked");

@@ -72,8 +72,8 @@ pub(crate) fn answer(path: &str) -> Response {
             &b"There is no such file.\n"[..],
         );
     };
-    // A page from another version may request its own assets. This version's files must not be
-    // cached under those URLs.
+    // Allow caching only if the URL has this version's hash. A page from another version may
+    // request its own assets, and this version's files must not be cached under those URLs.
     let is_current = CURRENT.ends_with(hash) && !hash.is_empty();
     let keep = if is_current {
         "public, max-age=31536000, immutable"

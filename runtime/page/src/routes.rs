@@ -25,7 +25,8 @@ impl Method {
     }
 }
 
-/// A route.
+/// A route of the web UI and its JSON API: an HTTP method and a path, with the required permission
+/// and the handler.
 #[derive(Clone, Copy)]
 pub struct Route {
     pub method: Method,
@@ -156,7 +157,8 @@ fn framework(context: &Context<'_>) -> Object {
     Object::Framework(context.name(0).to_string())
 }
 
-/// The app in the path, or else in the query.
+/// The app that a request names in its URL path or, failing that, in its `app` parameter.
+/// `Object::All` if it names no app.
 fn app(context: &Context<'_>) -> Object {
     match (context.name(0), context.parameters.get("app")) {
         ("", "") => Object::All,
@@ -190,7 +192,8 @@ fn parts(path: &str) -> Option<Vec<&str>> {
 /// The decoded path segments that match the route's `*`. `None` if the path does not match the
 /// route.
 fn names(route: &Route, parts: &[&str]) -> Option<Vec<String>> {
-    // These names can contain slashes, which users do not encode.
+    // App ids and role names can contain slashes, which users do not percent-encode. So join the
+    // remaining segments into one name.
     if let ("apps/*" | "roles/*", [list, name @ ..]) = (route.path, parts)
         && name.len() > 1
     {

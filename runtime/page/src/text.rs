@@ -72,7 +72,8 @@ pub fn ended(text: &str) -> String {
     format!("{text}{stop}")
 }
 
-/// Formats thousandths of a CPU with at most one decimal place, or as many as needed below 1.
+/// Formats an amount given in thousandths of a CPU. Amounts of 1 CPU or more get at most one
+/// decimal place, and smaller ones as many as they need.
 #[must_use]
 pub fn cpus(milli: i64) -> String {
     let sign = if milli < 0 { "-" } else { "" };

@@ -30,7 +30,7 @@ impl Moment {
         EPOCH + SignedDuration::from_millis(self.0.min(LAST) as i64)
     }
 
-    /// As in `14:06:41`.
+    /// Formats the time of day, as in `14:06:41`.
     #[must_use]
     pub fn clock(self) -> String {
         format!("{:.0}", self.civil().time())

@@ -31,12 +31,12 @@ pub const fn state_bytes_max(size: u64) -> u64 {
     size / 3
 }
 
-/// A segment in a directory.
+/// The number, size and age of one segment file in a recording's directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Listed {
     pub number: u64,
     pub bytes: u64,
-    /// How many seconds ago it was last written.
+    /// How many seconds ago the segment's file was last written.
     pub age: u64,
 }
 
@@ -78,7 +78,8 @@ fn create(path: &Path) -> io::Result<File> {
     options.write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Creates the directory, and reads or generates its key.
+/// Returns the key for the recording's placeholders, which is stored in `directory`. If there is
+/// none, generates one and tries to store it, creating the directory if needed.
 pub fn key(directory: &Path) -> io::Result<Key> {
     let path = directory.join("placeholders.key");
     let stored = fs::read(&path).ok().and_then(|bytes| bytes.try_into().ok());
@@ -96,7 +97,8 @@ pub fn key(directory: &Path) -> io::Result<Key> {
     Ok(Key([key as u64, (key >> 64) as u64]))
 }
 
-/// Locks the directory, because two processes would delete each other's segments.
+/// Locks the recording directory, because two processes that recorded into it would delete each
+/// other's segments.
 pub fn lock(directory: &Path) -> io::Result<Option<File>> {
     // Continue without a lock if the directory cannot be created or opened. The first write will
     // report that error.
@@ -108,7 +110,8 @@ pub fn lock(directory: &Path) -> io::Result<Option<File>> {
             "another process records in {}: give each its own --recording_dir",
             directory.display()
         ))),
-        // Some file systems have no locks.
+        // Ignore other locking errors and continue without a lock, because some file systems do not
+        // support locks.
         _ => Ok(Some(file)),
     }
 }
@@ -127,7 +130,8 @@ fn make(directory: &Path) -> io::Result<()> {
 struct Open {
     file: File,
     began: Instant,
-    /// The size of the segment's state. `None` until the state is completely written.
+    /// The size of the snapshot of the node's state at the start of the segment. `None` until that
+    /// snapshot is completely written.
     state_bytes: Option<u64>,
 }
 
@@ -196,7 +200,7 @@ impl Directory {
             !self.segments.is_empty()
         };
         if has_closed && let Some(oldest) = self.segments.pop_front() {
-            // An operator may have deleted it.
+            // Ignore errors, because an operator may have deleted the segment's file already.
             let _ = fs::remove_file(Listed::path(&self.path, oldest.number));
         }
         has_closed
@@ -205,7 +209,8 @@ impl Directory {
     /// Ends the open segment, and begins the next one.
     pub fn begin(&mut self, at: i64, header: &[u8]) {
         self.end(format::CONTINUED);
-        // Numbers grow even if the clock was set back.
+        // Number the new segment by the current time, but always above the previous segment, in
+        // case the clock was set back.
         let after = self.segments.back().map_or(0, |last| last.number + 1);
         let number = after.max(at as u64);
         match make(&self.path).and_then(|()| create(&Listed::path(&self.path, number))) {

@@ -9,7 +9,7 @@
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 
-/// A [`Header`] in JSON.
+/// The kind of the frame that contains a [`Header`] as JSON.
 pub const HEADER: u8 = b'H';
 /// A piece of the node's packed state. An empty `STATE` frame follows the last piece.
 pub const STATE: u8 = b'S';
@@ -17,19 +17,21 @@ pub const STATE: u8 = b'S';
 pub const STEPS: u8 = b'I';
 /// A [`Stretch`] in JSON, which describes the steps in the preceding frame.
 pub const STRETCH: u8 = b'P';
-/// Text that says why the segment ends. This frame is missing if the process was killed.
+/// The type of the frame whose text says why the segment ends. This frame is missing if the process
+/// was killed.
 pub const END: u8 = b'E';
 
-/// The two payloads of an [`END`] frame that do not indicate a gap in the recording.
+/// The payload of an [`END`] frame if the recording continues in another segment. Only this payload
+/// and `STOPPED` mean that the recording has no gap.
 pub const CONTINUED: &str = "continued";
 pub const STOPPED: &str = "stopped";
 
-/// The names of two gauges. The first is 1 while a node leads, the second while it is registered
-/// with a leader.
+/// The names of two gauges. `LEADS` is 1 while a node leads, and `FOLLOWS` is 1 while a node is
+/// registered with a leader.
 pub const LEADS: &str = "leads";
 pub const FOLLOWS: &str = "follows";
 
-/// The largest payload.
+/// The maximum size of the payload of one frame in a recording.
 pub const PAYLOAD_BYTES_MAX: usize = 64 << 20;
 
 const MARK: &[u8; 3] = b"TPR";
@@ -46,29 +48,30 @@ pub struct Header {
     /// `master`, `agent`, `service` or `cron`.
     pub role: String,
     pub node: String,
-    /// When the process started.
+    /// When the recorded node's process started.
     pub started: i64,
-    /// When the state was copied.
+    /// When the snapshot of the node's state was taken for this segment of the recording.
     pub at: i64,
 }
 
-/// The log lines and gauges of a run of steps, for display.
+/// The log lines and gauge changes from a sequence of consecutive steps of a node. They are
+/// recorded for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stretch {
-    /// The time of the last step.
+    /// The time of the last step that this stretch of the recording covers.
     pub until: i64,
     pub inputs: u64,
     /// The node's log lines, each with its time.
     pub lines: Vec<(i64, String)>,
-    /// How many further log lines were dropped.
+    /// How many log lines were dropped instead of being stored in `lines`.
     pub lines_dropped: u64,
     /// Changes of gauges: the time, the gauge's name and its new value. The current values of all
     /// gauges are recorded at the start of each segment.
     pub gauges: Vec<(i64, String, u64)>,
 }
 
-/// The bytes of a frame.
+/// Encodes a frame of this kind with this payload.
 #[must_use]
 pub fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES + payload.len());

@@ -20,8 +20,8 @@ pub const FILLER: u8 = b'*';
 /// 1,024 would look like no change, and the replay would diverge.
 const PERMUTED_BYTES_MAX: usize = 5;
 
-/// Only this many bytes of a value are hashed for its token, which limits the time spent on the
-/// node's thread.
+/// Only this many bytes of a hidden value are hashed to create its placeholder token. This limits
+/// the time spent on the node's thread.
 const HASHED_BYTES_MAX: usize = 64 << 10;
 
 /// Which parts of a value are hidden, in addition to byte strings, which always are.
@@ -29,21 +29,23 @@ const HASHED_BYTES_MAX: usize = 64 << 10;
 pub enum Hidden {
     Nothing,
     Texts,
-    /// The strings in the second element of each pair.
+    /// Hides the strings in the second element of each pair, such as the value in a pair of name
+    /// and value.
     Values,
-    /// Like `Values`, except for the string `true`, which enables features.
+    /// The values of labels are hidden, as with `Values`. The value `true` stays visible, because
+    /// labels use it to enable features.
     Labels,
     /// The value of a single label in `Labels`.
     Label,
     /// A URI. Nodes reject URIs with certain characters, so the placeholder for such a URI is
     /// invalid too.
     Uri,
-    /// Only the logins in URLs.
+    /// Only the user names and passwords in URLs are hidden.
     Logins,
     /// Only the values that an error message quotes from an app's or job's definition: see
     /// [`without_quotes`].
     Quotes,
-    /// Only the query of a path.
+    /// Only the query string of a URL path is hidden.
     Query,
     /// An encoded task status. In a scheduler's recording, it is replaced by the result of
     /// [`addresses_only`].
@@ -55,7 +57,8 @@ pub enum Hidden {
     Derived,
 }
 
-/// What is hidden in a field. `owner` is the name of its struct or variant.
+/// Returns which part of a field's value a recording must hide. `owner` is the name of the struct
+/// or variant that has the field.
 #[inline]
 pub fn of_field(owner: &str, field: &str) -> Hidden {
     // Match on bytes: they compile to a decision tree, while string patterns compile to a chain of
@@ -118,7 +121,7 @@ const QUOTES: [(&str, &str); 4] = [
     ("Failed to fetch '", "': "),
     ("cannot run ", " "),
     ("parameter '", "' "),
-    // The rest of any other URL, such as the target of a redirection.
+    // Hide everything after `://` in any other URL, such as the target of a redirection.
     ("://", " "),
 ];
 
@@ -155,8 +158,8 @@ pub fn without_query(path: &str, key: Key) -> Vec<u8> {
     start.bytes().chain(hidden).collect()
 }
 
-/// An encoded status with nothing but the IP addresses and the check's result, which schedulers
-/// read.
+/// Strips an encoded task status down to the parts that schedulers read: the IP addresses and the
+/// result of the task's check. Returns the stripped status, encoded again.
 pub fn addresses_only(status: &[u8]) -> Vec<u8> {
     let status = protobuf::decode::<v1::TaskStatus>(status).unwrap_or_default();
     let networks = status
@@ -200,7 +203,8 @@ impl Key {
         hasher.finish()
     }
 
-    /// Visible ASCII characters that identify `value`.
+    /// Returns a token of printable ASCII characters that stands for `value` in a recording. Equal
+    /// values get equal tokens.
     #[inline]
     pub(crate) fn token(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
         const SIGNS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";

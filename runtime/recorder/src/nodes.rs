@@ -42,7 +42,8 @@ pub trait Recorded: Machine<Input: Serialize> + Clone + Send + 'static {
     fn gauges(&self) -> Vec<(&'static str, usize)>;
 }
 
-/// Whether a task's state is worth a line in the recording. Other terminal states are too frequent.
+/// Whether a task's state is a failure, which gets a line in the recording. `Finished` and `Killed`
+/// are too frequent for that.
 fn is_failure(state: TaskState) -> bool {
     use TaskState::{Finished, Killed, Unreachable};
     state == Unreachable || state.is_terminal() && !matches!(state, Finished | Killed)

@@ -10,10 +10,12 @@ use crate::hidden::{self, Hidden, TOKEN_BYTES, quick_hash};
 use serde::ser::{self, Serialize};
 use std::fmt;
 
-/// The size of the pieces of a state.
+/// A node's state is written out in pieces while it is being packed. A piece is written once it has
+/// reached this size.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The value cannot be encoded, or the directory has refused a piece.
+/// The error for a value that cannot be recorded: either it cannot be encoded, or a piece of it
+/// could not be written to the recording's directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Refused;
 
@@ -46,7 +48,8 @@ pub struct Packer {
     /// as a byte string.
     is_listed: bool,
     is_checksum: bool,
-    /// Whether checksums leave out all that is hidden.
+    /// Whether checksums leave out all hidden values (those that a recording replaces by
+    /// placeholders).
     omits_hidden: bool,
     pub(crate) is_scheduler: bool,
     /// Where the pieces of a state are written while it is being packed.
@@ -90,7 +93,7 @@ impl Packer {
         checksum
     }
 
-    /// Leaves all that is hidden out of the current checksum.
+    /// Excludes all hidden (redacted) values from the checksum that is being computed.
     pub(crate) fn omit_hidden(&mut self) {
         self.omits_hidden = true;
     }
@@ -170,7 +173,8 @@ impl Packer {
         })
     }
 
-    /// Writes the bytes so far to the directory, if there is one.
+    /// Writes the bytes that were packed so far to the recording directory, and clears the buffer.
+    /// Does nothing if this packer has no directory.
     pub(crate) fn spill(&mut self) -> Packed {
         if let Some(directory) = &mut self.directory {
             for piece in self.bytes.chunks(format::PAYLOAD_BYTES_MAX) {
@@ -187,7 +191,8 @@ impl Packer {
 pub struct Parts<'a> {
     packer: &'a mut Packer,
     owner: &'static str,
-    /// What is hidden in the whole value.
+    /// Which data is hidden from the recording in the enclosing value that these fields or elements
+    /// belong to.
     outer: Hidden,
     is_first: bool,
 }
@@ -205,7 +210,8 @@ impl Parts<'_> {
         self.packer
     }
 
-    /// A part of a tuple, or of an entry of a map.
+    /// Prepares the packer for one element of a tuple, or for the key or the value of a map entry,
+    /// by deciding what to hide in it.
     #[inline]
     fn of_pair(&mut self, is_key: bool) -> &mut Packer {
         self.packer.hidden = match self.outer {
@@ -323,8 +329,8 @@ impl<'a> ser::Serializer for &'a mut Packer {
 
     #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Packed {
-        // Do not hide this value. Digests are plain numbers, so a newtype next to one is a log
-        // position.
+        // While digests are being hidden, do not hide a newtype value. Digests are plain numbers,
+        // so a newtype that appears beside one is a log position.
         if self.hidden == Hidden::Digests {
             self.hidden = Hidden::Nothing;
         }

@@ -16,7 +16,8 @@ use std::time::Duration;
 use tepui_core::time::{Now, Time};
 use tepui_node::driver::{Ended, Ports};
 
-/// How many lines are kept each second, and how many characters of each.
+/// The maximum number of lines that are recorded per second. `LINE_CHARS_MAX` is the maximum number
+/// of characters recorded for each line.
 const LINES_PER_SECOND_MAX: u32 = 200;
 const LINE_CHARS_MAX: usize = 500;
 
@@ -34,7 +35,7 @@ pub enum Ending {
     Restored,
 }
 
-/// Ports that record what passes through them, if the recorder is on.
+/// Wraps a node's ports, and records what passes through them if the flight recorder is on.
 #[derive(Debug)]
 pub struct Tapped<P> {
     pub ports: P,
@@ -67,15 +68,16 @@ struct Tap {
     /// The packer of the open segment. `None` while recording is interrupted.
     packer: Option<Packer>,
     now: Now,
-    /// The ending that the current step will be recorded with, unless it changes. `Some` only
-    /// during a recorded step.
+    /// How the current step ends, as far as is known so far; this value is recorded with the step.
+    /// `Some` only while a step is being recorded.
     ending: Option<Ending>,
     checksums: Vec<u8>,
     stretch: Stretch,
     second_ends: Time,
     lines_left: u32,
     was_active: bool,
-    /// This field and `gauges` hold the values that were last recorded in the current segment.
+    /// Whether the node was active, as last recorded in the current segment. `gauges` likewise
+    /// holds the gauge values that were last recorded there.
     is_active: Option<bool>,
     gauges: Vec<(&'static str, usize)>,
 }
@@ -114,7 +116,8 @@ impl Tap {
         let has_changed = self.is_active.replace(is_active) != Some(is_active);
         if has_changed {
             self.add_gauge(M::ACTIVE, is_active.into());
-            // A new leader's counts replace the previous leader's, even if they are zero.
+            // Forget the last recorded gauge values, so that all are recorded again: a new leader's
+            // counts must replace the previous leader's, even if they are zero.
             self.gauges.clear();
         }
         if has_changed || self.second_ends <= self.now.mono {

@@ -26,7 +26,7 @@ pub(crate) fn record(key: Key) {
     TAPE.set(Tape::Recording(Packer::new(Some(key))));
 }
 
-/// Ends [`record`], and returns the results.
+/// Stops the recording that [`record`] started, and returns the recorded results in packed form.
 pub(crate) fn recorded() -> Vec<u8> {
     match TAPE.replace(Tape::Off) {
         Tape::Recording(packer) => packer.bytes,
@@ -34,17 +34,20 @@ pub(crate) fn recorded() -> Vec<u8> {
     }
 }
 
-/// Makes [`through`] return these results.
+/// Starts a replay on this thread: from now on, [`through`] returns these recorded results instead
+/// of computing them.
 pub fn replay(results: Vec<u8>) {
     TAPE.set(Tape::Replaying(Unpacker::new(results)));
 }
 
-/// Ends [`replay`]. Returns whether all results were used.
+/// Stops the replay that [`replay`] started. Returns whether the replay consumed all recorded
+/// results.
 pub fn replayed() -> bool {
     matches!(TAPE.replace(Tape::Off), Tape::Replaying(rest) if rest.is_empty())
 }
 
-/// The result of `compute`, or in a replay the recorded one.
+/// Calls `compute` and returns its result, which is also saved while a recording is active. During
+/// a replay, returns the saved result instead of calling `compute`.
 pub fn through<T: Serialize + DeserializeOwned>(compute: impl FnOnce() -> T) -> T {
     let recorded = TAPE.with_borrow_mut(|tape| match tape {
         Tape::Replaying(results) => Some(results.unpack()),

@@ -10,7 +10,7 @@ use std::fmt;
 /// schedulers, and holds that data in its registry and in up to four snapshots.
 const FILLED_BYTES_MAX: u64 = 6 << 30;
 
-/// The bytes are not what this build writes.
+/// The error for bytes that are not in the recording format that this build writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unreadable;
 
@@ -30,7 +30,7 @@ impl de::Error for Unreadable {
 
 type Read<T> = Result<T, Unreadable>;
 
-/// Reads one value after another.
+/// Decodes the values in a recording's packed bytes, one after another.
 #[derive(Debug)]
 pub struct Unpacker {
     bytes: Vec<u8>,
@@ -48,7 +48,7 @@ impl Unpacker {
         }
     }
 
-    /// The next value.
+    /// Deserializes the next value from the packed bytes.
     pub fn unpack<T: DeserializeOwned>(&mut self) -> Read<T> {
         self.filled = 0;
         T::deserialize(self)

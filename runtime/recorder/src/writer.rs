@@ -28,8 +28,8 @@ const OBJECT_BYTES: u64 = 256;
 const RETRY_FACTOR: u32 = 50;
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 
-/// Each copy of the state pauses the node. While writing the copies keeps failing, the pause
-/// between attempts doubles, up to this limit.
+/// The longest pause between attempts to write a copy of the node's state. The pause doubles after
+/// each failed attempt, because taking a copy blocks the node.
 const RETRY_AFTER_FAILURES: Duration = Duration::from_secs(300);
 
 /// The pause before the state is copied again. `before` is the previous pause, `work` is how long
@@ -42,7 +42,7 @@ pub fn retry_after(before: Duration, work: Duration, is_written: bool) -> Durati
     least.max(work * RETRY_FACTOR)
 }
 
-/// Packs a copy of the state.
+/// A function that packs a copy of the node's state at the start of a recording segment.
 pub type Start = Box<dyn FnOnce(&mut Packer) -> Packed + Send>;
 
 enum Item {
@@ -75,7 +75,8 @@ struct Shared {
     changed: Condvar,
 }
 
-/// The node's end of the queue.
+/// The handle through which a node adds data to the queue that the recorder's thread writes to
+/// disk.
 pub struct Writer {
     shared: Arc<Shared>,
     key: Key,
@@ -161,7 +162,8 @@ impl Writer {
         (true, queue.needs_state)
     }
 
-    /// Ends the segment with a gap.
+    /// Interrupts the recording: closes the current segment, and marks a gap after it. `why` is the
+    /// reason.
     pub fn interrupt(&self, why: &'static str) {
         self.shared.queue.lock().interrupt(why);
     }

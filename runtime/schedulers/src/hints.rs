@@ -31,7 +31,8 @@ impl Hints {
         self.0.lock().clone().into_list()
     }
 
-    /// Logs the hints of a stored change, because most clients do not show headers.
+    /// Logs each hint as a warning. Call this once the change is stored. The response carries the
+    /// hints in `Warning` headers, but most clients do not show headers.
     pub fn log(&self) {
         for hint in self.list() {
             tracing::warn!("{hint}");

@@ -1,5 +1,5 @@
-//! One instance of a replicated scheduler: its ports and its loop. Nothing is stored on disk,
-//! because the masters store the state.
+//! One replica of a replicated scheduler: the ports that perform its effects, and its event loop.
+//! Nothing is stored on disk, because the masters store the state.
 
 use crate::instance::{Command, Hosted, Leader, Owner, Release, Status, Unavailable};
 use std::collections::HashMap;
@@ -109,7 +109,8 @@ impl<L: HostedRecordable> InstanceLoop<L> {
         let owner = &mut self.node.ports_mut().ports.owner;
         let command = tokio::select! {
             biased;
-            // The ports own a sender, so this channel never closes.
+            // This channel never closes, because the node's `Ports` value holds one of its senders.
+            // So the number of received messages can be ignored.
             _ = self.inputs.recv_many(batch, MESSAGES_AT_ONCE_MAX) => None,
             Some(command) = owner.next() => Some(command),
             () = sleep => None,
@@ -152,7 +153,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
                 }
             },
             (Command::Prepare { answer, .. }, None) => {
-                // The caller may have stopped waiting.
+                // Ignore a failure to send the answer, because the caller may have stopped waiting.
                 let _ = answer.send(Err(Unavailable::NotLeading));
                 return ControlFlow::Continue(());
             }
@@ -166,7 +167,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
                 return ControlFlow::Continue(());
             }
             (Command::Abdicate { answer }, logic) => {
-                // The caller may have stopped waiting.
+                // Ignore a send error, because the caller may have stopped waiting for the answer.
                 let _ = answer.send(logic.map(drop).ok_or(Unavailable::NotLeading));
                 Input::Abdicate
             }

@@ -1,4 +1,4 @@
-//! What both APIs check before they store a definition.
+//! The permission checks that the Marathon and Chronos APIs run before they store an app or a job.
 
 use tepui_core::access::{Action, Object};
 use tepui_mesos::launch;

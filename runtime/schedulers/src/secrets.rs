@@ -8,13 +8,14 @@ use tepui_http::cluster;
 use tepui_security::secrets::{LIST, List, Listed};
 use tepui_workload::SecretVersions;
 
-/// The pause after a failure.
+/// How long to wait before requesting the list of secrets again after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 /// The pause after receiving a new list of secrets. It limits the work when many secrets are set in
 /// quick succession.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Starts a tokio task that follows the secrets while `instance` leads.
+/// Starts a tokio task that fetches the current versions of the secrets from the master and passes
+/// them to the scheduler, for as long as this replica (`instance`) is the leader.
 pub fn follow<L: Hosted>(instance: &Instance<L>, request: fn(SecretVersions) -> L::Request) {
     let (instance, mut statuses) = (instance.clone(), instance.statuses());
     tokio::spawn(async move {

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_services::{Request, Services};
 
-/// The pause after a failure.
+/// The pause before a failed request to the scheduler is retried.
 const RETRY: Duration = Duration::from_secs(1);
-/// The interval at which moves are checked for changes.
+/// How often the scheduler checks whether the set of tasks that it is moving has changed.
 const MOVES_EVERY: Duration = Duration::from_secs(3);
 
 /// Starts a tokio task that sends `request` whenever `instance` becomes the leader.
@@ -37,7 +37,8 @@ pub fn store<L: Hosted>(
     });
 }
 
-/// Starts a tokio task that stores the moves of tasks while `instance` leads, whenever they change.
+/// Starts a tokio task that stores which of the apps' tasks are being moved to other agents. It
+/// stores that set whenever it changes, as long as this scheduler `instance` is the leader.
 pub fn store_moves(instance: &Instance<Services>) {
     let instance = instance.clone();
     tokio::spawn(async move {
@@ -45,8 +46,9 @@ pub fn store_moves(instance: &Instance<Services>) {
         let mut stored_in = None;
         while instance.statuses().has_changed().is_ok() {
             if let Leader::This { term } = instance.status().leader {
-                // Store the moves again in each new term, even if they are unchanged, because an
-                // export ignores moves stored in a previous term.
+                // Store the set of tasks that are being moved again in each new leadership term,
+                // even if the set is unchanged. An export ignores a set that was stored in a
+                // previous term.
                 if stored_in.replace(term) != Some(term) {
                     stored.clear();
                 }

@@ -24,7 +24,7 @@ const UNDER_PARENT: [(Action, &str); 2] = [
     ),
 ];
 
-/// Mesos' lists that have no action here, with the reason.
+/// The Mesos ACL lists that have no corresponding action in Tepui, each with the reason why.
 const MEANINGLESS: [(&str, &str); 2] = [
     ("register_agents", "agents join with tokens"),
     (
@@ -46,7 +46,8 @@ pub struct AclFile {
 
 #[derive(Clone, Debug)]
 struct Entry {
-    /// `None` matches every principal. The same holds for `objects`.
+    /// The principals that this ACL entry matches; `None` matches all principals. Likewise, `None`
+    /// in `objects` matches all objects.
     principals: Option<Vec<String>>,
     objects: Option<Vec<String>>,
     allows: bool,
@@ -110,7 +111,7 @@ fn objects_key(action: Action) -> (&'static str, bool) {
         A::SetLogLevel => ("level", false),
         A::PruneImages => ("images", false),
         A::DrainAgents | A::DeactivateAgents | A::ReactivateAgents => ("agents", false),
-        // Mesos accepts names here, although they never match.
+        // Allow agent names in this ACL, because Mesos accepts them too, although they never match.
         A::MarkAgentsGone => ("agents", true),
         A::GetMaintenanceSchedules
         | A::UpdateMaintenanceSchedules

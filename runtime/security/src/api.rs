@@ -14,14 +14,15 @@ pub const STATUS: &str = "/security/status";
 pub const ENABLE: &str = "/security/enable";
 /// Finishes securing the cluster. POST a [`Force`].
 pub const ENFORCE: &str = "/security/enforce";
-/// POST [`Networks`], which replace the networks that may connect without TLS.
+/// A POST request to this path takes [`Networks`], and replaces the list of networks whose clients
+/// may connect without TLS.
 pub const PLAIN_NETWORKS: &str = "/security/plain_networks";
-/// Joins a host. POST a [`Join`]; returns [`Joined`].
+/// The path at which a host joins the cluster. POST a [`Join`]; returns [`Joined`].
 pub const JOIN: &str = "/security/join";
 /// POST a [`Renew`] with the host's certificate, which may have expired; returns a
 /// [`HostIdentity`].
 pub const RENEW: &str = "/security/renew";
-/// Certifies an instance of a scheduler. POST an [`Instance`] with a token; returns a
+/// Issues a TLS certificate to a scheduler instance. POST an [`Instance`] with a token; returns a
 /// [`HostIdentity`].
 pub const CERTIFICATE: &str = "/security/certificate";
 /// Agents and schedulers POST their caller's credential here to authenticate it.
@@ -38,11 +39,11 @@ pub const DELETE_TOKEN: &str = "/security/tokens/delete";
 pub const LOGIN: &str = "/security/login";
 /// GET: a list of [`ListedPrincipal`]. POST a list of [`SetPrincipal`].
 pub const PRINCIPALS: &str = "/security/principals";
-/// POST [`Id`], with the principal's name.
+/// Deletes a principal. POST an [`Id`] that contains the principal's name.
 pub const DELETE_PRINCIPAL: &str = "/security/principals/delete";
 /// GET: a list of [`ListedHost`].
 pub const HOSTS: &str = "/security/hosts";
-/// POST [`Id`], with a host's id, or with a name that only one host has.
+/// Revokes a host. POST an [`Id`] that contains the host's id, or a name that only this host has.
 pub const REVOKE: &str = "/security/hosts/revoke";
 /// GET returns the trusted CAs in PEM, not JSON.
 pub const AUTHORITY: &str = "/security/authority";
@@ -51,12 +52,14 @@ pub const AUTHORITY: &str = "/security/authority";
 pub const ROTATE: &str = "/security/authority/rotate";
 /// POST a [`Force`] to retire the previous CAs now.
 pub const RETIRE: &str = "/security/authority/retire";
-/// POST [`Keys`], from master to master. It is not redirected.
+/// The path to which a master POSTs [`Keys`] for another master. Requests to it are not redirected
+/// to the leader.
 pub const KEYS: &str = "/security/keys";
 /// A master that lacks a cluster key POSTs here, to make the receiver send its keys to the other
 /// masters.
 pub const PUSH_KEYS: &str = "/security/keys/push";
-/// A master POSTs here to make any node renew its identity.
+/// The path to which a master sends a POST request to make a node renew its identity. Every node
+/// provides this path.
 pub const NUDGE: &str = "/security/nudge";
 
 /// The first principal of a secure cluster. It has all permissions.
@@ -90,7 +93,7 @@ pub struct OwnAuthority {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct NewAuthority {
-    /// If this is `None`, the leader generates a CA.
+    /// A CA that the operator supplies. If this is `None`, the leader generates a CA.
     pub own: Option<OwnAuthority>,
 }
 
@@ -103,7 +106,7 @@ pub struct Force {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Networks {
-    /// Each is `ADDRESS` or `ADDRESS/BITS`.
+    /// The networks, each written as `ADDRESS` or `ADDRESS/BITS`.
     pub networks: Vec<String>,
 }
 
@@ -127,7 +130,7 @@ pub struct Join {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Joined {
     pub identity: HostIdentity,
-    /// The cluster keys, for a master.
+    /// The cluster keys, which only a joining master receives.
     pub keys: Keys,
 }
 
@@ -149,7 +152,8 @@ pub struct Instance {
     pub names: Vec<String>,
 }
 
-/// What a host or an instance needs for TLS, besides its key.
+/// The certificates and related data that a host or a scheduler instance needs for TLS, apart from
+/// its private key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostIdentity {
     /// The certificate chain in PEM, starting with the host's own certificate.
@@ -160,7 +164,7 @@ pub struct HostIdentity {
     /// The numbers and addresses of the masters. A joining master is already listed, although it is
     /// not a member yet.
     pub masters: Vec<(u32, String)>,
-    /// Set only for masters.
+    /// What a master needs to renew its own certificate. `None` for other hosts.
     pub signer: Option<Signer>,
 }
 
@@ -201,9 +205,9 @@ pub struct Whoami {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Purpose {
-    /// Joins agents.
+    /// The token lets a host join the cluster as an agent.
     Agent,
-    /// Joins masters.
+    /// The token lets a host join the cluster as a master.
     Master,
     /// Authenticates a principal.
     Principal,

@@ -48,10 +48,10 @@ pub fn now() -> u64 {
     UnixTime::now().as_secs()
 }
 
-/// What a certificate is issued for.
+/// The public key and the names for which a certificate is issued.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// A `SubjectPublicKeyInfo`.
+    /// The public key to certify, encoded as a `SubjectPublicKeyInfo`.
     pub public_key: &'a [u8],
     /// The node's name, which Tepui's own programs verify.
     pub name: &'a Name,
@@ -60,7 +60,7 @@ pub struct Subject<'a> {
     pub hosts: &'a [String],
 }
 
-/// When a certificate is valid, both ends included.
+/// The period in which a certificate is valid, including its first and last second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
     /// The first second of validity: an hour before the certificate was issued.
@@ -172,7 +172,7 @@ impl Authority {
         &self.certificate
     }
 
-    /// The key that signs.
+    /// The private key with which this CA signs certificates.
     #[must_use]
     pub fn key(&self) -> &Key {
         &self.key
@@ -283,7 +283,7 @@ fn host_name(host: &str) -> Option<SanType> {
     if let Ok(ip) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
         return Some(SanType::IpAddress(ip));
     }
-    // This rejects wildcards too.
+    // Check that `host` is a valid DNS name. This also rejects wildcard names.
     DnsName::try_from(host).ok()?;
     let host = host.trim_end_matches('.').to_ascii_lowercase();
     host.try_into().ok().map(SanType::DnsName)
@@ -338,10 +338,10 @@ fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     Ok(parsed)
 }
 
-/// When a certificate is valid.
+/// Returns the period in which a certificate is valid.
 ///
 /// # Errors
-/// If it is invalid.
+/// If the certificate cannot be parsed.
 pub fn validity(certificate: &[u8]) -> Result<Validity, CertificateError> {
     let parsed = parse(certificate)?;
     let ends = [parsed.validity().not_before, parsed.validity().not_after];
@@ -357,15 +357,15 @@ pub fn public_key(certificate: &[u8]) -> Result<Vec<u8>, CertificateError> {
     Ok(parse(certificate)?.public_key().raw.to_vec())
 }
 
-/// The subject of a certificate, in DER.
+/// Returns the subject of a certificate, in DER.
 ///
 /// # Errors
-/// If it is invalid.
+/// If the certificate cannot be parsed.
 pub fn subject(certificate: &[u8]) -> Result<Vec<u8>, CertificateError> {
     Ok(parse(certificate)?.subject().as_raw().to_vec())
 }
 
-/// The pin of a CA certificate.
+/// Computes the pin of a CA certificate: the fingerprint by which that CA is recognized.
 ///
 /// # Errors
 /// If the certificate is invalid.

@@ -126,7 +126,7 @@ impl Directory {
         Directory(path.into())
     }
 
-    /// The path as it was given.
+    /// The directory's path, exactly as it was passed to the constructor.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
@@ -170,7 +170,7 @@ impl Directory {
         }
     }
 
-    /// `None` if the host has not joined.
+    /// Reads this host's identity. Returns `None` if the host has not joined a cluster.
     pub fn identity(&self) -> Result<Option<HostIdentity>, DirectoryError> {
         self.read_json(IDENTITY)
     }
@@ -216,7 +216,7 @@ impl Directory {
         Ok(identity)
     }
 
-    /// `None` if this host lacks the key.
+    /// Reads the cluster key with this id. Returns `None` if this host does not have it.
     pub fn cluster_key(&self, id: u64) -> Result<Option<ClusterKey>, DirectoryError> {
         let text = self.read(&key_file(id))?;
         // A damaged key counts as missing, so that another master sends it again.
@@ -241,8 +241,9 @@ impl Directory {
         }
     }
 
-    /// A master's identity with a new certificate that the master has signed itself. `None` on
-    /// other hosts, and without the cluster key.
+    /// Renews a master's certificate without contacting other masters: signs a new one with the
+    /// CA's key, and returns the updated identity. Returns `None` if the host is not a master, or
+    /// lacks the cluster key that decrypts the CA's key.
     pub fn renew_alone(
         &self,
         identity: &HostIdentity,

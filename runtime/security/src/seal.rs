@@ -16,7 +16,8 @@ impl ClusterKey {
         ClusterKey(random())
     }
 
-    /// The reverse of [`ClusterKey::reveal`].
+    /// Parses a key from the hexadecimal text that [`ClusterKey::reveal`] returns. `None` if the
+    /// text is not a valid key.
     #[must_use]
     pub fn read(text: &str) -> Option<ClusterKey> {
         unhex(text.trim())?.try_into().ok().map(ClusterKey)
@@ -76,10 +77,12 @@ impl fmt::Debug for ClusterKey {
     }
 }
 
-/// The context for sealing a CA's key.
+/// The context string that is used when a CA's private key is sealed (encrypted) with the cluster
+/// key.
 pub const AUTHORITY: &str = "authority";
 
-/// The context of the value of the secret `name`.
+/// The context string with which the value of the secret `name` is sealed (encrypted). The value
+/// can only be decrypted with the same context.
 #[must_use]
 pub fn secret_context(name: &str) -> String {
     format!("secret {name}")

@@ -12,7 +12,7 @@ use tepui_core::time::Wall;
 pub const LIST: &str = "/security/secrets";
 /// `POST` takes a [`Set`], and returns a [`List`] with that secret.
 pub const SET: &str = "/security/secrets/set";
-/// `POST` takes a [`Delete`].
+/// The endpoint that deletes a secret. It takes a `POST` request with a [`Delete`] as its body.
 pub const DELETE: &str = "/security/secrets/delete";
 /// `POST` by an agent takes a [`Fetch`], and returns [`Values`].
 pub const FETCH: &str = "/security/secrets/fetch";
@@ -31,7 +31,7 @@ pub struct List {
     pub stamp: String,
     /// Whether unauthenticated callers can use the secrets.
     pub is_open: bool,
-    /// Ordered by name.
+    /// The secrets without their values, ordered by name.
     pub secrets: Vec<Listed>,
 }
 
@@ -65,7 +65,7 @@ pub struct Delete {
     pub name: String,
 }
 
-/// Requests the values that one container needs.
+/// An agent's request for the secret values that one container needs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Fetch {
     /// The agent that runs the container.
@@ -74,7 +74,8 @@ pub struct Fetch {
     pub framework_id: FrameworkId,
     /// The container's executor.
     pub executor_id: ExecutorId,
-    /// `None` for the executor's own container.
+    /// The task whose container needs the secrets. `None` if they are for the executor's own
+    /// container.
     pub task_id: Option<TaskId>,
     /// The secrets to fetch. The description of the task or executor must refer to all of them.
     pub names: BTreeSet<String>,

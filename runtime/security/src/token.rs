@@ -85,7 +85,7 @@ fn after(start: Wall, time: Duration) -> Wall {
     Wall(start.0.saturating_add(millis))
 }
 
-/// Seconds since 1970.
+/// Converts a wall-clock time to whole seconds since the Unix epoch. Earlier times become 0.
 #[must_use]
 pub fn seconds(time: Wall) -> u64 {
     u64::try_from(time.0 / 1_000).unwrap_or(0)
@@ -161,7 +161,8 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Ignores white space around the token. The error does not repeat the text.
+/// Parses a token, ignoring white space around it. The error does not quote the input, which may be
+/// a secret.
 impl FromStr for Token {
     type Err = token::InvalidToken;
 

@@ -3,7 +3,7 @@
 use clap::Command;
 use std::fmt::Write;
 
-/// The commands of daily work, which `tepui --help` shows.
+/// The commands for everyday use, in the groups in which `tepui --help` lists them.
 const DAILY_GROUPS: [(&str, &str); 3] = [
     ("Start here", "local init join run status logs why"),
     (
@@ -16,7 +16,8 @@ const DAILY_GROUPS: [(&str, &str); 3] = [
     ),
 ];
 
-/// Ends the list of [`DAILY_GROUPS`].
+/// The line that the help prints after the commands in [`DAILY_GROUPS`]. It tells the user how to
+/// list all commands.
 const HOW_TO_LIST_ALL: &str =
     "\nThese are the most common commands. `tepui help --all` lists all.\n";
 
@@ -51,7 +52,8 @@ pub(super) const ALL_GROUPS: [(&str, &str); 9] = [
     ("Your terminal", "context completion schema man"),
 ];
 
-/// Words of Mesos, Marathon and other tools, and the command for each.
+/// Command names that users know from Mesos, Marathon and other tools, each with the equivalent
+/// `tepui` command.
 const FOREIGN_COMMANDS: [(&str, &str); 9] = [
     ("slave", "agent"),
     ("marathon", "service"),
@@ -66,7 +68,7 @@ const FOREIGN_COMMANDS: [(&str, &str); 9] = [
 
 const WIDTH: usize = 100;
 
-/// Where the descriptions of commands begin.
+/// The column at which the descriptions of commands begin in the help text.
 const INDENT: usize = 20;
 
 /// Whether the first arguments ask for the list of all commands.
@@ -77,7 +79,7 @@ pub(super) fn asks_for_all(words: &[String]) -> bool {
     }
 }
 
-/// Makes the help list the commands of daily work.
+/// Configures the help text to list only the commands for everyday use.
 pub(super) fn with_daily_commands(program: Command) -> Command {
     grouped(program, &DAILY_GROUPS, HOW_TO_LIST_ALL).after_long_help(None)
 }

@@ -96,7 +96,8 @@ pub(super) fn keep_only(
             "{shown} runs master {id} at {address}: use --master={id}={address}"
         )));
     }
-    // A running agent would write the previous list of masters again.
+    // Require the services to be stopped, because a running agent would overwrite the new list of
+    // masters with the previous one.
     units::check_stopped(&host.directory)?;
     let _lock = WorkDirLock::take(&host.directory)?;
     replaced::write_public(&host.masters_file(), format!("{id}={address}\n").as_bytes())

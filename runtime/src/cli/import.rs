@@ -1,4 +1,5 @@
-//! `tepui import`, with the token for the cluster that receives the definitions.
+//! Runs `tepui import`, and supplies the access token for the cluster into which the definitions
+//! are imported.
 
 use clap::Args;
 use std::path::PathBuf;
@@ -25,7 +26,8 @@ pub(super) fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         context: None,
         token_file: flags.token_file.clone(),
     };
-    // The import itself reports an invalid URL.
+    // If the URL of the receiving scheduler is invalid, look up no token. The import reports that
+    // error later.
     if let Some(receiver) = flags.own.receiver() {
         reach.use_token_for(&receiver)?;
     }

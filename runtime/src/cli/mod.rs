@@ -155,7 +155,7 @@ fn parse_arguments() -> Arguments {
     let command = with_variables();
     let command = tepui_render::with_both_spellings(command);
     if help::asks_for_all(&words) {
-        // An error means that the reader has closed the pipe.
+        // Ignore errors, which only mean that the program reading the output has closed the pipe.
         let _ = help::with_all_commands(command).print_long_help();
         std::process::exit(0);
     }
@@ -164,7 +164,8 @@ fn parse_arguments() -> Arguments {
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
-/// All commands, with the variables that their flags are read from.
+/// Builds the command line parser, with flags that can also be read from the `MESOS_`, `MARATHON_`
+/// or `CHRONOS_` environment variables.
 fn with_variables() -> clap::Command {
     Arguments::command().mut_subcommands(|role| {
         let prefix = match role.get_name() {

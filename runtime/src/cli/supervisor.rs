@@ -25,7 +25,8 @@ pub(super) const WATCH_PAUSE: Duration = Duration::from_millis(200);
 /// How long a component may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A component that exits sooner than this after its start will probably do so again.
+/// A component that exits within this time after its start counts as a quick exit: it will probably
+/// exit again if it is restarted.
 const MIN_UPTIME: Duration = Duration::from_secs(5);
 
 /// A component that exits within [`MIN_UPTIME`] is restarted immediately at most this many times in
@@ -94,7 +95,7 @@ impl Component {
 /// A component that was started.
 pub(super) struct Supervised {
     pub(super) component: Component,
-    /// `None` once the process was seen to exit.
+    /// The running process. `None` once the supervisor has seen it exit.
     child: Option<Child>,
     log: PathBuf,
     started_at: Instant,
@@ -115,12 +116,12 @@ impl Supervised {
         Ok(())
     }
 
-    /// Whether the component was started only a moment ago.
+    /// Whether the component was started less than `MIN_UPTIME` ago.
     pub(super) fn is_young(&self) -> bool {
         self.started_at.elapsed() < MIN_UPTIME
     }
 
-    /// The error for the whole command, when this component's exit is fatal.
+    /// Builds the error with which the whole command fails if this component's exit is fatal.
     pub(super) fn failure(&self) -> Failure {
         Failure::run(format!(
             "{} exited: {}",
@@ -152,7 +153,7 @@ impl Supervised {
                 "{} did not stop in time; killing it",
                 self.component.name
             ));
-            // An error means that the process has already exited.
+            // Ignore an error, which means that the process has already exited.
             let _ = child.kill().await;
         }
         self.child = None;
@@ -209,7 +210,8 @@ impl Supervisor {
         due.try_for_each(Supervised::start)
     }
 
-    /// Empties each log that has grown too long, and keeps one copy.
+    /// Rotates each component's log that has reached its size limit: copies it to `*.log.1`, which
+    /// replaces the previous copy, and then empties it.
     pub(super) fn rotate_logs(&self) {
         let is_long = |log: &&PathBuf| log.metadata().is_ok_and(|file| file.len() >= LOG_BYTES_MAX);
         for log in self.components.iter().map(|one| &one.log).filter(is_long) {

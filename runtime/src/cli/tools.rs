@@ -62,7 +62,8 @@ fn describe_sim(command: clap::Command) -> clap::Command {
 /// The parsers of `tepui sim` and `tepui plan`, with all of their subcommands.
 #[cfg(test)]
 pub(super) fn parsers() -> [clap::Command; 2] {
-    // `describe_sim` lists `serve` without its flags.
+    // Replace the subcommand `serve` with its full parser, because `describe_sim` lists it without
+    // its flags.
     let sim = describe_sim(tepui_sim::cli::command())
         .mut_subcommand("serve", |_| tepui_sim_server::command().name("serve"));
     [sim.name("sim"), tepui_plan_cli::cli::command().name("plan")]

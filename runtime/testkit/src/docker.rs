@@ -40,7 +40,8 @@ grep "$folder" /proc/mounts | cut -d' ' -f2 | sort -r | xargs -r umount -l
 rm -rf "$folder"
 "#;
 
-/// A running engine. It stops when this value is dropped or this process is killed.
+/// A Docker Engine that a test has started. It stops when this value is dropped or the test process
+/// is killed.
 #[derive(Debug)]
 pub struct Engine {
     script: Child,
@@ -72,10 +73,10 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Waits until it answers.
+    /// Waits until Docker Engine answers requests.
     ///
     /// # Errors
-    /// When it does not answer in time. The error contains its log.
+    /// If the engine does not answer in time. The error contains the engine's log.
     pub fn wait(&self) -> io::Result<()> {
         let start = Instant::now();
         while self.ask("/version").is_none() {
@@ -90,7 +91,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The path of its socket.
+    /// The path of Docker Engine's socket.
     #[must_use]
     pub fn socket(&self) -> String {
         self.directory.join("docker.sock").display().to_string()
@@ -106,7 +107,8 @@ impl Engine {
         Ok(kill(Pid::from_raw(pid), signal)?)
     }
 
-    /// The response to a GET request; `None` if it does not answer with JSON.
+    /// Sends a GET request for `path` to Docker Engine, and returns the JSON response. `None` if
+    /// the engine does not respond with JSON.
     #[must_use]
     pub fn ask(&self, path: &str) -> Option<Value> {
         self.ask_within(path, START_TIMEOUT)
@@ -129,7 +131,8 @@ impl Engine {
         (response.status == 200).then(|| serde_json::from_slice(&response.body).ok())?
     }
 
-    /// How many containers it has, stopped ones included; `None` if it does not answer.
+    /// How many containers Docker Engine has, including stopped ones; `None` if the engine does not
+    /// respond.
     #[must_use]
     pub fn containers(&self) -> Option<usize> {
         Some(self.ask("/containers/json?all=1")?.as_array()?.len())

@@ -1,4 +1,5 @@
-//! The resources that processes use, and the processes and mounts that a cluster left behind.
+//! Measures the resource usage of processes, and finds the processes and mounts that a test cluster
+//! has left behind.
 
 use serde::Serialize;
 use std::path::Path;
@@ -11,7 +12,7 @@ pub struct Usage {
     pub resident_kib: u64,
     /// Open files, sockets included.
     pub files: u64,
-    /// Threads.
+    /// The number of the process's threads.
     pub threads: u64,
 }
 
@@ -44,7 +45,7 @@ pub fn processes_with(text: &str) -> io::Result<Vec<(u32, String)>> {
         let Some(pid) = name.to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
-        // A process may exit at any moment.
+        // Treat an unreadable file as empty, because the process may exit at any moment.
         let read = |name: &str| fs::read(entry.path().join(name)).unwrap_or_default();
         let line = read("cmdline");
         let environment = read("environ");

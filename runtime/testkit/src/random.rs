@@ -1,6 +1,6 @@
 //! Random numbers that depend only on a seed: SplitMix64, which will never change.
 
-/// A stream of numbers.
+/// A generator of pseudo-random numbers.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -24,12 +24,12 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number in `0..end`.
+    /// A random number in `0..end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.next() % end
     }
 
-    /// A random one of these items. There must be at least one.
+    /// Returns a randomly chosen item of `of`, which must not be empty.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.below(of.len() as u64) as usize]
     }

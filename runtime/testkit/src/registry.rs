@@ -29,7 +29,7 @@ pub struct Registry {
     process: Child,
     /// `host:port`.
     pub address: String,
-    /// Its files.
+    /// The temporary directory that contains the registry's files.
     pub directory: TempDir,
 }
 
@@ -41,13 +41,14 @@ impl Drop for Registry {
 }
 
 impl Registry {
-    /// Starts it on a free port.
+    /// Starts a container registry on a free port.
     #[must_use]
     pub fn start() -> Registry {
         Registry::with("", |_| String::new())
     }
 
-    /// As [`Registry::start`], for the user `tester` with the password `secret`.
+    /// Starts a registry like [`Registry::start`], but requires a login as the user `tester` with
+    /// the password `secret`.
     #[must_use]
     pub fn with_password() -> Registry {
         Registry::with("", add_user)

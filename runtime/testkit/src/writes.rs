@@ -29,7 +29,8 @@ const ATTEMPTS: u32 = 100;
 /// window: this offset in seconds since 1970 (the year 2100), plus the number.
 const FAR_SECONDS: u64 = 4_102_444_800;
 
-/// What a register stores.
+/// The cluster setting in which a register stores its number: a role's weight, a role's quota, or
+/// the maintenance schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Weight,
@@ -37,12 +38,13 @@ enum Kind {
     Schedule,
 }
 
-/// One value in the registry.
+/// One setting in the registry that the test writes repeatedly, with a record of which writes were
+/// acknowledged.
 #[derive(Clone, Debug)]
 pub struct Register {
     kind: Kind,
     role: String,
-    /// The last value that was sent.
+    /// The value in the most recent write request for this register.
     sent: u64,
     /// The last value whose write returned 200, or 0 if there is none.
     acknowledged: u64,
@@ -69,7 +71,8 @@ impl Register {
         }
     }
 
-    /// The call that writes `value`.
+    /// Builds the operator API call that sets this register to `value`, for example as a role's
+    /// weight or quota limit.
     fn write(&self, value: u64) -> Value {
         let role = &self.role;
         match self.kind {
@@ -95,7 +98,7 @@ impl Register {
         }
     }
 
-    /// The call that reads it.
+    /// The operator API call that reads this register's value.
     fn read(&self) -> Value {
         match self.kind {
             Kind::Weight => json!({ "type": "GET_WEIGHTS" }),
@@ -142,12 +145,13 @@ impl Register {
     }
 }
 
-/// How much was written.
+/// The numbers of writes that the test has sent, by outcome, and of the values that it has
+/// verified.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize)]
 pub struct Count {
     /// Writes that returned 200.
     pub acknowledged: u64,
-    /// Writes that were rejected or not answered.
+    /// The number of writes that were rejected or not answered.
     pub unsure: u64,
     /// Values that were read and compared.
     pub checked: u64,
@@ -210,7 +214,7 @@ impl Writers {
         }
     }
 
-    /// How much was written so far.
+    /// The counters of the writes that the writers have made so far.
     #[must_use]
     pub fn count(&self) -> Count {
         let count = self.shared.count.lock();

@@ -23,9 +23,9 @@ pub fn docker(image: &str) -> Value {
     json!({ "type": "DOCKER", "docker": { "image": image } })
 }
 
-/// Task resources that include `disk`. A finished task's resources may be offered separately from
-/// the rest, so all tasks up to the one that exceeds its `disk` request the same amounts, and fit
-/// such an offer.
+/// Task resources that include `disk`. The test uses these same amounts for every task up to the
+/// one that exceeds its `disk`. A finished task's resources may be offered on their own, and the
+/// next task must fit into such an offer.
 fn with_disk() -> Vec<Value> {
     [little(), vec![amount("disk", 2.0)]].concat()
 }

@@ -128,7 +128,7 @@ fn the_end_of_a_task_is_reported_once_nothing_is_left_of_it() {
     let host = Host::start(&[]);
     for checkpoint in [false, true] {
         let mut framework = host.framework(checkpoint);
-        // Killing many processes takes a while.
+        // Start 100 background processes, so that killing the task takes a noticeable time.
         let line = "i=0; while [ $i -lt 100 ]; do (setsid sleep 1000 &); i=$((i+1)); done; \
              touch ready; sleep 1000";
         framework.launch(&[task("many", line, &little())]);

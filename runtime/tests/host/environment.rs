@@ -1,4 +1,4 @@
-//! What tasks see of the agent and of each other.
+//! Tests what a task can see of its agent and of other tasks.
 
 use super::{Host, sandboxes};
 use crate::support::framework::{little, task};

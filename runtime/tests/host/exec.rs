@@ -1,4 +1,4 @@
-//! `tepui exec` runs programs in the containers of tasks.
+//! Tests `tepui exec`, which runs programs in the containers of tasks.
 
 use super::Host;
 use super::docker::docker;
@@ -29,7 +29,7 @@ fn exec(host: &Host, arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs the command with this input.
+/// Runs `command` with `input` on its standard input, and returns its output.
 fn run(mut command: Command, input: &[u8]) -> Output {
     let streams = command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = streams.stderr(Stdio::piped()).spawn().unwrap();
@@ -64,7 +64,8 @@ fn run_task(host: &Host, framework: &mut Framework) {
     });
 }
 
-/// This test also works without root.
+/// Checks that a program run inside a task passes its output and exit code to the client. This test
+/// does not require root.
 #[test]
 fn a_program_in_a_task_has_the_pipes_of_its_client() {
     let host = Host::start(&[]);
@@ -89,7 +90,7 @@ fn a_program_in_a_task_has_the_pipes_of_its_client() {
         (Some(0), true)
     );
 
-    // A program need not read all of its input.
+    // `tepui exec` must also work with a program that exits before it has read all of its input.
     let endless = Command::new("yes").stdout(Stdio::piped()).spawn().unwrap();
     let mut head = exec(&host, &["t", "--", "head", "-n", "1"]);
     let mut endless = Running(endless);
@@ -325,7 +326,8 @@ fn a_shell_in_a_task_has_the_terminal_of_its_client() {
 
     // The terminal's settings are also restored after a signal.
     let mut running = terminal.start(&shell);
-    // The shell may print its prompt between what was typed and the output.
+    // Expect only the command's output, because the shell may print its prompt between the echoed
+    // input and that output.
     terminal.types("echo rea''dy\n", "ready\r\n");
     signal(&running.0, Signal::SIGTERM);
     assert_eq!(running.0.wait().unwrap().code(), Some(128 + 15));

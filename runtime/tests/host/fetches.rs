@@ -13,14 +13,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// A task that fetches these files.
+/// Builds a task that downloads `uris` into its sandbox and runs the shell command `line`.
 fn fetching(name: &str, line: &str, uris: Value) -> Value {
     let mut task = task(name, line, &little());
     task["command"]["uris"] = uris;
     task
 }
 
-/// An archive with the file `inside`.
+/// Builds a gzipped tar archive that contains one file, named `inside`.
 fn archive() -> Vec<u8> {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("inside"), "yes").unwrap();
@@ -43,7 +43,9 @@ fn sandbox(host: &Host, name: &str) -> PathBuf {
     own.unwrap()
 }
 
-/// All tasks with images run as the same host user, and so do the programs that fetch their files.
+/// A task must not be able to fetch another task's files or process data. File permissions alone do
+/// not prevent that: all tasks with images run as the same host user, and so do the programs that
+/// fetch their files.
 #[test]
 fn files_and_processes_of_other_tasks_cannot_be_fetched() {
     if !is_root() {
@@ -244,7 +246,8 @@ fn a_program_that_extracts_writes_only_in_the_sandbox() {
 
 #[test]
 fn other_programs_fetch_what_the_agent_cannot() {
-    // The first connection breaks after two bytes.
+    // The fake `curl` simulates a connection that breaks after two bytes, and sends the rest when
+    // the download is resumed.
     let curl = "test -z $AWS_PROFILE && grep -q 'url = \"ftp://h/f\"' && case \"$*\" in \
                 *'--continue-at 0 '*) printf ab; exit 18;; *'-at 2 '*) printf c;; *) exit 1;; esac";
     let hadoop = "test \"$* $AWS_PROFILE$LIBPROCESS_OWN\" = 'fs -cat hdfs://h/g own' && printf def";

@@ -110,7 +110,8 @@ fn each_task_has_gpus_of_its_own() {
     assert_eq!(found, [vec![], vec![197], vec![198]]);
 }
 
-/// The executor's other tasks keep running throughout.
+/// A running executor receives GPUs for a new task and releases them afterwards, while its other
+/// tasks keep running.
 #[test]
 fn a_running_executor_gets_gpus_and_returns_them() {
     if !is_root() {

@@ -1,4 +1,5 @@
-//! In every kind of container, all processes get the grace period, and all their output is kept.
+//! Tests that in every kind of container, all processes get the grace period, and none of their
+//! output is lost.
 
 use super::docker::docker;
 use super::images::{container, image, is_possible};
@@ -24,7 +25,7 @@ const SLOW: &str = "cd $MESOS_SANDBOX; \
 const REOPENING: &str = "echo one; echo two > /dev/stdout; echo three | cat > /proc/self/fd/1; \
     echo four; echo e1 >&2; echo e2 > /dev/stderr; echo e3 >&2";
 
-/// A kind of container.
+/// One container configuration that these tests run a task in.
 struct Kind {
     name: &'static str,
     container: Option<Value>,
@@ -42,7 +43,8 @@ impl Kind {
         }
     }
 
-    /// Launches a task with the kind's name, and returns its sandbox.
+    /// Launches a task of this kind that runs the shell command `line`, and returns the path of its
+    /// sandbox. The task is named after the kind.
     fn launch(&self, host: &Host, framework: &mut Framework, line: &str) -> PathBuf {
         let mut task = task(self.name, line, &little());
         // Use a grace period far longer than the test's timeout, so that the test cannot pass by

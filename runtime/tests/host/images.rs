@@ -12,11 +12,13 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
 
-/// A directory with a shell and other programs.
+/// Creates a temporary directory with busybox and symlinks to it, which provide a shell and other
+/// basic programs for an image.
 pub fn programs() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
-    // This becomes the mode of the directory in the image.
+    // Make the directory readable by all users, because it keeps this mode when it is packed into
+    // an image.
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     fs::copy("/usr/bin/busybox", path.join("busybox")).unwrap();
     for name in [

@@ -1,5 +1,5 @@
-//! Containers are separated from the host and from each other. The effects are observed from
-//! within.
+//! Tests that containers are isolated from the host and from each other, by observing the effects
+//! from inside the containers.
 
 use super::Host;
 use crate::support::framework::{Framework, amount, default_executor, little, task};

@@ -1,5 +1,5 @@
-//! Tests that containers of all kinds either survive random kills or end in the right state.
-//! `tepui-reports kills` runs the same test with thousands of containers.
+//! Kills processes at random, and tests that containers of all kinds either survive or report the
+//! correct terminal state. `tepui-reports kills` runs the same test with thousands of containers.
 
 use crate::support::Directory;
 use crate::support::needs::is_root;

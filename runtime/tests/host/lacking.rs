@@ -138,8 +138,8 @@ fn doctor_lists_what_is_missing_and_the_fix() {
     assert!(text.ends_with(lacks), "{text}");
 }
 
-/// Docker flags with the same effects as `--privileged`, which fails on hosts that lack one of the
-/// capabilities themselves.
+/// Docker flags with the same effects as `--privileged`. That flag is not used because it fails if
+/// the host itself lacks one of the capabilities.
 const PRIVILEGED: &str = "--cap-add=ALL --cap-drop=SYS_RESOURCE --security-opt=seccomp=unconfined \
     --security-opt=apparmor=unconfined";
 

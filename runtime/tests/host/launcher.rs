@@ -1,4 +1,4 @@
-//! The process that forks the supervisors of an agent's containers.
+//! Tests the launcher: the process that forks the supervisors of an agent's containers.
 
 use super::Host;
 use crate::support::framework::{little, task};

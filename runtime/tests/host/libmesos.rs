@@ -19,7 +19,8 @@ const INSTALLED: &str = "/usr/lib/tepui/libmesos.so";
 const IS_OURS: &str = "test $(cat $MESOS_NATIVE_JAVA_LIBRARY) = ours";
 const IS_UNSET: &str = "test -z ${MESOS_NATIVE_JAVA_LIBRARY+set}";
 
-/// A library that every user may write to, and the flag that names it.
+/// Creates a world-writable file that stands in for libmesos. Returns it with the `--libmesos` flag
+/// that points to it.
 fn library() -> (NamedTempFile, String) {
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, "ours").unwrap();

@@ -109,7 +109,7 @@ impl Host {
         Framework::subscribe(self.master(), &info)
     }
 
-    /// One call of the agent's operator API.
+    /// Sends a call to the agent's operator API, and returns the response.
     fn call_agent(&self, call: &Value) -> Response {
         Exchange::call(self.agent(), "/api/v1", call).finish()
     }

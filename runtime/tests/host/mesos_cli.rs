@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 use tepui_mesos::recordio;
 use tepui_testkit::http::Response;
 
-/// The headers of a call whose answer is a stream.
+/// The HTTP headers for an API call whose response is a stream of records.
 const STREAMED: [(&str, &str); 3] = [
     ("Content-Type", "application/json"),
     ("Accept", "application/recordio"),
     ("Message-Accept", "application/json"),
 ];
 
-/// The headers of a stream of input.
+/// The HTTP headers of a request whose body is a RecordIO stream of JSON calls.
 const STREAMING: [(&str, &str); 3] = [
     ("Content-Type", "application/recordio"),
     ("Message-Content-Type", "application/json"),
@@ -44,7 +44,8 @@ fn begin(host: &Host, call: &Value) -> Exchange {
     Exchange::begin(host.agent(), "POST", "/api/v1", &STREAMED, body.as_bytes())
 }
 
-/// Sends these calls in one request.
+/// Sends `calls` to the agent's API as RecordIO records in a single request, and returns the
+/// response.
 pub fn stream(host: &Host, calls: &[Value]) -> Response {
     let records = calls
         .iter()

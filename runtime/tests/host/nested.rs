@@ -13,7 +13,8 @@ use std::thread;
 use tepui_check::skip;
 use tepui_testkit::http::{Connection, IN_JSON, Response};
 
-/// A call about a nested container.
+/// Builds an agent API call of type `kind` for the nested container `id`, with an optional shell
+/// command.
 fn about(kind: &str, id: &Value, command: Option<&str>) -> Value {
     let mut part = json!({ "container_id": id });
     if let Some(line) = command {
@@ -72,7 +73,7 @@ fn sessions_leave_no_files_open() {
     });
 }
 
-/// A running task. Returns the id of its container.
+/// Launches a task, waits until it is running, and returns the id of its container.
 fn run_task(framework: &mut Framework) -> Value {
     framework.launch(&[task("t", "sleep 1000", &little())]);
     let running = framework.until("t", "TASK_RUNNING");

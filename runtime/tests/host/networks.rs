@@ -113,7 +113,8 @@ fn within_namespaces() {
 }
 
 fn the_host_name_resolves(framework: &mut Framework) {
-    // Both paths are private to this mount namespace.
+    // This does not affect the host: `/run/hosts` and the mount over `/etc/hosts` are both private
+    // to this mount namespace.
     fs::write("/run/hosts", "127.0.0.1 localhost\n10.1.2.3 of-host\n").unwrap();
     super::installed::run("mount", &["--bind", "/run/hosts", "/etc/hosts"]);
     let line = format!("{NAME_RESOLVES} && test $(uname -n) = web-1 && grep -q of-host /etc/hosts");

@@ -1,4 +1,5 @@
-//! The output of tasks is rotated, and readers follow it.
+//! Tests that the output files of tasks are rotated, and that readers can follow the output across
+//! rotations.
 
 use super::disk::{replace, restart};
 use super::docker::docker;
@@ -27,7 +28,8 @@ struct Writer {
     written: String,
 }
 
-/// The task of a [`Writer`]. It keeps three old files.
+/// Builds the task that a [`Writer`] controls. When the task's output is rotated, three old files
+/// are retained.
 fn writer(seq: &str) -> Value {
     let line = format!(
         "cd $MESOS_SANDBOX; touch ready; i=1; while :; do until test -e $i; do sleep 0.02; done; \
@@ -67,7 +69,7 @@ impl Writer {
         self.written.extend(lines.map(|line| format!("{line}\n")));
     }
 
-    /// The offset of the oldest byte that is kept.
+    /// The offset of the oldest byte of output that rotation has not deleted yet.
     fn first(&self) -> usize {
         ((self.written.len() - 1) / FILE_BYTES).saturating_sub(3) * FILE_BYTES
     }

@@ -1,4 +1,4 @@
-//! The packages, from their installation to their removal, on hosts with a real systemd.
+//! Tests Tepui's packages, from installation to removal, on hosts with a real systemd.
 
 use crate::support::needs::{again, available, is_root};
 use crate::support::{binary, until};
@@ -60,7 +60,8 @@ fn until_ok(host: &SystemdHost, lines: &str) -> String {
     })
 }
 
-/// Returns the process of the task on each host.
+/// Waits until `tepui check` passes and the task runs on both hosts. Returns the PID of the task's
+/// process on each host.
 fn until_running(hosts: &[SystemdHost; 2]) -> [String; 2] {
     // Ignore the `disk` condition, which depends on this machine: under load, a master's writes
     // take over 100 ms.
@@ -136,7 +137,8 @@ fn remove(host: &SystemdHost) {
     host.run("dpkg --purge tepui-mesos tepui; id tepui; test -s /var/lib/tepui/node/node.toml");
 }
 
-/// The task's limits are in cgroup v2, and neither the task nor its watchdog is in a unit.
+/// Checks that the task's limits are set in cgroup v2, and that neither the task nor its watchdog
+/// runs in the cgroup of a systemd unit.
 fn check_limits(host: &SystemdHost) {
     let limits = host.run(
         "systemctl daemon-reload; cd /sys/fs/cgroup; grep -q . tepui-keepers/cgroup.procs
@@ -172,7 +174,8 @@ fn live(packages: &Path, has_only_v2: bool) {
         host.run("bash -n /usr/share/bash-completion/completions/tepui");
         assert_eq!(host.run(UNITS), "");
     }
-    // The disk of this machine may be nearly full.
+    // Offer little disk space and require no headroom, because the disk of the test machine may be
+    // nearly full.
     let set = "--set 'agent.resources=cpus:1;mem:256;disk:256' --set agent.gc_disk_headroom=0";
     hosts[0].run(&format!("tepui init --ip 10.77.0.1 {set}"));
     add_library(&hosts[0], packages);

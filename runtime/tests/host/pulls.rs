@@ -196,7 +196,8 @@ fn logs_in(address: &str, image: &str, flag: &str) {
         expect(&mut framework, task, state);
     };
     run("expired", None, "TASK_FAILED");
-    // Tasks must not start programs on the host.
+    // This task must fail: a credential helper in a task's own configuration is ignored, because
+    // tasks must not start programs on the host.
     run("own-helper", Some(with_helper.clone()), "TASK_FAILED");
     run("fetched", Some(login("secret")), "TASK_FINISHED");
     fs::write(&config, login("secret")).unwrap();

@@ -71,7 +71,8 @@ fn unused_resources_are_lent_and_taken_back() {
     // Disconnect the borrowing framework, because it may hold the offer that the owning framework
     // needs.
     drop(borrower);
-    // The owner's task is not touched.
+    // Preemption must not have affected the owning framework: its first task still runs, and it can
+    // launch another one.
     owner.launch(&[task("other", "true", &little())]);
     owner.until("other", "TASK_FINISHED");
     assert_eq!(host.metric("slave/tasks_running"), 1.0);

@@ -10,11 +10,12 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 
-/// `hidden-value`, and the same in base64.
+/// The value of the test's secret. `ENCODED` is the same value in base64.
 const PLAIN: &str = "hidden-value";
 const ENCODED: &str = "aGlkZGVuLXZhbHVl";
 
-/// A shell reads this as the same value, but a search for the value does not match it.
+/// The secret value with an empty pair of quotes inserted. A shell reads it as the plain value, but
+/// a text search for the plain value does not find it.
 const QUOTED: &str = "hidden''-value";
 
 #[test]
@@ -47,7 +48,8 @@ fn values_of_secrets_are_only_in_containers() {
     framework.launch(&[long]);
     while framework.until("long", "TASK_RUNNING")["healthy"] != true {}
     nothing_is_told(&host);
-    // The agent reads its journal, and reports the task to the master.
+    // Restart the agent, so that it reads its journal and reports the task to the master. Neither
+    // may reveal the secrets.
     restart(&mut host, &flag);
     nothing_is_told(&host);
     framework.call("KILL", json!({ "task_id": { "value": "long" } }));

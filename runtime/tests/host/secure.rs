@@ -83,7 +83,8 @@ fn a_task_reads_no_keys_and_no_files_of_others_with_its_user() {
         assert_ne!(thief.run(&line), victim.run(&line));
     }
 
-    // The same holds for programs that enter the task, and for the tasks of a group.
+    // A program that `tepui exec` runs in a task cannot read another task's sandbox either, and
+    // neither can a task in a task group.
     let line = format!("cat {} || pwd", victim.sandbox.join("file").display());
     let entered = until("the task runs", || {
         let output = cluster.run(&["exec", "thief", "--", "sh", "-c", &line]);
@@ -267,7 +268,7 @@ fn executors_are_recognized_in_their_own_networks() {
     let config = json!({ "cniVersion": "1.0.0", "name": "blue", "plugins": [bridge] });
     fs::create_dir(cluster.path("cni")).unwrap();
     fs::write(cluster.path("cni/blue.conflist"), config.to_string()).unwrap();
-    // Containers cannot reach the host's loopback address.
+    // Add a host that uses `IP` instead of the loopback address, which containers cannot reach.
     cluster.add_host();
     let host = &mut cluster.hosts[0];
     for address in [&mut host.ip, &mut host.master, &mut host.agent] {

@@ -9,7 +9,8 @@ use tepui_testkit::systemd::{Layout, SystemdHost};
 
 const GUIDE: &str = include_str!("../../docs/cluster/manual-setup.md");
 
-/// The order of the fields matters, because they are dropped in this order.
+/// A test cluster whose agent runs as a systemd service. The order of the fields matters, because
+/// they are dropped in this order.
 struct Service {
     framework: Framework,
     host: SystemdHost,
@@ -98,7 +99,8 @@ fn tasks_and_their_watchdog_outlive_the_unit(test: &str, layout: Layout, trackin
     service.host.run(restart);
     service.until_logged("agent serves", 2);
     assert_eq!(service.sleeping(), pid);
-    // The previous agent's offers are rescinded before the new agent gets its first task.
+    // Wait until the restarted agent has registered, so that the previous agent's offers are
+    // rescinded before the next task is launched.
     service.until_logged("registered", 2);
     let hungry = "head -c 100000000 /dev/zero | tail";
     let failed = service.launch("hungry", hungry, "TASK_FAILED");
@@ -107,7 +109,8 @@ fn tasks_and_their_watchdog_outlive_the_unit(test: &str, layout: Layout, trackin
 
     service.host.run("systemctl stop tepui-agent");
     assert_eq!(service.sleeping(), pid);
-    // The watchdog treats this like an expired --recovery_timeout: no agent will come back.
+    // Move the work directory away. The watchdog concludes that no agent will come back, and acts
+    // as if --recovery_timeout had expired.
     service.host.run("mv /var/lib/tepui /var/lib/gone");
     until("the watchdog has killed the task", || {
         service.sleeping().is_empty().then_some(())

@@ -1,4 +1,4 @@
-//! Tasks find their persistent volumes.
+//! Tests that tasks can access their persistent volumes.
 
 use super::Host;
 use super::docker::docker;

@@ -1,4 +1,4 @@
-//! Unmodified public clients against a cluster of real processes.
+//! Tests unmodified public clients against a cluster of real processes.
 //!
 //! The scripts and their expected results come from a directory beside this repository
 //! (`TEPUI_SHARED`, or `../shared`), and their Python environment from `TEPUI_ACCEPT_VENV`, or
@@ -24,7 +24,8 @@ struct Clients {
 }
 
 impl Clients {
-    /// The clients. Without them, the test is skipped.
+    /// Finds the Python interpreter and the scripts of the clients. Returns `None` if they are not
+    /// installed, in which case the test is skipped.
     fn here() -> Option<Clients> {
         let scripts = shared("accept")?;
         let python = python_with("pymesos, task_processing")?
@@ -77,7 +78,8 @@ impl Clients {
     }
 }
 
-/// Waits for a script to end.
+/// Waits for a script to exit, and kills it after `SCRIPT_TIMEOUT`. Returns its exit status and its
+/// output.
 fn ended(mut child: Child) -> (ExitStatus, String) {
     let began = Instant::now();
     let status = loop {

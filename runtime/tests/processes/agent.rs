@@ -12,7 +12,8 @@ use tepui_core::ids::TaskId;
 use tepui_core::message::agent::ToAgent;
 use tepui_core::model::TaskState;
 
-/// Starts an agent of this master, or starts it again.
+/// Starts or restarts the cluster's agent, with `master` as its master's address and `more` as
+/// additional flags.
 fn start(cluster: &mut Cluster, master: &str, more: &[&str]) {
     let master = format!("--master={master}");
     let flags = [

@@ -12,7 +12,7 @@ use tepui_check::skip;
 use tepui_page::routes::{Method, ROUTES};
 use tepui_testkit::node::Node;
 
-/// The scripts also read this file.
+/// The tasks for the browser tests, as JSON. The browser scripts read the same file.
 const TASKS: &str = include_str!("../browser/tasks.json");
 
 pub fn scripts() -> PathBuf {

@@ -185,7 +185,8 @@ fn a_command_outlives_the_leader() {
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid as i32), Signal::SIGKILL).unwrap();
     };
     kill();
-    // `tepui local` starts the master again, and on a slow host it can win the election.
+    // `tepui local` restarts the killed master, which can win the election again on a slow host. So
+    // keep killing the leader until another master leads.
     until("another master leads", || {
         if leading() != leader {
             return Some(());

@@ -131,7 +131,8 @@ async fn kills_lose_nothing_and_offers_flow_again() {
     let go = cluster.path("go");
     fs::create_dir(&run_directory).unwrap();
 
-    // Every run of a task adds a line, so that a second run is noticed.
+    // Each task appends a line to its own file when it starts, so that the test can detect a task
+    // that ran twice.
     let line = format!(
         "echo run >> {}/$MESOS_TASK_ID; while [ ! -e {} ]; do sleep 0.2; done",
         run_directory.display(),

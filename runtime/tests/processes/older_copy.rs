@@ -33,7 +33,7 @@ fn write(cluster: &Cluster, weight: u32) {
     leader.api.put("/weights", &weights).expect(200);
 }
 
-/// The weight that the leader returns.
+/// Reads the first role weight from the leader's `/weights` endpoint.
 fn read(cluster: &Cluster) -> f64 {
     let leader = cluster.leader();
     let weights = cluster.get(leader, "/weights").unwrap();
@@ -82,7 +82,8 @@ fn an_older_copy_is_noticed_by_its_mark_and_nothing_is_lost() {
     assert_eq!(read(&cluster), 21.0);
     cluster.until_replicated();
 
-    // The first master is a full member again.
+    // Check that the first master is a full member again: the cluster must keep working when
+    // another master is killed.
     cluster.masters[1].kill();
     assert_eq!(read(&cluster), 21.0);
 }
@@ -98,7 +99,7 @@ fn without_marks_two_histories_stop_the_leader_until_one_is_discarded() {
     cluster.masters[1].start();
     until_logged(&cluster, "two histories of the registry exist");
 
-    // As the error message says: discard one of the two histories.
+    // Follow the advice in the error message, and discard one of the two histories.
     for master in 0..3 {
         cluster.masters[master].kill();
     }
@@ -122,7 +123,8 @@ fn damage_in_two_masters_is_repaired_from_each_other() {
     }
     flip(&cluster.work_dir("master", 0), 1, 5);
     flip(&cluster.work_dir("master", 1), 2, 5);
-    // The third, intact master is not needed.
+    // The two masters with damaged journals must recover the value on their own, so the intact
+    // third master is started only later.
     cluster.masters[0].start();
     cluster.masters[1].start();
     assert_eq!(read(&cluster), 40.0);

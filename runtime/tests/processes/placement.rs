@@ -1,11 +1,13 @@
-//! The order of agents and the metrics of what still fits, on a real master.
+//! Tests, on a real master, the order in which agents are offered, and the metrics on how many more
+//! tasks fit.
 
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, amount, task};
 use crate::support::{http_json, tepui};
 use serde_json::{Value, json};
 
-/// Two agents. The second has too few cpus for its GPUs.
+/// The resources of the two test agents. The second has two GPUs but only one CPU, which is too few
+/// to use both GPUs.
 const AGENTS: [&str; 2] = [
     "cpus:4;mem:1024;disk:512;gpus:2",
     "cpus:1;mem:2048;disk:512;gpus:2",

@@ -1,4 +1,4 @@
-//! What the planner predicts for a live cluster, and what then really runs there.
+//! Compares the planner's predictions for a live cluster with the tasks that then really run in it.
 
 #![cfg(feature = "tools")]
 
@@ -65,7 +65,9 @@ fn as_many_run_as_were_promised() {
     a_saved_state_is_as_good(master, cluster.directory());
 }
 
-/// The output of a command for a live cluster on which four tasks run.
+/// Runs `tepui plan` with `arguments` against the live cluster at `master`, on which four tasks
+/// run. Asserts that the command succeeds, and returns the first line of its output, parsed as
+/// JSON.
 fn of_live(master: &str, arguments: &[&str]) -> Value {
     let mut plan = tepui();
     plan.arg("plan").args(arguments);

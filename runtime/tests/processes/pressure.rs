@@ -12,7 +12,8 @@ use std::thread;
 use std::time::Duration;
 use tepui_testkit::client::Api;
 
-/// Schedulers that launch at the same time, each on resources that are reserved for its role.
+/// The number of schedulers that launch tasks at the same time, each on resources that are reserved
+/// for its role.
 const SCHEDULERS: usize = 4;
 
 /// The number of tasks that each scheduler launches in one call. A master sends no heartbeats while
@@ -24,12 +25,13 @@ const TASKS: usize = if cfg!(debug_assertions) {
     10_000
 };
 
-/// Clients that send long requests at the same time, and how many requests each sends.
+/// The number of clients that send large requests at the same time. Each sends `LONG_ROUNDS`
+/// requests.
 const LONG_CLIENTS: usize = 4;
 const LONG_ROUNDS: usize = 3;
 const LONG_BYTES: usize = 15 << 20;
 
-/// Connections that never send a complete request.
+/// The number of clients that open a connection but never send a complete request.
 const IDLE_CLIENTS: usize = 3_000;
 
 fn cluster() -> Cluster {
@@ -62,7 +64,7 @@ fn info(role: &str) -> Value {
     ] })
 }
 
-/// The response to an operator's call.
+/// Sends an operator API call to the node at `address`, and returns the response body.
 fn ask(address: &str, body: &str) -> String {
     Api(address.to_owned())
         .send("POST", "/api/v1", &[], body)
@@ -138,7 +140,8 @@ fn no_client_can_depose_the_leader() {
     let address = cluster.address(cluster.until_agents()).to_owned();
     let since = elected_at(&address);
 
-    // The tasks should put load on the leader, not on this host, so the agents are paused.
+    // Prepare the launches first, and then pause the agents, so that the tasks put load on the
+    // leader and not on this host.
     let mut schedulers = Vec::new();
     for number in 0..SCHEDULERS {
         let mut framework = Framework::subscribe(&address, &info(&format!("role-{number}")));

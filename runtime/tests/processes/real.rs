@@ -1,4 +1,4 @@
-//! `tepui sim run --real`.
+//! Tests `tepui sim run --real`, which runs scenarios on real processes.
 
 #![cfg(feature = "tools")]
 
@@ -12,8 +12,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// The tasks' commands would create a file if they were really run. The timeouts are long, because
-/// the host may be busy.
+/// A scenario whose task commands create a file, which shows whether they were really executed. Its
+/// timeouts are long, because the host may be busy.
 const SCENARIO: &str = r#"
 cluster:
   agents: 2
@@ -36,7 +36,8 @@ expect:
   at_least: { elections: 2, task_starts: 5, deployments: 1 }
 "#;
 
-/// The cluster looks settled right after the last step, but `/late` only becomes ready later.
+/// A scenario in which the cluster looks settled right after the last step, although the app
+/// `/late` becomes ready only later.
 const UNTESTED: &str = r#"
 cluster:
   masters: 1

@@ -21,7 +21,7 @@ fn ask(address: &str, method: &str, headers: &[(&str, &str)], body: &[u8]) -> Re
     Exchange::begin(address, method, PATH, headers, body).finish()
 }
 
-/// A subscribed scheduler.
+/// The test's client of the scheduler API, after it has subscribed as a framework.
 struct Scheduler {
     address: String,
     stream: Exchange,
@@ -69,7 +69,8 @@ fn info(name: &str) -> Value {
             "capabilities": [{ "type": "MULTI_ROLE" }] })
 }
 
-/// The framework and the stream of the captured session.
+/// The framework id and the stream id that appear in the captured calls. The test replaces them
+/// with the ids of its own subscription.
 const GOLDEN_FRAMEWORK: &str = "f981f135-5d3b-418d-ac44-3312c433fac3-0003";
 const GOLDEN_STREAM: &str = "c6b30809-9581-4a2a-a148-04e70de38f7d";
 

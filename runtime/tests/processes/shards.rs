@@ -1,4 +1,4 @@
-//! `tepui sim run --shard` and `tepui sim merge`.
+//! Tests `tepui sim run --shard` and `tepui sim merge`.
 
 #![cfg(feature = "tools")]
 
@@ -25,7 +25,8 @@ fn sim(directory: &Path, words: &str) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(text).unwrap())
 }
 
-/// A directory with the scenario, and the outputs `1`, `2` and `3` of its shards.
+/// Runs a scenario in three shards. Returns a directory that contains the scenario, and the output
+/// of each shard in the files `1`, `2` and `3`.
 fn sharded() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("a.yaml"), SCENARIO).unwrap();

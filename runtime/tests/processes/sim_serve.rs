@@ -170,7 +170,8 @@ fn the_scheduler_ends_with_a_simulator_that_is_killed() {
     let mut log = BufReader::new(served.stderr.take().unwrap());
     let first = (&mut log).lines().next().unwrap().unwrap();
     let address = first.rsplit(' ').next().unwrap();
-    // The port answers only after the command has started.
+    // Wait for a response from the server. It responds only after it has started the `sh` command,
+    // so that command is running before the kill below.
     let version = Exchange::begin(address, "GET", "/version", &[], &[]);
     assert_eq!(version.status, 200);
     served.kill().unwrap();

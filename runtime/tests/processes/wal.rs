@@ -1,4 +1,4 @@
-//! The journal at every crash point.
+//! Tests that the journal can be recovered after a crash at any point.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -33,7 +33,8 @@ fn open_marked(directory: &Path) -> (Wal, WalContents) {
     Wal::open_marked(&directory.join("log"), SMALL, Some(&marks), progress).unwrap()
 }
 
-/// Appends strings to a journal with a mark.
+/// Opens the journal together with its mark (a separate file that stores how far the journal is
+/// durable), appends each string as a record, and closes the journal.
 fn write_marked(directory: &Path, list: &[&str]) {
     let (mut wal, found) = open_marked(directory);
     assert_eq!(found.cut, None);
@@ -59,7 +60,8 @@ fn journals(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Writes each string as a separate group.
+/// Appends each string to the journal as a record, and waits until it is durable before appending
+/// the next one.
 fn write(directory: &Path, list: &[&str]) {
     let (mut wal, _) = open(directory);
     for (n, text) in list.iter().enumerate() {
@@ -230,7 +232,8 @@ fn a_journal_that_lost_its_end_or_was_set_back_is_noticed_by_its_mark() {
     assert_eq!(open_marked(directory.path()).1.cut, None);
 }
 
-/// After a power cut the mark may be a second older than the journal.
+/// Tests that an unreadable last record is detected even if the journal's mark is older than that
+/// record. After a power cut, the mark may be a second older than the journal.
 #[test]
 fn an_older_mark_does_not_hide_that_the_last_record_cannot_be_read() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The compressed files of a frozen release.
+//! Reads, writes and unpacks the gzip-compressed files that are stored for a past release.
 
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -40,7 +40,7 @@ pub fn pack(directory: &Path, file: &Path) {
             } else if kind.is_file() {
                 make_sparse(&path);
             } else if !kind.is_symlink() {
-                // Sockets and pipes have no contents.
+                // Skip sockets and pipes, which have no contents to archive.
                 continue;
             }
             let name = path.strip_prefix(directory).unwrap();

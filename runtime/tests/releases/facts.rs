@@ -22,7 +22,8 @@ pub fn missing<'a>(frozen: &'a Facts, current: &Facts) -> Vec<&'a str> {
     all.filter(|fact| !holds(fact)).collect()
 }
 
-/// Adds the path and the type of each field: `.apps[].id: string`.
+/// Adds a fact with the path and the type of each field in `value` to `facts`, such as `.apps[].id:
+/// string`.
 pub fn fields(path: &str, value: &Value, facts: &mut Facts) {
     let kind = match value {
         Value::Null => ANY,
@@ -110,7 +111,8 @@ pub fn help(command: &str, text: &str, facts: &mut Facts) -> Vec<String> {
     subcommands
 }
 
-/// What clap adds in brackets to the description of a flag.
+/// Extracts the notes that clap appends in brackets to a flag's help text: its environment
+/// variable, its possible values and its default.
 fn notes(description: &str) -> impl Iterator<Item = String> {
     let brackets = description.split('[').skip(1);
     let notes = brackets.filter_map(|rest| rest.split_once(']')?.0.split_once(": "));

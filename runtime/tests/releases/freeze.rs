@@ -107,7 +107,7 @@ fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
     );
     archive::pack(nodes.directory(), &release.join(frozen::STATE));
 
-    // Only agents can stop the tasks that are still running.
+    // Restart the cluster, because only the agents can stop the tasks that are still running.
     nodes.start(&MASTERS, binary);
     nodes.start(&AGENTS, &agent);
     let waits = "status 200 GET <agent-1|agent-2> /metrics/snapshot => /slave~1registered=1.0";

@@ -40,7 +40,8 @@ pub fn unpack(release: &Path, client: &Path) -> Nodes {
     nodes
 }
 
-/// Prepares a cluster of one master that has nothing but the saved registry `file`.
+/// Stops all masters and deletes the first master's work directory. Then runs `tepui masters
+/// rescue` to create a cluster of one master from the saved registry `file`.
 pub fn rescue(nodes: &mut Nodes, file: &str) {
     nodes.stop(&MASTERS);
     nodes.masters = &MASTERS[..1];

@@ -25,7 +25,7 @@ pub const STANDBYS: [&str; 2] = ["service-2", "cron-2"];
 /// The hosts of a secure cluster. Each runs the components that its `node.toml` lists.
 pub const HOSTS: [&str; 2] = ["host-1", "host-2"];
 
-/// The prefixes of the variables that the binary reads.
+/// The name prefixes of the environment variables that the `tepui` binary reads.
 pub const PREFIXES: [&str; 4] = ["TEPUI_", "MESOS_", "MARATHON_", "CHRONOS_"];
 
 pub struct Nodes {
@@ -35,7 +35,8 @@ pub struct Nodes {
     pub masters: &'static [&'static str],
     /// The user and group of all processes, if they are not those of the test.
     pub user: Option<u32>,
-    /// The address of each node, and what probes have captured.
+    /// Named values for the test's probes: the address of each node, and the values that earlier
+    /// probes have captured.
     pub variables: BTreeMap<String, String>,
     /// The connections of streaming responses, which are kept open.
     pub streams: Vec<Connection>,
@@ -213,14 +214,15 @@ impl Drop for Nodes {
         for name in HOSTS {
             self.end(name, Signal::SIGTERM);
         }
-        // A host that stops leaves its tasks running.
+        // Stopping a host leaves its tasks running, so kill them here.
         if self.directory().join(HOSTS[0]).exists() {
             kill_processes_with(self.directory());
         }
     }
 }
 
-/// Waits for a condition. Does not panic, because `drop` uses it.
+/// Waits until `holds` returns true, and returns false on a timeout. It must not panic, because
+/// `drop` uses it.
 pub fn comes_true(mut holds: impl FnMut() -> bool) -> bool {
     let start = Instant::now();
     while !holds() {

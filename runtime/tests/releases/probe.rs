@@ -39,7 +39,7 @@ const TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Probe {
     pub line: String,
-    /// What the answer must contain.
+    /// The facts that the answer to this probe must contain.
     pub facts: Facts,
 }
 
@@ -74,7 +74,8 @@ fn expand(line: &str) -> Vec<String> {
         .collect()
 }
 
-/// The text of a recording.
+/// Formats probes as the text of a recording: each probe's line, followed by one line for each fact
+/// about its response.
 pub fn print(probes: &[Probe]) -> String {
     let mut text = String::new();
     for probe in probes {

@@ -1,4 +1,4 @@
-//! A running cluster is upgraded process by process, and then downgraded.
+//! Tests upgrading a running cluster one process at a time, and then downgrading it again.
 
 use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, STANDBYS, comes_true};
 use crate::{current, probe};
@@ -50,7 +50,8 @@ status 200 GET service-1 /v2/deployments/@deployment@
 status 200 GET <cron-1|cron-2> /scheduler/job/step => /successCount=@steps@ /errorCount=0
 "#;
 
-/// Makes masters, agents and both schedulers store something while the releases are mixed.
+/// The script that runs at each step of the rolling upgrade, while different releases run side by
+/// side. It causes the masters, the agents and both schedulers to store new data.
 const STEP: &str = r#"
 status 0 tepui weights set step-@steps@ 2 --yes
 status 200 POST service-1 /v2/deployments/@deployment@/pause
@@ -134,7 +135,8 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
         nodes.variables.insert("steps".into(), count);
         run(&mut nodes, STEP);
         if done + 1 == order.len() {
-            // The previous release must also find a volume that the current one has kept.
+            // Let the current release retain a volume, to check that the previous release finds it
+            // after the downgrade.
             keep_volume(&mut nodes, "late");
         }
     }

@@ -15,7 +15,8 @@ use tepui_testkit::support::needs::apart;
 /// The work directories of the hosts, the operator's credentials, a team's token and a backup.
 const STATE: &str = "secure.tar.gz";
 
-/// The name of the list of probes, and of their recording.
+/// The name of the file that lists this test's probes (commands and requests), and of the file with
+/// their recorded results.
 pub const PROBES: &str = "secure";
 
 const SHORT_LIFETIME: &str = "certificate_lifetime = \"90secs\"\n";
@@ -50,7 +51,8 @@ fn empty(client: &Path) -> Nodes {
     nodes
 }
 
-/// Hosts with the files of a release. They do not run yet.
+/// Creates test hosts from the archived state of the release in the directory `release`. Their
+/// nodes are not started yet.
 pub fn unpack(release: &Path, client: &Path) -> Nodes {
     println!("release {}", release.display());
     let nodes = empty(client);

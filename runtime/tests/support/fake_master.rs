@@ -130,7 +130,7 @@ impl FakeMaster {
 }
 
 impl Connection {
-    /// Sends a message.
+    /// Sends a message to the agent.
     pub async fn say(&mut self, message: ToAgent) {
         let mut bytes = Vec::new();
         encode_frame(&message, &mut bytes).unwrap();
@@ -146,12 +146,12 @@ impl Connection {
             .expect("it stays")
     }
 
-    /// Launches tasks.
+    /// Sends the agent these tasks to launch, for the default test framework `f1`.
     pub async fn run(&mut self, tasks: Vec<Arc<TaskInfo>>) {
         self.run_as("f1", tasks).await;
     }
 
-    /// Launches tasks of another framework.
+    /// Launches `tasks` on behalf of the framework with the id `framework_id`.
     pub async fn run_as(&mut self, framework_id: &str, tasks: Vec<Arc<TaskInfo>>) {
         let framework = Arc::new(FrameworkInfo {
             id: Some(FrameworkId::new(framework_id).unwrap()),

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::fs;
 use std::path::PathBuf;
 
-/// The captures.
+/// The directory of requests and responses that were captured from a real Mesos cluster.
 pub struct Golden {
     directory: PathBuf,
 }
@@ -41,7 +41,8 @@ impl Exchange {
 }
 
 impl Golden {
-    /// The captures. If they are missing, the test is skipped.
+    /// Finds the directory with the messages that were captured from Mesos. Returns `None` if it is
+    /// missing, in which case the test is skipped.
     pub fn find() -> Option<Golden> {
         tepui_check::shared("golden").map(|directory| Golden { directory })
     }
@@ -51,7 +52,7 @@ impl Golden {
         self.names(prefix, ".meta.json")
     }
 
-    /// The names of all JSON bodies that start with `prefix`, sorted.
+    /// The sorted names of all captured JSON bodies whose names start with `prefix`.
     pub fn bodies(&self, prefix: &str) -> Vec<String> {
         let mut names = self.names(prefix, ".json");
         names.retain(|name| !name.ends_with(".meta"));
@@ -74,13 +75,13 @@ impl Golden {
         fs::read(self.directory.join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
     }
 
-    /// The JSON body of this name.
+    /// Reads and parses the captured JSON body in the file `<name>.json`.
     pub fn json(&self, name: &str) -> Value {
         let bytes = self.bytes(&format!("{name}.json"));
         serde_json::from_slice(&bytes).unwrap_or_else(|error| panic!("{name}: {error}"))
     }
 
-    /// The request of this name and what came back.
+    /// Loads the captured HTTP request called `name`, together with its captured response.
     pub fn exchange(&self, name: &str) -> Exchange {
         let meta = self.json(&format!("{name}.meta"));
         let request = &meta["request"];

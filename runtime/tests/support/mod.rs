@@ -44,7 +44,8 @@ pub fn flip(work_dir: &Path, part: usize, of: usize) {
     assert_eq!(scan.tail, Tail::Clean);
     let count = scan.records.len();
     let holds_value = |record: &&journal::Record| {
-        // Values that a master missed because it started late are in `Learn` records.
+        // `Learn` records count too: they hold the values that a master missed because it started
+        // late.
         let write = wire::decode(&record.payload);
         matches!(write, Ok(Write::Accept { .. } | Write::Learn { .. }))
     };

@@ -1,5 +1,5 @@
-//! The documentation's tables of API calls and their outcomes. Tests generate them by making every
-//! call in each codec.
+//! Generates the documentation's tables of API calls and their outcomes. The tests do this by
+//! sending every call in both JSON and protobuf.
 
 use super::client::Exchange;
 use super::until;
@@ -12,21 +12,23 @@ use tepui_mesos::reflect::Message;
 /// The codecs in which every call is made.
 pub const CODECS: [Codec; 2] = [Codec::Json, Codec::Protobuf];
 
-/// One call with its outcome.
+/// One step of a test: an API call, and the outcome that is expected for it.
 pub struct Step {
-    /// The case that is tested.
+    /// The name of the case that this step tests.
     pub name: &'static str,
     /// The call, as JSON.
     pub call: String,
-    /// The status of its answer.
+    /// The HTTP status that the response to the call must have.
     pub status: u16,
     /// What its response must contain, as JSON.
     pub contains: Vec<String>,
-    /// Whether the call is repeated until it has this outcome.
+    /// Whether the test repeats the call until the response has the expected `status` and
+    /// `contains`.
     pub settles: bool,
 }
 
-/// One call with its outcome.
+/// Builds a test step: a call, the HTTP status that it must return, and what its response must
+/// contain.
 pub fn step(name: &'static str, call: &str, status: u16, contains: &[&str]) -> Step {
     Step {
         name,
@@ -37,7 +39,7 @@ pub fn step(name: &'static str, call: &str, status: u16, contains: &[&str]) -> S
     }
 }
 
-/// The same call, repeated until it has this outcome.
+/// Marks `step` so that its call is repeated until it has the expected outcome.
 pub fn settles(step: Step) -> Step {
     Step {
         settles: true,
@@ -45,14 +47,15 @@ pub fn settles(step: Step) -> Step {
     }
 }
 
-/// A table: a row for each call and case, in each codec.
+/// A table of the outcomes of API calls. For each of the two codecs, it has one row per call and
+/// test case.
 pub struct Table {
     head: &'static str,
     rows: [Vec<[String; 3]>; 2],
 }
 
 impl Table {
-    /// An empty table below the lines of `head`.
+    /// Creates a table without rows. `head` is the text that is printed above the rows.
     pub fn new(head: &'static str) -> Table {
         Table {
             head,
@@ -145,7 +148,7 @@ pub fn encoded<C: Message>(codec: Codec, call: &str) -> Vec<u8> {
     }
 }
 
-/// The headers of a call that is not a stream.
+/// The `Content-Type` and `Accept` headers for a non-streaming call in `codec`.
 pub fn kinds(codec: Codec) -> [(&'static str, &'static str); 2] {
     ["Content-Type", "Accept"].map(|name| (name, codec.media_type()))
 }

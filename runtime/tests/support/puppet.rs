@@ -100,7 +100,8 @@ impl Puppet {
         self.status(&posting(path, call, more))
     }
 
-    /// A call of the executor API, in the name of this executor.
+    /// Builds the JSON for an executor API call of type `kind` from this executor, with `part` as
+    /// its arguments.
     pub fn call(&self, kind: &str, part: Value) -> Value {
         let mut call = json!({
             "type": kind,
@@ -111,7 +112,7 @@ impl Puppet {
         call
     }
 
-    /// A `MESSAGE` of this executor.
+    /// Builds a `MESSAGE` call from this executor, with a fixed payload.
     pub fn message(&self) -> Value {
         self.call("MESSAGE", json!({ "data": "aGk=" }))
     }
@@ -143,7 +144,8 @@ fn posting(path: &str, call: &Value, more: &str) -> String {
     format!("-H 'Content-Type: application/json' -d '{call}' {more} $MESOS_AGENT_ENDPOINT{path}")
 }
 
-/// A call of the agent's operator API.
+/// Builds the JSON for a call of type `kind` to the agent's operator API, with `part` as its
+/// arguments.
 pub fn operator_call(kind: &str, part: Value) -> Value {
     let mut call = json!({ "type": kind });
     call[kind.to_lowercase()] = part;

@@ -3,12 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-/// The text of one cell, escaped.
+/// Escapes `text` for use as one cell of a Markdown table.
 pub fn cell(text: &str) -> String {
     text.replace('|', "\\|").replace('\n', " ")
 }
 
-/// Compares the results of a test with a document. With `TEPUI_REWRITE=1` it writes the document.
+/// Compares the results of a test with the document `name` in `docs/reference`. With
+/// `TEPUI_REWRITE=1`, overwrites the document instead.
 pub fn kept(name: &str, found: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("docs/reference")

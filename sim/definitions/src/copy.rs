@@ -219,7 +219,7 @@ pub(crate) fn initial_state(scenario: &Scenario) -> Result<InitialState, String>
     for (id, agent) in &export.agents {
         let reserved = agent.with_load_reserved();
         let mut agent = reserved.map_err(|why| format!("agent {id}: {why}"))?;
-        // Simulated hosts have no certificates.
+        // Clear the agent's host identity, because simulated hosts have no certificates.
         Arc::make_mut(&mut agent.info).host = None;
         match agent.state {
             AgentState::Unreachable(since) => {

@@ -1,4 +1,5 @@
-//! Collects the definitions of a workload or a step, and finds their behaviours.
+//! Collects the app or job definitions that a scenario's workload or step refers to, and looks up
+//! the simulated behaviour of each.
 
 use crate::DefinitionError;
 use serde_json::Value;
@@ -16,11 +17,11 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// The maximum number of hints that are shown for one workload.
 const HINTS_MAX: usize = 20;
 
-/// One app, group or job.
+/// The JSON definition of one app, group or job, and where it was read from.
 pub struct Source {
     /// The file name or the position in the scenario, for error messages.
     pub origin: String,
-    /// The definition.
+    /// The definition of the app, group or job, as JSON.
     pub json: Value,
 }
 

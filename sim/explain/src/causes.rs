@@ -25,7 +25,7 @@ const SILENCE_MIN: u64 = 200_000_000;
 pub struct Explanation {
     /// The tasks, apps and other ids that the failure names.
     pub ids: Vec<String>,
-    /// The nodes that the failure names.
+    /// The indices of the nodes that the failure's description mentions.
     pub nodes: Vec<usize>,
     /// The events from the root cause to the failure. Each string explains how the event follows
     /// from the previous one. It is empty if the link is a message, a timer or a write.
@@ -140,7 +140,8 @@ impl Story {
             let mut notes = event.notes.iter().filter(|note| has(note, id));
             let noted = notes.rfind(|note| note.contains("TASK_"));
             let received = state_in(&event.text, id).map(|other| other == state);
-            // A change is written as `TASK_RUNNING -> TASK_LOST`.
+            // A note writes a state change as `TASK_RUNNING -> TASK_LOST`, so use only the new
+            // state after the arrow.
             let noted = noted.and_then(|note| note.rsplit("-> ").next());
             noted.map(|note| note.contains(state)).or(received)
         };
@@ -173,8 +174,9 @@ impl Story {
             }
             return parent;
         }
-        // Search only the events after the timer or write was started. If the last event about the
-        // task is older, the event that started the timer or write is the more direct cause.
+        // Look for an earlier event about the same task, but only after the event that started this
+        // timer or write. If there is none in that range, the starting event is the more direct
+        // cause.
         let floor = if event.input == Input::Offers {
             None
         } else {
@@ -187,8 +189,9 @@ impl Story {
         earlier.map(|earlier| (earlier, String::new())).or(parent)
     }
 
-    /// Finds the last event between `floor` and `index` on the same node that is about the task
-    /// `id`, stopped another task of the same instance, or is an external request.
+    /// Finds the last event between `floor` and `index` that happened on the same node as the event
+    /// `index`, and that meets one of these conditions: it is about the task `id`, it stopped
+    /// another task of the same app instance, or it is an external request.
     fn earlier(&self, floor: usize, index: usize, id: &str) -> Option<usize> {
         let node = self.events[index].node;
         let instance = id.rsplit_once('.').map_or(id, |(instance, _)| instance);
@@ -349,7 +352,8 @@ impl Story {
             let is_periodic = event.text.contains("reconcil") || event.text.starts_with("health");
             !is_periodic || seen.insert((event.node, &event.text))
         });
-        // Faults and other events have separate limits.
+        // Keep only the newest `HISTORY_MAX` faults and the newest `HISTORY_MAX` other events. The
+        // two kinds are counted separately.
         let mut counts = [0, 0];
         history.reverse();
         history.retain(|index| {
@@ -362,7 +366,8 @@ impl Story {
     }
 }
 
-/// The nodes that a band is drawn on. A cut is drawn on the side with fewer nodes.
+/// The nodes on whose timelines a band is drawn. For a network partition, these are the nodes on
+/// its smaller side.
 pub(crate) fn smaller_side(band: &Band) -> &[usize] {
     match band.state == State::Cut && band.others.len() < band.nodes.len() {
         true => &band.others,

@@ -41,13 +41,13 @@ pub struct Story {
     pub end: u64,
     /// The first failure, or `None` if the run passed.
     pub failure: Option<Failure>,
-    /// All processes.
+    /// All nodes of the simulated run. Each node is one process.
     pub nodes: Vec<Node>,
     /// Maps node names, agent ids and framework ids to node indices.
     pub names: BTreeMap<String, usize>,
     /// All recorded events, in chronological order.
     pub events: Vec<Event>,
-    /// How many events were not kept, because there were too many.
+    /// How many events are missing from `events` because the run produced too many.
     pub dropped: u64,
     /// The periods in which nodes were in some state, ordered by start time.
     pub bands: Vec<Band>,
@@ -55,7 +55,8 @@ pub struct Story {
     pub series: Vec<Series>,
 }
 
-/// The first thing that went wrong.
+/// The first failure in a simulation run: when and where it happened, and which condition was
+/// violated.
 #[derive(Clone, Debug, Default)]
 pub struct Failure {
     /// When the failure happened.
@@ -66,7 +67,7 @@ pub struct Failure {
     pub expected: String,
     /// The app or job that the condition applies to, if any.
     pub subject: Option<String>,
-    /// What was found instead.
+    /// What was actually observed, in contrast to `expected`.
     pub found: String,
     /// The event in which the failure happened. `None` if the failure is that something did not
     /// happen, or if it was detected later.
@@ -75,7 +76,7 @@ pub struct Failure {
     pub why: Vec<String>,
 }
 
-/// A process.
+/// One process of the run, such as a master, an agent or an executor.
 #[derive(Clone, Debug)]
 pub struct Node {
     /// The node's name, such as `master-1`.
@@ -92,7 +93,7 @@ pub struct Node {
 /// One input of a node, or one action from outside of the cluster, such as a fault.
 #[derive(Clone, Debug, Default)]
 pub struct Event {
-    /// When it happened.
+    /// The time at which the event happened.
     pub at: u64,
     /// The node that handled the input, or `None` for an external action.
     pub node: Option<usize>,
@@ -100,7 +101,7 @@ pub struct Event {
     pub parent: Option<usize>,
     /// The node at the other end of the connection.
     pub peer: Option<usize>,
-    /// The kind of the input.
+    /// The kind of input that the node handled in this event.
     pub input: Input,
     /// How important the event is to a reader.
     pub weight: Weight,
@@ -113,7 +114,7 @@ pub struct Event {
 /// The kinds of inputs. The search for an event's cause treats each kind differently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Input {
-    /// A message, which is the cause of what the node does next.
+    /// A message has arrived. It counts as the cause of what the node does next.
     Message,
     /// A message with offers. It is not a cause in itself: it only lets the node carry out a launch
     /// that an earlier event made necessary.
@@ -156,18 +157,18 @@ pub struct Band {
     pub cause: Option<usize>,
 }
 
-/// What a band shows.
+/// The state that a band (a period in the story's timeline) represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     /// A master or a scheduler acts as the leader.
     Leads,
     /// An agent or a scheduler is registered with a leader.
     Follows,
-    /// Messages are late.
+    /// The network delays messages.
     Slow,
-    /// Messages are lost or held back.
+    /// A network fault drops the node's messages, or delays them until the fault is over.
     Cut,
-    /// The process is stopped.
+    /// The process is suspended, but has not exited.
     Paused,
     /// The process is dead.
     Down,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// this far apart.
 const SAME_ROW_WITHIN: u64 = 60_000_000_000;
 const ROWS_MAX: usize = 200;
-/// The maximum number of hosts that a row names.
+/// The maximum number of hosts that one row of the overview lists by name.
 const HOSTS_SHOWN: usize = 3;
 
 /// An event that is important enough for the overview of a recording.
@@ -51,9 +51,9 @@ pub struct Row {
     pub at: u64,
     /// The time `at`, formatted in UTC.
     pub utc: String,
-    /// What happened.
+    /// A description of the events that this row summarizes.
     pub text: String,
-    /// Whether something went wrong.
+    /// Whether this row reports something that went wrong.
     pub is_trouble: bool,
 }
 

@@ -13,7 +13,8 @@ const BANDS_MAX: usize = 50_000;
 const NOTES_MAX: usize = 24;
 const POINTS_MAX: usize = 600;
 
-/// Identifies an open band: its state, and either its node or the number of its partition.
+/// Identifies a band (a period in one state) that has not ended yet: by its state, and by either
+/// its node or the number of its network partition.
 type Key = (State, usize);
 
 /// Tracks which event causes which.
@@ -44,7 +45,7 @@ pub struct Recorder {
     is_open: bool,
     /// The serial number of the last event that [`Self::report`] created.
     last_report: Option<usize>,
-    /// The bands that have not ended.
+    /// The bands (periods during which a state or fault lasts) that have begun and not ended yet.
     lasting: BTreeMap<Key, usize>,
     /// Events that may turn out to be the failure: the time, the text that was passed to
     /// [`Self::mark`], and the serial number.
@@ -54,7 +55,8 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// A recorder for a run that is expected to fail at this time, if that is known.
+    /// Creates a recorder. `failure_at` is the time at which the run is expected to fail, if that
+    /// is known.
     #[must_use]
     pub fn new(failure_at: Option<u64>) -> Recorder {
         Recorder {
@@ -99,12 +101,12 @@ impl Recorder {
         }
     }
 
-    /// Records that the caller queued an entry for time `at`.
+    /// Records that the caller added an entry for time `at` to its event queue.
     pub fn plan(&mut self, at: u64) {
         self.pending.push(at);
     }
 
-    /// Records that the caller took the first entry from its queue.
+    /// Records that the simulation has taken the earliest entry from its queue of planned events.
     pub fn take(&mut self) {
         self.end();
         if let Some(Reverse((at, _, origin))) = self.planned.pop() {
@@ -147,7 +149,8 @@ impl Recorder {
         }
     }
 
-    /// Ends the current event.
+    /// Finishes recording the current event, and marks it as the cause of the queue entries that
+    /// were added while it was handled.
     pub fn end(&mut self) {
         // Some queue entries, such as connection requests, create no event. The entries that they
         // queue inherit their cause.
@@ -159,7 +162,8 @@ impl Recorder {
         self.is_open = false;
     }
 
-    /// Begins an event. Its `node` and `peer` are slots, and its `parent` is a serial number.
+    /// Starts recording an event. In `event`, the fields `node` and `peer` must be the simulator's
+    /// slot numbers of the nodes, and `parent` must be the serial number of the parent event.
     pub fn begin(&mut self, mut event: Event) {
         if self.is_open || event.node.is_some() {
             self.end();
@@ -251,8 +255,8 @@ impl Recorder {
         }
     }
 
-    /// Records an action from outside the cluster. While an input is being handled, the action
-    /// becomes a note of that input.
+    /// Records an action that came from outside the cluster. If a node is currently handling an
+    /// input, the action is added as a note to that input's event.
     pub fn action(&mut self, at: u64, text: &str) {
         let open = self.open();
         if open.is_some_and(|event| event.node.is_some() && !event.text.is_empty()) {
@@ -425,8 +429,8 @@ impl Recorder {
         self.serials.binary_search(&serial?).ok()
     }
 
-    /// Finds an event that was marked at time `at`, preferring a mark that is a substring of
-    /// `text`.
+    /// Returns the index of an event that was marked at time `at`. If several were marked then,
+    /// prefers the first whose mark occurs in `text`, and otherwise takes the last one.
     #[must_use]
     pub fn marked(&self, at: u64, text: &str) -> Option<usize> {
         let mut marks = self.marks.iter().filter(|mark| mark.0 == at);

@@ -6,11 +6,12 @@ use crate::{Event, Explanation, Input, Story, Weight};
 use std::fmt::Write as _;
 use tepui_render::plain;
 
-/// The maximum number of links that are shown, and how many of them come from the start of the
-/// chain.
+/// The maximum number of links of a causal chain that are shown. `FIRST_SHOWN` of them come from
+/// the start of the chain.
 const LINKS_SHOWN: usize = 20;
 const FIRST_SHOWN: usize = 7;
-/// How many history events are shown besides the chain, and how many notes per event.
+/// How many events of the history are shown in addition to the chain of causes. The next constant
+/// limits the notes shown for each event.
 pub(crate) const HISTORY_SHOWN: usize = 7;
 const NOTES_SHOWN: usize = 4;
 
@@ -20,7 +21,7 @@ const RECEIPTS: [&str; 4] = ["write", "stored", "acknowledge", "acknowledged"];
 
 pub(crate) const OTHER_FAULTS: &str = "Other faults and requests:";
 
-/// A link of the chain, as it is shown.
+/// One event in a chain of causes, with the text that is shown for it.
 pub(crate) struct Link<'a> {
     pub event: &'a Event,
     pub text: String,
@@ -72,7 +73,8 @@ impl Story {
             let is_dull = event.weight == Weight::Routine
                 || is_replication && !is_about_log
                 || is_receipt && place + RECEIPTS.len() < chain.len();
-            // Keep a long timer, because it shows that the node decided to wait.
+            // Always show an event that came a second or more after the previous one, such as a
+            // long timer, because it shows that the node decided to wait.
             let before = self.events[chain[place.saturating_sub(1)].0].at;
             let is_dull = is_dull && event.at - before < 1_000_000_000;
             let text = match how.as_str() {

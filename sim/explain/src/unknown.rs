@@ -12,7 +12,8 @@ const END_MARGIN: u64 = 2 * SECOND;
 /// An agent that has not registered with a new leader within this time counts as missing.
 const AGENTS_RETURN_WITHIN: u64 = 10 * SECOND;
 
-/// The periods between the first term and `end` that no term covers.
+/// Returns the periods without a leader: the gaps that none of the leaders' `terms` covers, from
+/// the start of the first term until `end`.
 #[must_use]
 pub fn between(terms: &[Range<u64>], end: u64) -> Vec<Range<u64>> {
     let mut terms = terms.to_vec();
@@ -41,8 +42,8 @@ pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec
     let Some(first) = terms.iter().map(|term| term.start).min() else {
         return Vec::new();
     };
-    // With this empty term, the time in which the first leader waits for its agents also counts as
-    // a gap.
+    // Begin with an empty range at the start of the first term, so that the time in which the first
+    // leader waits for its agents also counts as a gap.
     let mut informed = Vec::with_capacity(terms.len() + 1);
     informed.push(first..first);
     for term in terms {
@@ -50,7 +51,8 @@ pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec
         if since < term.end {
             informed.push(since..term.end);
         } else if terms.iter().all(|other| other.start <= term.start) {
-            // The last leader never had complete counts, so the gap lasts until the recording ends.
+            // The agents never all registered with the last leader, so its counts were never
+            // complete. Extend the period of unknown counts to the end of the recording.
             informed.push(end..end);
         }
     }
@@ -62,7 +64,8 @@ pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec
 fn agents_returned(start: u64, agents: &[(u64, u64)]) -> u64 {
     let (earlier, later) = agents.split_at(agents.partition_point(|(at, _)| *at < start));
     let before = earlier.last().map(|(_, count)| *count);
-    // The master was already leading when its recording started, or the cluster has no agents.
+    // There are no agents to wait for if the master was already leading when its recording started,
+    // or if the cluster has no agents.
     if before.unwrap_or(0) == 0 && later.first().is_none_or(|(_, count)| *count > 0) {
         return start;
     }
@@ -90,7 +93,8 @@ impl Series {
             let end = gap.start.min(until);
             if start < end {
                 let first = self.points.partition_point(|(at, _)| *at <= start);
-                // A value from the first moment of a gap belongs to the gap.
+                // Exclude a point that lies exactly at the start of the gap, because it belongs to
+                // the gap. A point exactly at `until` is included.
                 let last = (self.points)
                     .partition_point(|(at, _)| *at < end || end == until && *at == end);
                 let points = self.points[first.saturating_sub(1)..last].iter();
@@ -114,7 +118,8 @@ mod tests {
         Vec::from_iter(points.iter().map(|(at, value)| (at * SECOND, *value)))
     }
 
-    /// The periods with unknown counts in a recording that lasts 100 seconds.
+    /// Returns the periods in which the masters' counts are unknown, for a recording of 100 seconds
+    /// with these leader terms and agent counts. All times are in seconds.
     fn unknown(terms: &[(u64, u64)], agents: &[(u64, u64)]) -> Vec<(u64, u64)> {
         let terms = Vec::from_iter(terms.iter().map(|(from, to)| from * SECOND..to * SECOND));
         let gaps = for_masters(&terms, &in_seconds(agents), 100 * SECOND);

@@ -8,16 +8,17 @@ use tepui_scenario::units::{parse_duration, show_duration};
 pub struct Filter {
     /// Names and ids of nodes. An empty list selects all nodes.
     pub nodes: Vec<String>,
-    /// Names of apps, jobs and services. An empty list selects all of them.
+    /// The names of the apps, jobs and services to show. An empty list selects all of them.
     pub apps: Vec<String>,
-    /// The earliest time.
+    /// If set, lines from before this time are hidden.
     pub from: Option<u64>,
-    /// The latest time.
+    /// Lines after this time are not shown.
     pub until: Option<u64>,
 }
 
 impl Filter {
-    /// Whether a line is shown. `who` is empty for a fault.
+    /// Whether the filter lets a timeline line through. `who` names the node that the line is
+    /// about, and is empty for a fault.
     #[must_use]
     pub fn keeps(&self, at: u64, who: &str, text: &str) -> bool {
         let is_node = |word: &str| self.nodes.iter().any(|node| node == word);
@@ -143,12 +144,12 @@ fn shortened(word: &str) -> String {
     }
 }
 
-/// A moment, such as `20.003s`.
+/// Formats a time in nanoseconds as seconds, such as `20.003s`.
 pub(crate) fn moment(at: u64) -> String {
     format!("{:.3}s", at as f64 / 1e9)
 }
 
-/// A duration, such as `1.5s`.
+/// Formats a duration in nanoseconds as text, such as `1.5s`.
 pub(crate) fn span(nanos: u64) -> String {
     show_duration(std::time::Duration::from_nanos(nanos))
 }

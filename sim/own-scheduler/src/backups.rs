@@ -37,7 +37,7 @@ enum Backup {
     Done,
 }
 
-/// The scheduler.
+/// An example scheduler that runs each backup as a task, and retries it until it has finished.
 #[derive(Debug)]
 pub struct Backups {
     template: TaskTemplate,
@@ -101,7 +101,8 @@ impl Backups {
         match status.state {
             TaskState::Finished => self.set(&status.task_id, Backup::Done),
             state if state.is_over() => self.set(&status.task_id, Backup::Waiting),
-            // The task runs, or may still run on an unreachable agent.
+            // Leave the backup unchanged: its task is running, or may still be running on an
+            // unreachable agent.
             _ => return,
         }
         out.push(Action::Persist(self.snapshot()));

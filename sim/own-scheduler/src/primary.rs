@@ -13,7 +13,8 @@ use tepui_sim::author::{
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Config {}
 
-/// The scheduler.
+/// The logic of the exercise's scheduler, which should keep one primary task running, and never
+/// two.
 #[derive(Debug)]
 pub struct Primary {
     template: TaskTemplate,

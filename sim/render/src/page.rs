@@ -62,7 +62,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// An empty page under its title.
+    /// Creates a page that has this title and no content yet.
     #[must_use]
     pub fn new(title: &str) -> Page {
         Page {

@@ -7,7 +7,8 @@ use std::process::exit;
 /// The exit status that shells report for a process ended by a closed pipe (128 + SIGPIPE).
 const EXIT_UNREAD: i32 = 128 + 13;
 
-/// The exit status when writing fails for another reason, such as a full disk.
+/// The exit status when writing the output fails for any reason other than a closed pipe, such as a
+/// full disk.
 const EXIT_UNWRITTEN: i32 = 1;
 
 /// Writes text without adding a newline.
@@ -22,7 +23,7 @@ pub fn text(text: Arguments<'_>) {
     }
 }
 
-/// Writes a line.
+/// Writes `text` and a newline to standard output.
 pub fn line(text: Arguments<'_>) {
     self::text(format_args!("{text}\n"));
 }

@@ -3,7 +3,7 @@
 use crate::html::escape;
 use std::fmt::Write as _;
 
-/// On a page, a cell with at most this many characters is not broken into lines.
+/// On an HTML page, a table cell with at most this many characters is not wrapped.
 const UNBROKEN_MAX: usize = 24;
 
 /// On narrow screens, tables with more columns than this show each row as a list.
@@ -12,7 +12,7 @@ const NARROW_MAX: usize = 3;
 /// The content of a table's cell.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cell {
-    /// A string.
+    /// A cell that contains text.
     Text(String),
     /// A number, rounded when it is shown.
     Number {
@@ -24,7 +24,7 @@ pub enum Cell {
 }
 
 impl Cell {
-    /// A number.
+    /// Creates a cell that shows `value` with `decimals` decimal places.
     #[must_use]
     pub fn number(value: f64, decimals: usize) -> Cell {
         Cell::Number { value, decimals }

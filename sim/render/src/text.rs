@@ -23,8 +23,8 @@ pub fn symbol(c: char) -> Option<char> {
     }
 }
 
-/// Whether `text` needs no replacement. This is the fast path, because nearly all input is plain
-/// ASCII.
+/// Whether `text` has no characters that must be replaced by visible symbols, such as control
+/// characters. Checks for printable ASCII first, because that is fast and covers nearly all input.
 #[must_use]
 pub fn is_plain(text: &str) -> bool {
     let is_ascii = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));

@@ -25,7 +25,8 @@ pub(crate) fn entries<L: Replicated>(cx: &Context<'_, L>) -> Option<Entries> {
     )
 }
 
-/// Applies the writes of a step.
+/// Applies the writes and deletions of a scheduler's step to `entries`, the scheduler's stored
+/// state.
 pub(crate) fn store<O>(entries: &mut Entries, step: &Step<O>) {
     for (key, value) in &step.writes {
         match value {
@@ -35,7 +36,8 @@ pub(crate) fn store<O>(entries: &mut Entries, step: &Step<O>) {
     }
 }
 
-/// The scheduler that a new leader would have now. The error describes an unreadable entry.
+/// Restores a scheduler from the stored `entries`, as a new leader would do now. The error
+/// describes an unreadable entry.
 pub(crate) fn restore<L: Replicated>(
     config: &L::Config,
     now: Now,

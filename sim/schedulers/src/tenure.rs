@@ -7,7 +7,7 @@ use tepui_core::scheduler::replicated::Replicated;
 use tepui_core::time::{Now, Time};
 use tepui_sim::replicated::Context;
 
-/// How often timeouts are examined.
+/// The minimum time between two checks of the leading scheduler's timeouts.
 const EXAMINED_EVERY: Duration = Duration::from_millis(250);
 /// If the wall clock and the monotonic clock diverge by more than this in one step, the wall clock
 /// has jumped.

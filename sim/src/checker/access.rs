@@ -16,7 +16,8 @@ pub struct AccessChecker {
 }
 
 impl AccessChecker {
-    /// Called when a master receives a request.
+    /// Handles an operator request that a master has received. If it changes access, records the
+    /// changes until the request is answered.
     pub fn on_request(&mut self, id: RequestId, request: &Request) {
         let Request::ChangeAccess(changes) = request else {
             return;
@@ -31,7 +32,8 @@ impl AccessChecker {
         self.open.insert(id, changes.clone());
     }
 
-    /// Called when a request is answered.
+    /// Handles the answer to an operator request. If the request succeeded (`is_done`), records the
+    /// hosts that it revoked and the tokens that it deleted.
     pub fn on_answer(&mut self, id: RequestId, is_done: bool) {
         let changes = self.open.remove(&id);
         if !is_done {

@@ -79,7 +79,8 @@ impl EndsChecker {
         })
     }
 
-    /// Called when a scheduler sends a call to a master.
+    /// Handles a call that a scheduler sends to a master. If it is a teardown, records which
+    /// framework it is for, so that the master's answer can be matched to it.
     pub fn on_call(&mut self, scheduler: NodeIndex, message: &ToMaster) {
         let call = (scheduler, message.id);
         // A restarted scheduler numbers its calls from one again, so an older call may have had

@@ -27,7 +27,8 @@ struct Replica {
     durable: Durable,
     /// The newest promise that the replica has made since its process started, durable or not.
     promised: Ballot,
-    /// The last observed promise, learned position and incarnation of the running replica.
+    /// The ballot that the running replica had promised when it was last observed. `seen_learned`
+    /// and `seen_incarnation` are its learned position and its incarnation at that time.
     seen_promised: Ballot,
     seen_learned: Position,
     seen_incarnation: Option<Incarnation>,
@@ -493,7 +494,8 @@ fn ballot_of(write: &Write) -> Option<Ballot> {
     }
 }
 
-/// The incarnation that a write names, if any.
+/// The replica's incarnation that this journal write names, if it is a `Standing`, `Joined` or
+/// `Checkpoint` write.
 fn life_of(write: &Write) -> Option<Incarnation> {
     match write {
         Write::Standing { incarnation, .. } | Write::Joined { incarnation, .. } => {

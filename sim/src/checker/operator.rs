@@ -28,7 +28,8 @@ enum Subject {
     Machine(MachineId),
 }
 
-/// The requests of operators, and the effects that must last.
+/// Tracks the requests of operators, and checks that their effects, such as quotas, weights and
+/// reservations, are not lost later.
 #[derive(Debug, Default)]
 pub struct OperatorChecker {
     /// Requests that the current leader has received and not answered yet.

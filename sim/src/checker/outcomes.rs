@@ -10,8 +10,8 @@ use tepui_core::ids::{FrameworkId, OperationUuid, UpdateId};
 use tepui_core::message::agent::OperationReport;
 use tepui_core::registry::Registry;
 
-/// For this long after an election, a leader must keep outcomes for schedulers that have not
-/// subscribed again.
+/// For this long after an election, a leader must retain the outcomes of operations for schedulers
+/// that have not subscribed again yet.
 const SOON: Duration = Duration::from_secs(5);
 
 /// The outcomes that agents have reported, and whether schedulers have received them.
@@ -39,7 +39,7 @@ impl OutcomeChecker {
         }
     }
 
-    /// Called when a scheduler acknowledges an outcome.
+    /// Called when a scheduler acknowledges the update that reports an outcome.
     pub fn on_scheduler(&mut self, update_id: UpdateId) {
         self.acknowledged.insert(update_id);
     }

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use tepui_core::log::Position;
 
-/// How many positions are kept, up to the newest one.
+/// The size of the sliding window: values are stored for at most this many of the newest log
+/// positions.
 const KEPT_MAX: usize = 1 << 18;
 
-/// A window of positions.
+/// Stores a value for each log position, but only for the most recent `KEPT_MAX` positions.
 #[derive(Clone, Debug)]
 pub struct Positions<T> {
     first: u64,
@@ -30,7 +31,8 @@ impl<T> Positions<T> {
         self.items.get(usize::try_from(index).ok()?)?.as_ref()
     }
 
-    /// Sets the value at a position; false when the position lies before the window.
+    /// Sets the value at `position`. Returns `false`, and stores nothing, if `position` is older
+    /// than the first position that is still stored.
     pub fn set(&mut self, position: Position, item: T) -> bool {
         let Some(index) = position.0.checked_sub(self.first) else {
             return false;

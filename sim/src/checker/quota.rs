@@ -20,7 +20,7 @@ pub struct QuotaChecker {
     awaited: BTreeMap<Ballot, Option<Awaited>>,
 }
 
-/// How many agents have returned to a leader that has not offered anything yet.
+/// Tracks how many agents have re-registered with a new leader before its first offer.
 #[derive(Clone, Copy, Debug)]
 struct Awaited {
     /// The number of agents that were registered when the leader was elected.

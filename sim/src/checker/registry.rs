@@ -49,7 +49,8 @@ impl Admitted {
 }
 
 impl RegistryChecker {
-    /// Called after a replica has handled an input.
+    /// Compares a replica's registry with those of the other replicas. Called after the replica has
+    /// handled an input.
     ///
     /// # Errors
     /// If the replica's registry differs from that of another replica at the same position.

@@ -359,14 +359,15 @@ impl TaskChecker {
             state,
             TaskState::Unknown | TaskState::Unreachable | TaskState::GoneByOperator
         );
-        // GONE can also mean that the master has no record: no agent reports a task that never
-        // started, so a later master answers GONE.
+        // Treat GONE as a missing record too if the task never started. No agent reports such a
+        // task, so a later master has no record of it and answers GONE.
         let lacks_record = lacks_record || (state == TaskState::Gone && task.host.is_none());
         if lacks_record && task.may_ask_again && task.told.is_some_and(is_final) {
             return Ok(());
         }
-        // A scheduler that was restored from a backup reconciles tasks whose terminal state it had
-        // already acknowledged.
+        // Accept this status after a terminal one if the scheduler may have been restored from a
+        // backup. Such a scheduler reconciles tasks whose terminal state it had already
+        // acknowledged.
         let is_forgotten = task.may_be_unrecorded && (lacks_record || state == TaskState::Gone);
         if is_forgotten && task.told.is_some_and(is_final) {
             return Ok(());

@@ -8,10 +8,12 @@ use tepui_core::message::scheduler::{Call, ToMaster};
 use tepui_core::model::OfferOperation;
 use tepui_core::registry::Registry;
 
-/// The terms of all replicated schedulers.
+/// Checks the leadership terms of replicated schedulers: each term has only one leader, and no
+/// master forwards a launch from an outdated term.
 #[derive(Debug, Default)]
 pub struct TermChecker {
-    /// The terms in which an instance was elected, each with the index of its scheduler.
+    /// Every term in which an instance has been elected leader, as a pair of the scheduler's index
+    /// and the term's number.
     begun: BTreeSet<(usize, u64)>,
     /// The scheduler and the term of each launch that no master has forwarded to an agent yet.
     launches: BTreeMap<TaskId, (String, u64)>,

@@ -14,7 +14,8 @@ type Key = (Role, Arc<str>);
 /// The name of the invariant that this module checks.
 const KEPT: &str = "volumes.data-is-kept";
 
-/// The volumes of all agents, by the slot of the agent's node.
+/// Checks that agents do not lose persistent volumes unless their destruction was requested. Agents
+/// are identified by the slots of their nodes.
 #[derive(Debug, Default)]
 pub struct VolumeChecker {
     /// Volumes that were reported as created, and may contain data.

@@ -19,21 +19,21 @@ struct Cause {
 /// The failed seeds that have the same cause.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Group {
-    /// The verdict of these seeds.
+    /// The verdict with which the runs of this group's seeds failed.
     pub verdict: Option<Verdict>,
     /// The invariant that was violated, or the goal that was not reached.
     pub invariant: String,
-    /// The message of the smallest failed seed.
+    /// The failure message from the run with the lowest seed in this group.
     pub found: String,
     /// How many seeds failed for this cause.
     pub count: u64,
-    /// The smallest of the failed seeds, in ascending order.
+    /// The lowest few of the seeds that failed for this cause, in ascending order.
     pub seeds: Vec<u64>,
     /// The command that repeats the run of the smallest failed seed.
     pub repeat: String,
 }
 
-/// All causes of failures so far.
+/// The failed runs so far, grouped by the cause of their failure.
 #[derive(Debug, Default)]
 pub struct Causes(BTreeMap<Cause, Group>);
 
@@ -54,7 +54,8 @@ impl Causes {
         })
     }
 
-    /// Adds failed runs with one cause. Returns `true` if no earlier run failed for it.
+    /// Adds a group of runs that failed for the same cause. Returns `true` if no earlier run failed
+    /// for that cause.
     pub fn add_group(&mut self, mut other: Group) -> bool {
         let cause = Cause {
             verdict: other.verdict.unwrap_or(Verdict::Crash),

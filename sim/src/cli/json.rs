@@ -4,7 +4,7 @@
 use crate::run::Outcome;
 use serde_json::{Value, json};
 
-/// The results of a run as one line.
+/// Formats the outcome of a simulated run as one line of JSON.
 #[must_use]
 pub fn line(outcome: &Outcome) -> String {
     let violations: Vec<Value> = outcome

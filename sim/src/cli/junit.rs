@@ -37,7 +37,7 @@ impl Status {
     }
 }
 
-/// One test case.
+/// The result of one scenario file, as a test case in the JUnit report.
 #[derive(Debug)]
 pub(super) struct Case {
     pub file: String,
@@ -55,7 +55,7 @@ impl Case {
     }
 }
 
-/// The file for the results.
+/// The path of the JUnit report file that receives the results.
 pub(super) struct Report(PathBuf);
 
 impl Report {

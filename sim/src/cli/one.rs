@@ -17,13 +17,13 @@ const LONG_RUN: u64 = 1_000_000;
 /// Why a single run could not be executed or shown.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The time filter selects nothing.
+    /// The time range selects nothing, because `--from` is later than `--until`.
     #[error("--from is later than --until: swap them")]
     EmptyTimeRange,
     /// `--node` names a node that the scenario does not have.
     #[error("--node: no node is called '{name}'{hint}")]
     UnknownNode {
-        /// The name from the command line.
+        /// The unknown node name, as given on the command line.
         name: String,
         /// A suggestion to append to the message. May be empty.
         hint: String,
@@ -171,7 +171,8 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), RunError> {
     })
 }
 
-/// Catches `run --html a.yaml b.yaml`, where the user forgot the report's file name.
+/// Fails if the HTML report would overwrite a scenario or another YAML or JSON file. This catches
+/// `run --html a.yaml b.yaml`, where the user forgot the report's file name.
 fn check_page(plan: &Plan, show: &Show) -> Result<(), RunError> {
     let Some(page) = show.html.as_ref().and_then(|page| page.canonicalize().ok()) else {
         return Ok(());

@@ -16,7 +16,8 @@ use tepui_render::{progress, say};
 /// How often a line with the progress is printed if there is no terminal for a progress bar.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
-/// Puts the outcomes of seeds in order, and adds them up.
+/// Collects the outcomes of simulation runs, which may finish in any order. Reports them in the
+/// order of their seeds, and adds them to a summary.
 pub struct Reporter<'a> {
     arguments: &'a RunArguments,
     file: &'a str,

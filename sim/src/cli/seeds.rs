@@ -63,7 +63,7 @@ pub(super) fn run_all(
     worst
 }
 
-/// Sets the result of each file in `cases`.
+/// Runs the scenario files, and stores each file's result in its entry in `cases`.
 fn run_files(
     files: &[PathBuf],
     arguments: &RunArguments,

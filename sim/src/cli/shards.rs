@@ -128,7 +128,8 @@ pub fn print(
     say!("{MARK}{json}");
 }
 
-/// For each scenario and range of seeds, the parts by the numbers of their shards.
+/// The results of all shards, grouped by scenario and range of seeds, and then keyed by shard
+/// number.
 type Parts = BTreeMap<(String, u64, u64), BTreeMap<u32, Part>>;
 
 /// Runs `tepui sim merge`, and returns its exit status.

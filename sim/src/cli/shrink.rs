@@ -1,4 +1,5 @@
-//! `tepui sim shrink`.
+//! Implements `tepui sim shrink`, which reduces a failing scenario to a smaller one that still
+//! fails.
 
 use super::WatchInterrupts;
 use super::args::{EXIT_INTERRUPTED, ShrinkArguments};

@@ -18,7 +18,7 @@ const ROWS_SHOWN: usize = 10;
 pub struct Summary {
     /// How many runs there were.
     pub runs: u64,
-    /// Why runs failed.
+    /// The failed runs, grouped by the cause of their failure.
     pub causes: Causes,
     /// How many runs failed.
     pub failed: u64,

@@ -22,8 +22,9 @@ pub struct Read<W> {
     pub damage: Option<Damage>,
 }
 
-/// Encodes a journal with these records, each of which was durable before the next was written.
-/// Each unreadable record is replaced by invalid bytes.
+/// Encodes `writes` as the bytes of a journal file, as if each record had been durable before the
+/// next was written. Before each index in `gaps`, inserts invalid bytes that stand for an
+/// unreadable record.
 fn file_of<'a, W: Record + 'a>(writes: impl Iterator<Item = &'a W>, gaps: &[usize]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut number = 0;

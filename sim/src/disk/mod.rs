@@ -21,7 +21,7 @@ pub struct DiskConfig {
     pub latency: Latency,
     /// The probability that a sync takes much longer than usual.
     pub stall: Chance,
-    /// The longest additional time of such a sync.
+    /// The maximum extra time that a stalled sync takes.
     pub stall_for: Duration,
 }
 
@@ -41,7 +41,7 @@ impl Default for DiskConfig {
 /// The faults that were injected into one node's disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskFaults {
-    /// No space is left: the next write halts the process.
+    /// Whether the disk is full. If so, the next write halts the process.
     pub full: bool,
     /// The next sync fails. The kernel then treats the pages as clean, so a second sync would
     /// succeed without writing them.
@@ -64,7 +64,8 @@ pub enum Disk {
 }
 
 impl Disk {
-    /// The lane of a master's snapshot. All journals are in lane 0.
+    /// The number of the lane (a separately synced sequence of writes) that holds a master's
+    /// snapshot. All journals are in lane 0.
     pub const SNAPSHOT_LANE: u8 = 1;
 
     /// The disk's injected faults; `None` if there is no disk.
@@ -77,7 +78,7 @@ impl Disk {
         }
     }
 
-    /// Starts a sync of a lane.
+    /// Starts a sync of the writes in one lane of the disk.
     pub fn start_sync(&mut self, lane: u8) {
         match self {
             Disk::Master(storage) => storage.start_sync(lane),
@@ -143,12 +144,12 @@ impl Disk {
 /// How a master loses durable data while its process is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// One byte changes.
+    /// One byte of the master's durable data is corrupted.
     Rot,
     /// The end of the journal is cut off.
     Cut {
-        /// Whether the mark of the journal survives. It is stored outside of the disk, and shows
-        /// how many records were durable.
+        /// Whether the journal's mark survives the loss. The mark is stored separately from the
+        /// disk, and records how many of the journal's records were durable.
         marked: bool,
     },
     /// An older copy replaces the whole disk.

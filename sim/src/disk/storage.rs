@@ -35,8 +35,8 @@ impl Record for scheduler::Write {
 /// The number of lanes of each disk.
 const LANES: usize = 2;
 
-/// One in this many restarts checks that its journal can be encoded and read back. The next
-/// constant limits the number of records for this check.
+/// One in `BYTES_ONE_IN` restarts checks that the node's journal can be encoded and read back.
+/// `BYTES_RECORDS_MAX` limits the number of records for this check.
 const BYTES_ONE_IN: u64 = 16;
 const BYTES_RECORDS_MAX: usize = 4_096;
 
@@ -58,7 +58,7 @@ pub struct Storage<W> {
     /// The value of `reached` when the mark of the journal was last updated. The mark is stored
     /// outside of the disk. A restart compares it with the journal, to detect lost records.
     marked: u64,
-    /// The copy that `restore` uses.
+    /// A saved copy of the disk's durable data, which `restore` puts back on the disk.
     copy: Option<Copy<W>>,
     /// The faults that were injected into this disk.
     pub faults: DiskFaults,
@@ -198,13 +198,14 @@ impl<W: Record> Storage<W> {
         self.gaps = vec![index];
     }
 
-    /// Truncates the journal at a random record. Returns `false` if that would lose no record that
-    /// the journal's mark covers. If `marked` is set, the mark survives, so that a restart can
-    /// detect the loss.
+    /// Truncates the journal at a random record, as a simulated disk fault. The journal's mark
+    /// stores how far the journal was durable. If `marked` is set, the mark survives, so that a
+    /// restart can detect the loss. Returns `false` and changes nothing if the mark covers no
+    /// record.
     pub fn cut(&mut self, marked: bool, rng: &mut Rng) -> bool {
         let all = self.durable[0].len();
-        // Records that the mark does not cover were never reported as durable, so losing only them
-        // is not a fault.
+        // The journal's mark records how far writes were reported as durable. Losing only the
+        // records after the mark is not a fault, so the cut must remove an earlier record too.
         let unmarked = self.reached.saturating_sub(self.marked) as usize;
         let relied_on = all.saturating_sub(unmarked);
         if relied_on == 0 {

@@ -129,10 +129,11 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
         expected = format!("{name}, but it is {found}");
         found.clone_from(&last.text);
     }
-    // Goals and lower bounds fail at the end of a run, so the last event is not their cause.
+    // Goals and lower bounds are checked only at the end of a run, so their failure must not be
+    // attributed to the last event.
     let has_event = last.is_some() || judged.is_none();
-    // Look up the event by the gauge's name, because other gauges may fall in later events at the
-    // same moment.
+    // For a `serving` expectation, look up the event by its gauge's name. The time alone is
+    // ambiguous, because other gauges may drop in later events that have the same timestamp.
     let gauge = name
         .strip_prefix("serving: ")
         .map(|demand| format!("serving {demand}"));
@@ -143,12 +144,13 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     } else {
         None
     };
-    // Unlike an app id, a job name looks like any other word, so pass it explicitly.
+    // Extract the job's name from the assertion's name, so that it can be passed on explicitly.
+    // Unlike an app id, a job name cannot be told apart from other words in a text.
     let of_job = name.strip_prefix("on_time: ");
     let mut at = first.at;
     let mut event = marked;
-    // Later events may have made the violation worse. Report its first values, which match the end
-    // of the chain.
+    // Report the violation's time and values from when it first occurred, because later events may
+    // have made it worse. Those first values match the last event in the chain of causes.
     if let Some((serial, since, then)) = &trace.broken_in {
         (at, event) = (*since, trace.story.index(Some(*serial)).or(marked));
         if at < first.at {

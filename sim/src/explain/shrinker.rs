@@ -1,4 +1,4 @@
-//! Runs the shrinker's candidates.
+//! Simulates the smaller scenarios that the shrinker proposes.
 
 use crate::checker::known_invariants;
 use crate::framework::Schedulers;

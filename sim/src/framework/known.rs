@@ -11,11 +11,11 @@ use tepui_core::scheduler::RecoverError;
 /// A built-in scheduler logic, with its configuration.
 #[derive(Clone, Debug)]
 pub enum BuiltIn {
-    /// Runs commands to completion.
+    /// A scheduler that runs commands until they finish.
     Execute(execute::Config),
-    /// Keeps instances running.
+    /// The built-in service framework, which keeps a number of tasks running.
     Service(service::Config),
-    /// Runs jobs, which are drawn from the given random stream.
+    /// Runs batch jobs, which are generated randomly with the given random number generator.
     Batch(batch::Config, Rng),
     /// Reserves resources and creates volumes, at random.
     Reserver(reserver::Config, Rng),
@@ -27,7 +27,8 @@ impl BuiltIn {
         match self {
             BuiltIn::Execute(config) => start.with(Execute::new(config.clone()).expect(CHECKED)),
             BuiltIn::Service(config) => start.with(Service::new(config.clone()).expect(CHECKED)),
-            // Each start of the scheduler draws the same jobs, because the stream is copied.
+            // The random number stream `jobs` is copied, so the scheduler generates the same jobs
+            // after every restart.
             BuiltIn::Batch(config, jobs) => {
                 start.with(Batch::new(config.clone(), jobs).expect(CHECKED))
             }

@@ -67,9 +67,10 @@ pub trait Simulated: Logic + fmt::Debug {
 /// The invariant checks that a custom scheduler defines for its tasks.
 #[derive(Clone, Copy, Debug)]
 pub struct CustomChecks {
-    /// See [`Simulated::check_running`].
+    /// Checks the scheduler's tasks that are currently running; see [`Simulated::check_running`].
     pub running: fn(&[&TaskId]) -> Result<(), String>,
-    /// See [`Simulated::check_started`].
+    /// Checks a starting task against the tasks that finished earlier. See
+    /// [`Simulated::check_started`].
     pub started: fn(&TaskId, &Finished<'_>) -> Result<(), String>,
 }
 
@@ -81,6 +82,7 @@ pub trait Framework: fmt::Debug {
     /// The scheduler's logic, to be downcast to its type.
     fn any_logic(&self) -> &dyn Any;
 
+    /// Describes what the scheduler has not achieved yet, or returns `None` if nothing is missing.
     /// See [`Simulated::missing`].
     fn missing(&self) -> Option<String>;
 

@@ -29,7 +29,7 @@ const REMEMBERED_MAX: usize = 4_096;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// The total number of operations.
+    /// The total number of operations on reservations and volumes that the scheduler requests.
     pub operations: u64,
     /// The size of a new volume, in megabytes.
     pub volume_mb: u32,
@@ -75,7 +75,7 @@ fn invalid(field: &'static str, why: &str) -> ConfigError {
     ConfigError { field, why }
 }
 
-/// One change of the state, as stored on disk.
+/// One change of the reserving scheduler's state, as it is stored on disk.
 #[derive(Debug, Serialize, Deserialize)]
 enum Record {
     /// The scheduler is about to send the operations with these numbers to this agent.
@@ -88,7 +88,7 @@ enum Record {
     Over { id: OperationId },
 }
 
-/// The complete state, as stored on disk.
+/// The complete state of the `Reserver` scheduler, as stored on disk.
 type Snapshot = (u64, BTreeMap<OperationId, AgentId>);
 
 fn operation_id(number: u64) -> OperationId {

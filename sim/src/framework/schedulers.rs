@@ -18,7 +18,8 @@ type Configure<T> = Arc<dyn Fn(&Settings) -> Result<T, BadSetting> + Send + Sync
 /// are relative to the `Path` argument.
 pub type Reader<T> = fn(&Scenario, &T, &Path) -> Result<ReplicatedLogic, BadSetting>;
 
-/// Reads the `cluster.copy` of a scenario that has one.
+/// A function that builds a run's initial state from the cluster snapshot that a scenario names in
+/// `cluster.copy`.
 pub type CopyReader = fn(&Scenario) -> Result<crate::run::InitialState, String>;
 
 /// The logic of another crate's scheduler, with the settings of a scenario.
@@ -77,7 +78,7 @@ pub struct Schedulers {
 }
 
 impl Schedulers {
-    /// An empty list.
+    /// Creates a list that contains no schedulers yet.
     #[must_use]
     pub fn new() -> Schedulers {
         Schedulers::default()
@@ -133,7 +134,7 @@ impl Schedulers {
         self
     }
 
-    /// Adds the reader of `cluster.copy`.
+    /// Sets the reader that loads the cluster snapshot which a scenario names in `cluster.copy`.
     #[doc(hidden)]
     #[must_use]
     pub fn with_copies(mut self, reader: CopyReader) -> Schedulers {
@@ -170,7 +171,7 @@ impl Schedulers {
         configure(&self.known, name, settings)
     }
 
-    /// The replicated scheduler with this name, with these settings.
+    /// Looks up the replicated scheduler with this name, and configures it with `settings`.
     pub(crate) fn configure_replicated(
         &self,
         name: &str,

@@ -6,19 +6,19 @@ use std::fmt;
 
 /// Receives the parts of a value in the order of their declaration.
 pub(crate) trait Visitor {
-    /// A number, a character or a boolean. Numbers of 128 bits are two words.
+    /// Called for a number, a character or a boolean. A 128-bit number causes two calls.
     fn word(&mut self, _: u64) {}
-    /// A string or bytes.
+    /// Called for a string or a byte string.
     fn bytes(&mut self, _: &[u8]) {}
     /// Called for an `Option`. Returns whether its content should be visited.
     fn option(&mut self, is_some: bool) -> bool;
     /// The start of a sequence or a map.
     fn list(&mut self, length: Option<usize>) -> Step;
-    /// The variant of an enum, before its fields.
+    /// Called for an enum's variant, before its fields are visited.
     fn variant(&mut self, index: u32, name: &'static str, has_named_fields: bool) -> Step;
 }
 
-/// An error ends the walk.
+/// The result of visiting one part of a value. Returning `Err(Stop)` stops the walk over the value.
 pub(crate) type Step = Result<(), Stop>;
 
 #[derive(Debug)]
@@ -38,7 +38,8 @@ impl ser::Error for Stop {
     }
 }
 
-/// Visits `value`, until the visitor stops.
+/// Passes the serialized parts of `value` to `visitor`, until all are visited or the visitor asks
+/// to stop.
 pub(crate) fn walk<T: Serialize + ?Sized>(value: &T, visitor: &mut impl Visitor) -> Step {
     value.serialize(Walker(visitor))
 }

@@ -54,7 +54,7 @@ impl Side {
     }
 }
 
-/// The state of one side.
+/// The state of one end of a simulated connection.
 #[derive(Clone, Copy, Debug)]
 pub struct End {
     /// The node on this side.
@@ -78,7 +78,7 @@ pub struct Lane {
     pub stall: u16,
 }
 
-/// A connection.
+/// A simulated network connection: its two ends, and the messages in transit in each direction.
 #[derive(Debug)]
 pub struct Connection {
     /// The opener's side and the acceptor's side.
@@ -189,7 +189,8 @@ impl Connections {
         self.stalled.insert(key);
     }
 
-    /// Takes the set of connections that hold messages back. The caller retries them.
+    /// Returns and clears the set of connections that have undelivered messages. The caller then
+    /// tries again to deliver those messages.
     pub fn take_stalled(&mut self) -> BTreeSet<ConnectionKey> {
         std::mem::take(&mut self.stalled)
     }

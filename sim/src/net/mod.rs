@@ -57,7 +57,7 @@ impl Default for NetworkConfig {
 pub struct DatagramArrival {
     /// When the original datagram arrives.
     pub first: Option<SimTime>,
-    /// When the duplicate arrives.
+    /// When a duplicate of the datagram arrives; `None` if none does.
     pub second: Option<SimTime>,
 }
 
@@ -74,7 +74,7 @@ pub struct Network {
     pub config: NetworkConfig,
     /// Which nodes cannot reach which.
     pub partitions: Partitions,
-    /// Ordered connections.
+    /// The connections between nodes, which deliver messages in order.
     pub connections: Connections,
     /// Scripted faults on single messages.
     pub rules: Rules,
@@ -84,7 +84,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// A network in which every draw comes from `rng`.
+    /// Creates a simulated network that makes all its random choices with `rng`.
     #[must_use]
     pub fn new(config: NetworkConfig, rng: Rng) -> Network {
         Network {
@@ -133,7 +133,7 @@ impl Network {
         self.slow_count > 0 || !self.rules.is_empty()
     }
 
-    /// Draws how long one message takes from one node to another.
+    /// Returns a random latency for one message from one node to another.
     pub fn latency(&mut self, from: NodeIndex, to: NodeIndex) -> Duration {
         let base = self.config.latency.draw(&mut self.rng);
         if self.slow_count == 0 {
@@ -144,7 +144,8 @@ impl Network {
         base + self.rng.between(most / 2, most)
     }
 
-    /// Draws whether a datagram arrives, and when.
+    /// Decides at random whether a datagram is lost, delivered once or duplicated, and returns its
+    /// arrival times. A network partition always drops it.
     pub fn datagram(&mut self, now: SimTime, from: NodeIndex, to: NodeIndex) -> DatagramArrival {
         if self.partitions.blocks(from, to) || self.config.loss.draw(&mut self.rng) {
             return DatagramArrival {

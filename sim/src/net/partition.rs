@@ -8,11 +8,13 @@ use crate::observe::Tracer;
 /// The maximum number of simultaneous cuts. A partition in both directions needs two cuts.
 pub const CUTS_MAX: u32 = 128;
 
-/// Identifies a cut, so that it can be healed later.
+/// Identifies a cut, which drops messages in one direction between two sets of nodes, so that it
+/// can be healed later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cut(u32);
 
-/// All cuts that exist now.
+/// The current network partitions, as a set of cuts. Each cut drops the messages from one set of
+/// nodes to another.
 #[derive(Debug, Default)]
 pub struct Partitions {
     /// One bit mask for each node. Cut `c` drops messages from nodes with bit `c` set in `unheard`
@@ -50,7 +52,7 @@ impl Partitions {
         Some(Cut(bit))
     }
 
-    /// Heals one cut.
+    /// Removes one network cut, so that it no longer blocks messages between its nodes.
     pub fn heal(&mut self, cut: Cut) {
         let mask = 1 << cut.0;
         assert!(self.used & mask != 0, "a cut is healed once");
@@ -76,7 +78,7 @@ impl Partitions {
         self.used != 0 && self.unheard[from.slot()] & self.deaf[to.slot()] != 0 && from != to
     }
 
-    /// How many cuts exist now.
+    /// How many network partitions are currently in effect.
     #[must_use]
     pub fn count(&self) -> u32 {
         self.used.count_ones()

@@ -14,7 +14,7 @@ use tepui_explain::State;
 pub enum RuleAction {
     /// The message is lost. On a connection, the connection breaks too.
     Drop,
-    /// The message arrives this much later.
+    /// The message is delayed by this additional duration.
     Delay(Duration),
     /// The message is held back until the rule ends. This works only for datagrams. On a
     /// connection, the connection breaks instead.
@@ -52,7 +52,8 @@ pub struct Rule {
     pub kind: Option<String>,
     /// How many matching messages pass before the rule applies.
     pub skip: u32,
-    /// How many messages the rule affects after that; all if absent.
+    /// How many matching messages the rule affects, after the first `skip` have passed. If absent,
+    /// it affects all of them.
     pub count: Option<u32>,
     /// What happens to the message.
     pub action: RuleAction,
@@ -64,10 +65,10 @@ pub struct Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuleKey(u32);
 
-/// A message that a rule holds back.
+/// A message whose delivery a rule of the simulated network is holding back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// The sender.
+    /// The node that sent the message.
     pub from: NodeIndex,
     /// The receiver.
     pub to: NodeIndex,

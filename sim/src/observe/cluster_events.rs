@@ -25,7 +25,8 @@ const fn marked(mark: Option<AgentMark>) -> &'static str {
 }
 
 impl Observer {
-    /// Called after a master has handled an input.
+    /// Runs the checks on a master's registry and, if it leads, on its quotas and leader state.
+    /// Called after the master has handled an input.
     pub fn on_registry(&mut self, at: SimTime, node: NodeIndex, master: &MasterNode) {
         let applied = master.applied();
         let result = self

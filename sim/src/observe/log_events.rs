@@ -232,8 +232,8 @@ impl Observer {
         self.occur(Occurrence::LeaderDemoted { node });
     }
 
-    /// Called when a bare replica was elected or demoted, has answered an append, or emits a
-    /// notice.
+    /// Called when a standalone log replica, which runs without the rest of a master, was elected
+    /// or demoted, has answered an append, or emits a notice.
     pub fn on_log_event(&mut self, at: SimTime, node: NodeIndex, effect: &log::Effect) {
         match effect {
             log::Effect::Elected { ballot, through } => {
@@ -289,7 +289,7 @@ impl Observer {
     }
 }
 
-/// The name of a notice's probe.
+/// The name of the probe that counts this kind of notice from the replicated log.
 fn notice_name(notice: &Notice) -> &'static str {
     match notice {
         Notice::StatusChanged { .. } => "log.status-changed",

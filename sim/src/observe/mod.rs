@@ -36,7 +36,7 @@ use tepui_core::model::TaskState;
 pub enum Occurrence {
     /// A master was elected as the leader.
     LeaderElected {
-        /// The master.
+        /// The master that was elected.
         node: NodeIndex,
     },
     /// A leader has stored its election in the registry, and now serves agents and frameworks.
@@ -53,19 +53,19 @@ pub enum Occurrence {
     },
     /// A scheduler received the state of a task.
     Task {
-        /// The scheduler.
+        /// The node of the scheduler that received the state.
         node: NodeIndex,
-        /// The state.
+        /// The task state that the scheduler received.
         state: TaskState,
     },
     /// A leader stopped leading.
     LeaderDemoted {
-        /// The master.
+        /// The master that is no longer the leader.
         node: NodeIndex,
     },
     /// A node halted because of an error.
     Halted {
-        /// The node.
+        /// The node that halted.
         node: NodeIndex,
     },
     /// A client's append was acknowledged.
@@ -129,7 +129,7 @@ const fn task_occurrence(state: TaskState) -> &'static str {
 /// The counters of a run. A scenario can set bounds for them, and reports show them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tallies {
-    /// Elections won.
+    /// How many leader elections were won during the run.
     pub elections: u64,
     /// Elections that were won by a master other than the previous leader.
     pub leader_changes: u64,
@@ -137,7 +137,7 @@ pub struct Tallies {
     pub appends: u64,
     /// Processes that halted because of an error.
     pub halts: u64,
-    /// Agents admitted.
+    /// The number of agents that the masters admitted.
     pub agents_admitted: u64,
     /// Agents marked unreachable.
     pub agents_unreachable: u64,
@@ -147,11 +147,11 @@ pub struct Tallies {
     pub clones_accepted: u64,
     /// Frameworks that were removed permanently.
     pub frameworks_removed: u64,
-    /// Offers made.
+    /// How many offers the masters sent to schedulers.
     pub offers: u64,
-    /// Calls that schedulers made.
+    /// How many calls schedulers have made.
     pub calls: u64,
-    /// Processes of tasks started.
+    /// How many task processes were started.
     pub task_starts: u64,
     /// LOST, GONE and DROPPED updates that schedulers received.
     pub tasks_lost: u64,
@@ -173,12 +173,12 @@ pub struct Tallies {
     pub failover_ms: u64,
 }
 
-/// The observer of one run.
+/// Watches one simulation run, and records its timeline, its counts and any violated invariants.
 #[derive(Debug)]
 pub struct Observer {
     /// The readable log of the run, if enabled.
     pub timeline: Timeline,
-    /// The run's counts.
+    /// Counts of the events in this run, such as offers, calls and task starts.
     pub tallies: Tallies,
     /// The events that contributed to the counts for which the scenario sets bounds.
     pub witnesses: Witnesses,
@@ -195,7 +195,7 @@ pub struct Observer {
     /// Checks the invariants about operator requests.
     pub operators: OperatorChecker,
     access: AccessChecker,
-    /// Checks the terms of replicated schedulers.
+    /// Checks the invariants about the leadership terms of replicated schedulers.
     pub terms: TermChecker,
     ends: EndsChecker,
     quota: QuotaChecker,
@@ -240,8 +240,8 @@ pub struct Observer {
     /// Whether the run started from an existing cluster. The cluster-wide checkers need the full
     /// history of events, so they do not apply then. The invariants of each node are still checked.
     pub lacks_history: bool,
-    /// Masters whose journal the simulator has damaged, until a checkpoint replaces the damaged
-    /// records.
+    /// The masters whose journal the simulator has damaged. A master stays in this set until a
+    /// checkpoint replaces the damaged records.
     rotten: BTreeSet<NodeIndex>,
 }
 
@@ -400,7 +400,8 @@ impl Observer {
         std::mem::take(&mut self.occurrences)
     }
 
-    /// Returns and removes the answers to operators since the last call.
+    /// Returns and removes the responses that operators have received since the last call of this
+    /// method.
     pub fn take_answers(&mut self) -> Vec<OperatorAnswer> {
         std::mem::take(&mut self.answers)
     }

@@ -25,7 +25,8 @@ struct RoleChange {
     call: Call,
 }
 
-/// The state that these checks keep between messages.
+/// The state that the observer stores between messages in order to check the leader's role changes
+/// and its reports of drained agents.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     asked: Option<RoleChange>,

@@ -15,7 +15,7 @@ const LINES_MAX: usize = 20_000;
 /// One line of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// When it happened.
+    /// The simulated time of the event that this line describes.
     pub at: SimTime,
     /// The name of the node; empty for faults and other actions from outside of the cluster.
     pub who: String,
@@ -34,7 +34,8 @@ impl fmt::Display for Line {
     }
 }
 
-/// The lines of a run, in order.
+/// The text lines that describe the events of a simulation run, in the order in which they
+/// happened.
 #[derive(Debug, Default)]
 pub struct Timeline {
     enabled: bool,
@@ -63,14 +64,15 @@ impl Timeline {
         }
     }
 
-    /// Whether unimportant lines are kept as well.
+    /// Whether the timeline records minor events too, and not only the important ones.
     #[inline]
     #[must_use]
     pub fn chatty(&self) -> bool {
         self.chatty
     }
 
-    /// Whether lines are kept. Callers check this before they format a line.
+    /// Whether the timeline records lines. Callers check this first, to avoid formatting a line
+    /// that would be discarded.
     #[inline]
     #[must_use]
     pub fn enabled(&self) -> bool {
@@ -98,8 +100,8 @@ impl Timeline {
         }
     }
 
-    /// Records the task state that a line shows, or clears it. Returns whether it repeats the
-    /// previous state.
+    /// Records `of` as the state of `task` that the timeline last showed for `who`, or forgets that
+    /// state if `of` is `None`. Returns whether `of` repeats the previously recorded state.
     pub(super) fn is_repeated(&mut self, who: &str, task: &TaskId, of: Option<TaskState>) -> bool {
         let key = (who.to_owned(), task.clone());
         let is_full = self.lines.len() >= LINES_MAX || self.told.len() >= LINES_MAX;
@@ -149,7 +151,8 @@ impl Timeline {
         }
     }
 
-    /// The lines kept.
+    /// The lines that the timeline has stored. Lines that were dropped because there were too many
+    /// are not included.
     #[must_use]
     pub fn lines(&self) -> &[Line] {
         &self.lines

@@ -26,7 +26,8 @@ pub(crate) struct Trace {
     pub peers: BTreeMap<(NodeIndex, Peer), NodeIndex>,
     /// The next deadline of each node, and the event that set the deadline, if that event is known.
     pub timers: BTreeMap<NodeIndex, (Option<Time>, Option<usize>)>,
-    /// The event that created each message rule.
+    /// For each rule that injects faults into messages, the index of the event that created the
+    /// rule.
     pub rules: BTreeMap<RuleKey, usize>,
     /// The launch time of each task that has not started yet.
     pub launches: BTreeMap<TaskId, SimTime>,
@@ -37,7 +38,8 @@ pub(crate) struct Trace {
     /// The event that first violated the suspect invariant, with its time and the violation's
     /// message.
     pub broken_in: Option<(usize, SimTime, String)>,
-    /// The random faults as steps: their times, actions and durations.
+    /// The random faults of the run, written as explicit scenario steps: the time, the action and
+    /// the duration of each.
     pub spelled: Vec<(SimTime, String, Option<Duration>)>,
 }
 

@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::model::TaskState;
 
-/// The maximum number of events that are kept for each count.
+/// The maximum number of events that are stored for each named counter. Further events are not
+/// stored.
 const KEPT_MAX: usize = 10_000;
 
 /// One event that was counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Witness {
-    /// When it happened.
+    /// The simulated time at which the event happened.
     #[serde(rename = "at_s", serialize_with = "seconds")]
     pub at: SimTime,
     /// What happened, and on which node.
@@ -32,20 +33,20 @@ pub struct Witnesses {
     /// The counts that a scenario bounds. Only their events are kept.
     wanted: BTreeSet<String>,
     kept: BTreeMap<&'static str, Vec<Witness>>,
-    /// The last task of each instance, and how it ended.
+    /// The most recent task of each service instance, and how that task ended.
     runs: BTreeMap<(FrameworkId, String), LastRun>,
 }
 
-/// The last task of an instance, when it ended, and in which state.
+/// The id of an instance's latest task and, if that task has ended, its end time and final state.
 type LastRun = (TaskId, Option<(SimTime, TaskState)>);
 
 impl Witnesses {
-    /// Selects the counts whose events are kept.
+    /// Selects, by name, the counters for which the individual counted events are recorded too.
     pub fn want(&mut self, names: impl Iterator<Item = String>) {
         self.wanted.extend(names);
     }
 
-    /// The events of a count, in order.
+    /// The recorded events that contributed to the counter named `count`, in order.
     #[must_use]
     pub fn of(&self, count: &str) -> &[Witness] {
         self.kept.get(count).map_or(&[], Vec::as_slice)

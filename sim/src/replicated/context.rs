@@ -1,4 +1,5 @@
-//! What simulated users can see and do.
+//! The interface through which the simulated users of a replicated scheduler observe the simulation
+//! and act on it.
 
 use super::{Erased, Group, Intervention, Program};
 use crate::machine::SimNode;
@@ -171,8 +172,8 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.group.is_healed()
     }
 
-    /// The logic of the instance with the latest term, if that instance still leads. Its state may
-    /// include writes that will never be stored.
+    /// The logic of the scheduler replica with the latest term, if that replica still leads. Its
+    /// state may include writes that will never be stored.
     #[must_use]
     pub fn leader(&self) -> Option<&'a L> {
         let (_, instance) = self.group.leader(self.world)?;
@@ -258,7 +259,8 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.actions.push(Action::Abdicate);
     }
 
-    /// Requests a call of [`Users::on_wake`](super::Users::on_wake) with `token`.
+    /// Schedules a call of [`Users::on_wake`](super::Users::on_wake) with `token`, after the time
+    /// `wait` has passed.
     pub fn wake_after(&mut self, wait: Duration, token: u64) {
         self.actions.push(Action::Wake(wait, token));
     }

@@ -26,7 +26,8 @@ pub struct Group {
     /// The simulated users. They are taken out, leaving `None`, while one of their callbacks runs,
     /// because the callback borrows the world.
     users: Option<Box<dyn AnyUsers>>,
-    /// The latest term in which an instance was elected, and that instance.
+    /// The latest term in which a scheduler replica was elected leader, and the node of that
+    /// replica.
     latest: Option<(u64, NodeIndex)>,
     frameworks: BTreeSet<FrameworkId>,
     processes: BTreeMap<TaskId, Process>,
@@ -86,7 +87,7 @@ impl Group {
         })
     }
 
-    /// The instance with the latest term, if it still leads.
+    /// The scheduler replica with the latest term, if that replica still leads.
     #[must_use]
     pub fn leader<'a>(&'a self, world: &'a World) -> Option<(NodeIndex, &'a dyn Instance)> {
         let (term, _) = self.latest?;
@@ -142,7 +143,8 @@ impl Group {
         self.next_request
     }
 
-    /// Records a request, and the instance that it is sent to, if there is one.
+    /// Records that the request id `id` is used. If the request is sent to a scheduler instance
+    /// (`to`), also stores it as an open request of that instance.
     pub(crate) fn add_request(&mut self, id: u64, to: Option<NodeIndex>, request: Erased) {
         self.next_request = id + 1;
         self.open.extend(to.map(|node| (id, (node, Some(request)))));

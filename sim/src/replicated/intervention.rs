@@ -42,7 +42,7 @@ pub enum Intervention {
 }
 
 impl<L: Replicated> Context<'_, L> {
-    /// Acts as an operator of the cluster.
+    /// Queues an action on the simulated cluster, such as one that an operator would take.
     #[doc(hidden)]
     pub fn intervene(&mut self, intervention: Intervention) {
         self.actions.push(Action::Intervene(intervention));

@@ -25,7 +25,7 @@ pub struct Program {
     pub stops_after: Duration,
     /// The health check and the time limit that the process's executor applies.
     pub watch: Watch,
-    /// The timeout of that health check.
+    /// The timeout of the health check in `watch`.
     pub check_timeout: Duration,
 }
 
@@ -36,7 +36,7 @@ pub enum Cue<'a> {
     Step(usize),
     /// The task's process has received a signal.
     Signalled(&'a TaskId),
-    /// A partition may have begun or ended.
+    /// The network's connectivity may have changed, because a partition has begun or ended.
     Network,
     /// Agents were deactivated for a drain. Their app tasks must be moved first.
     Evacuate(&'a Evacuation),
@@ -55,9 +55,9 @@ pub struct Evacuation {
     pub name: String,
     /// The agents that the tasks leave.
     pub agents: BTreeSet<AgentId>,
-    /// When the step began.
+    /// When the scenario step that evacuates these agents began.
     pub since: Duration,
-    /// The time after `since` at which the moves are abandoned.
+    /// How long after `since` the remaining moves of tasks are abandoned.
     pub timeout: Duration,
 }
 
@@ -66,7 +66,7 @@ pub struct Evacuation {
 pub struct Finding {
     /// The assertion, such as `serving: /shop 4`.
     pub demand: String,
-    /// What happened.
+    /// A description of what the run observed for this assertion.
     pub found: String,
     /// When the assertion first failed.
     pub broken_at: Option<Duration>,

@@ -13,11 +13,11 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Failure, Replicated, ReplicatedNode};
 use tepui_core::time::Now;
 
-/// The requests of the logic that `U` uses.
+/// The request type of the scheduler logic that the simulated users `U` send requests to.
 pub type RequestOf<U> = <<U as Users>::Logic as Replicated>::Request;
-/// The answers of the logic that `U` uses.
+/// The type of the answers that the scheduler logic of the simulated users `U` returns.
 pub type AnswerOf<U> = <<U as Users>::Logic as Replicated>::Answer;
-/// The outputs of the logic that `U` uses.
+/// The output type of the scheduler logic that the simulated users `U` send their requests to.
 pub type OutputOf<U> = <<U as Users>::Logic as Replicated>::Output;
 
 /// Simulated users: they send requests to a replicated scheduler, and check its invariants against
@@ -33,7 +33,7 @@ pub trait Users: fmt::Debug + Sized + 'static {
     /// Creates the users of one run. `rng` depends on the run's seed.
     fn new(settings: &Self::Settings, rng: Rng) -> Self;
 
-    /// The configuration of the logic. Called at each start of an instance.
+    /// The configuration of the scheduler's logic. Called each time a scheduler instance starts.
     fn config(&self) -> <Self::Logic as Replicated>::Config;
 
     /// Customises the `FrameworkInfo` with which the instances subscribe.
@@ -43,8 +43,8 @@ pub trait Users: fmt::Debug + Sized + 'static {
     /// [`Context::wake_after`] has requested.
     fn on_wake(&mut self, cx: &mut Context<'_, Self::Logic>, token: u64);
 
-    /// Called exactly once for each request. If an instance dies with the request, the failure is
-    /// [`Failure::UnknownOutcome`].
+    /// Called exactly once for each request, with its result. If the scheduler replica that is
+    /// handling the request dies, the result is [`Failure::UnknownOutcome`].
     fn on_answer(
         &mut self,
         cx: &mut Context<'_, Self::Logic>,
@@ -52,19 +52,20 @@ pub trait Users: fmt::Debug + Sized + 'static {
         result: Result<AnswerOf<Self>, Failure>,
     );
 
-    /// The leader of `term` has released an output.
+    /// Called when the scheduler's leader in `term` has emitted an output, such as an event.
     fn on_output(&mut self, cx: &mut Context<'_, Self::Logic>, term: u64, output: OutputOf<Self>) {}
 
-    /// The leader of `term` has sent a call to the master.
+    /// Called when the scheduler's leader of `term` has sent `call` to the master.
     fn on_call(&mut self, cx: &mut Context<'_, Self::Logic>, term: u64, call: &Call) {}
 
-    /// A new leader has restored its logic, and has taken no step yet.
+    /// Called when a new leader has restored its logic, before that logic runs its first step.
     fn on_leader(&mut self, cx: &mut Context<'_, Self::Logic>, term: u64) {}
 
-    /// The newest leader has handled an input. This is called very often.
+    /// Called after each input that the scheduler's newest leader has handled, which is very often.
     fn on_handled(&mut self, cx: &mut Context<'_, Self::Logic>) {}
 
-    /// A task's process has started. It is in [`Context::processes`].
+    /// Called when the process of a task has started. [`Context::processes`] already contains that
+    /// process.
     fn on_process_start(&mut self, cx: &mut Context<'_, Self::Logic>, process: &Process) {}
 
     /// A task's process has ended. `status` is its exit code or 128 plus a signal; `None` if it
@@ -77,15 +78,16 @@ pub trait Users: fmt::Debug + Sized + 'static {
     ) {
     }
 
-    /// All faults are healed, and no more will follow.
+    /// Called when all faults have been healed. No more faults follow.
     fn on_healed(&mut self, cx: &mut Context<'_, Self::Logic>) {}
 
     /// Describes what has not converged yet, such as `2 of 5 instances run`. Called every 100 ms
-    /// after all faults are healed, while an instance leads. The run passes once this returns
-    /// `None` and the cluster's other goals are reached.
+    /// after all faults are healed, as long as the scheduler has a leader. The run passes once this
+    /// returns `None` and the cluster's other goals are reached.
     fn missing(&self, cx: &Context<'_, Self::Logic>) -> Option<String>;
 
-    /// Internal to Tepui: handles a notification from the run.
+    /// Internal to Tepui: handles a notification that the simulation run sends to these simulated
+    /// users.
     #[doc(hidden)]
     fn on_cue(&mut self, cx: &mut Context<'_, Self::Logic>, cue: Cue<'_>) {}
 
@@ -101,7 +103,8 @@ pub trait Users: fmt::Debug + Sized + 'static {
         Vec::new()
     }
 
-    /// Internal to Tepui: returns the users' contribution to a count that scenarios can bound.
+    /// Returns how much these simulated users add to the counter `name`, on which a scenario can
+    /// set bounds. Only for use inside Tepui.
     #[doc(hidden)]
     fn count(&self, name: &str) -> u64 {
         0
@@ -180,7 +183,8 @@ impl<U: Users> AnyUsers for U {
     }
 }
 
-/// A replicated logic and its users, with the settings of a scenario.
+/// A factory for the simulated users that test a replicated scheduler logic, configured with a
+/// scenario's settings.
 #[derive(Clone)]
 pub struct ReplicatedLogic(Arc<dyn Fn(Rng) -> Box<dyn AnyUsers> + Send + Sync>);
 

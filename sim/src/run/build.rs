@@ -92,7 +92,8 @@ fn start_nodes(plan: &Plan, world: &mut World) {
     }
     for node in world.indices() {
         world.set_release(node, plan.scenario.cluster.release);
-        // With an initial state, the run starts the schedulers later.
+        // If the scenario has an initial state, do not start the schedulers yet: the run starts
+        // them later.
         if plan.initial.is_none() || world.node(node).role != Role::Framework {
             world.start(node);
         }

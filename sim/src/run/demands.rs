@@ -84,7 +84,8 @@ impl Run<'_> {
         goal.reached.is_none().then_some(goal.missing)
     }
 
-    /// Continues the run until the bounds of the last fault are checked.
+    /// Continues the run until all time limits in the scenario's `expect.after_each_fault` have
+    /// passed for the last fault, so that they have all been checked.
     pub(super) fn await_bounds(&mut self) {
         let longest = self.plan.scenario.expect.after_each_fault.values().max();
         if let Some((fault, within)) = self.bounds.last_fault.zip(longest) {

@@ -15,7 +15,8 @@ use tepui_core::frameworks::service::Request;
 use tepui_core::wire;
 
 impl Run<'_> {
-    /// Executes the step with this index. Returns `false` if its target currently selects no node.
+    /// Executes `step`, the scenario's step number `index`. Returns `false` if the step's target
+    /// currently selects no node.
     pub(super) fn act(&mut self, index: usize, step: &Step) -> bool {
         let lasts = step.lasts;
         match &step.action {

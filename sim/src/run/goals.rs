@@ -12,7 +12,8 @@ use tepui_core::log::Status;
 use tepui_core::model::TaskState;
 use tepui_core::scheduler::SchedulerDriver;
 
-/// The state of one goal.
+/// A goal that the simulated cluster must reach, with its time limit and whether it has been
+/// reached.
 #[derive(Clone, Debug)]
 pub(super) struct Goal {
     pub name: &'static str,

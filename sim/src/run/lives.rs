@@ -22,7 +22,8 @@ const DRIFTS: [i32; 4] = [-800_000, -400_000, 500_000, 900_000];
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Run<'_> {
-    /// Executes one random lifecycle event of the given kind.
+    /// Injects one fault of the given `kind`, such as an executor crash or a clock drift. It
+    /// affects the target that `rate` names, or else a random node.
     pub(super) fn random_life(&mut self, kind: &str, rate: &Rate, lasts: Duration) {
         let role = match kind {
             "crash_executor" => Role::Executor,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tepui_core::log::{Change, ChangeState};
 use tepui_core::model::MasterInfo;
 
-/// How often the request for a change is repeated.
+/// How often a request to add or remove a master is repeated.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// Random changes add a master only while there are fewer masters than this.
@@ -115,7 +115,8 @@ impl Run<'_> {
         let removes = if what == 0 && members.len() > 1 {
             true
         } else {
-            // Sometimes the new master replaces another one.
+            // Add a master. If `what` is 1, also remove one below, so that the new master replaces
+            // it.
             members.len() < GROWN_MAX && self.add_master() && what == 1
         };
         if self.masters.spares_used > spares_used {
@@ -127,7 +128,7 @@ impl Run<'_> {
         }
     }
 
-    /// Sends the request for the first open change to the leader.
+    /// Asks the leader to make the oldest pending change to the set of masters.
     pub(super) fn ask_for_masters(&mut self) {
         let Some(wanted) = self.masters.wanted.front().copied() else {
             self.masters.asking = false;
@@ -159,7 +160,8 @@ impl Run<'_> {
         self.world.plan_local(now, leader, delivery);
     }
 
-    /// Handles the answer of a master.
+    /// Handles a master's answer to a request to change the set of masters. If the current change
+    /// is done or refused, removes it from the queue.
     pub(super) fn on_masters_answer(&mut self, token: u64, state: &ChangeState) {
         let over = matches!(state, ChangeState::Done | ChangeState::Refused(_));
         if over && token == self.masters.token {

@@ -60,7 +60,7 @@ const SETTLE: Duration = Duration::from_millis(1);
 pub struct Options {
     /// Whether to keep a readable timeline.
     pub timeline: bool,
-    /// Whether the timeline also has unimportant lines.
+    /// Whether the timeline also includes low-importance lines that are normally omitted.
     pub chatty: bool,
     /// Whether to record all inputs and effects.
     pub record: bool,
@@ -94,7 +94,7 @@ enum Planned {
     Undo(Undo),
     /// Restarts the next process of a rolling restart.
     Roll(rolling::Rolling),
-    /// The next check whether there is a new leader to cut off.
+    /// Checks whether a new leader has been elected, in order to cut it off from the network.
     Relay(relay::Relay),
     /// The next check whether most agents are cut off from the leader.
     Stranded,
@@ -102,11 +102,11 @@ enum Planned {
     ClogOne(NodeIndex, Duration),
     /// A client of the log appends a value.
     Client(u32),
-    /// The next request for a change of the masters.
+    /// Sends the next request to change the set of masters.
     Masters,
-    /// The next attempt to send an open request of an operator.
+    /// The next attempt to send the pending operator request with this number.
     Operator(u64),
-    /// An operator takes a machine down, or up again.
+    /// An operator takes this node's machine down for maintenance. `Up` brings it back.
     Down(NodeIndex),
     Up(NodeIndex),
     /// An operator reactivates an agent.
@@ -117,16 +117,16 @@ enum Planned {
     Revoke(Box<OperatorStep>),
     /// An operator destroys a volume, or removes a reservation.
     Unmake(AgentId, ResourceOperation),
-    /// An operator searches for frameworks without a scheduler.
+    /// A simulated operator searches for orphaned frameworks: those that have no scheduler.
     Orphans,
-    /// The next exchange with a scheduler that runs outside the simulator.
+    /// The simulator exchanges messages with a real scheduler that runs outside the simulation.
     Pace,
-    /// The next calls of a framework that floods the leader.
+    /// This framework, which floods the leader with calls, sends its next calls.
     Flood(NodeIndex),
     /// Checks the bound with this index in `after_each_fault`, for the fault that started at this
     /// time.
     Bound(usize, SimTime),
-    /// The next check whether the schedulers of an initial state can start.
+    /// Checks again whether the schedulers in the scenario's initial state can be started.
     Schedulers,
     /// A free slot: its action was already executed, so the index can be reused.
     Spent,

@@ -191,8 +191,8 @@ pub(super) fn directed(
     }
 }
 
-/// Cuts a ring of nodes so that each node reaches only a majority: itself and its neighbours on the
-/// ring (Jepsen).
+/// Returns the network cuts after which each node reaches only a majority: itself and its
+/// neighbours when the nodes are arranged in a ring. This partition comes from Jepsen.
 fn ring(nodes: &[NodeIndex]) -> Vec<(Vec<NodeIndex>, Vec<NodeIndex>)> {
     let count = nodes.len();
     let reach = count / 2 / 2 + (count / 2) % 2;

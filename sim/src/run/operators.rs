@@ -20,7 +20,8 @@ use tepui_core::model::{AgentInfo, Unavailability};
 /// How long an operator waits before it repeats a request that has no final answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a step waits for running agents to appear in the leader's registry.
+/// How long an operator's step in a scenario waits for running agents to appear in the leader's
+/// registry.
 const REGISTRATION_TAKES: Duration = Duration::from_secs(10);
 
 /// An operator request that is retried until there is a final response.
@@ -35,12 +36,12 @@ pub(super) struct Order {
 
 #[derive(Clone, Debug)]
 pub(super) enum Want {
-    /// Sends this request each time.
+    /// Sends this same request in every attempt.
     Ask(Request),
     /// Updates the maintenance schedule. Each attempt sends the schedule that is current at that
     /// time.
     Schedule,
-    /// Ends the maintenance of machines, and starts their agents after that.
+    /// Requests the end of maintenance for these machines, and then starts their agents.
     Up(Vec<NodeIndex>),
 }
 
@@ -312,8 +313,8 @@ impl Run<'_> {
         self.ask(number);
     }
 
-    /// Sends the request of an order to the leader, unless it must wait, and plans the next
-    /// attempt.
+    /// Sends the leader the request for the operator's order `number`, unless the order has to
+    /// wait. Also schedules the next attempt.
     pub(super) fn ask(&mut self, number: u64) {
         let Some(order) = self.operators.orders.get(&number) else {
             return;

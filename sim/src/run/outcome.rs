@@ -58,7 +58,7 @@ pub struct Outcome {
     pub repeat: String,
     /// The seed.
     pub seed: u64,
-    /// The verdict.
+    /// The overall result of the simulation run.
     pub verdict: Verdict,
     /// A hash over the whole run. It is the same whenever this seed is run again.
     pub trace_hash: u128,
@@ -76,11 +76,11 @@ pub struct Outcome {
     pub violations: Vec<Violation>,
     /// The result of each expectation.
     pub judged: Vec<Judged>,
-    /// Rare paths that were taken.
+    /// How often the run took each rare code path, by the name of the path's probe.
     pub probes: BTreeMap<&'static str, u64>,
-    /// Counts by name.
+    /// The run's counters, by name.
     pub counts: BTreeMap<&'static str, u64>,
-    /// Faults by kind, as scenarios name them.
+    /// The number of injected faults of each kind, by the name that scenarios use for the kind.
     pub kinds: BTreeMap<&'static str, u64>,
     /// Values that changed during the run, by name.
     pub gauges: BTreeMap<String, Gauge>,

@@ -5,9 +5,10 @@ use crate::world::World;
 use std::fmt;
 use std::time::Duration;
 
-/// Connects a run to a scheduler that runs as a real process.
+/// Connects a simulation run to a scheduler that runs outside the simulator, as a real process.
 pub trait Pacer: fmt::Debug {
-    /// Adds the scheduler's node. Called once, before the first event.
+    /// Adds a node for the external scheduler to the simulated world. Called once, before the first
+    /// event of the run.
     fn join(&mut self, world: &mut World);
 
     /// Passes messages between the world and the scheduler. It may block; simulated time stands
@@ -24,7 +25,8 @@ pub trait Pacer: fmt::Debug {
 }
 
 impl Run<'_> {
-    /// Lets `pacer` take part in this run. It is dropped when the run ends.
+    /// Attaches `pacer` to this run, and schedules its first exchange with the simulated world. The
+    /// pacer is dropped when the run ends.
     #[must_use]
     pub fn paced(mut self, mut pacer: Box<dyn Pacer>) -> Self {
         pacer.join(&mut self.world);

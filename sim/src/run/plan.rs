@@ -22,16 +22,17 @@ use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::{agent, executor, log, master};
 
-/// The masters of a cluster.
+/// The configurations of a simulated cluster's masters, which run either only the replicated log or
+/// the complete master.
 #[derive(Clone, Debug)]
 pub(super) enum Masters {
     /// Bare replicas of the log.
     Log(Vec<log::Config>),
-    /// Complete masters.
+    /// Complete masters, as opposed to bare replicas of the log.
     Whole(Vec<master::Config>),
 }
 
-/// A framework and its node's name.
+/// A framework in the scenario, with the name of the simulated node that runs its scheduler.
 #[derive(Clone, Debug)]
 pub(super) struct Framework {
     pub name: String,
@@ -167,7 +168,7 @@ impl Plan {
 struct Builder<'a> {
     file: &'a str,
     scenario: &'a Scenario,
-    /// The variants that the plan includes.
+    /// The scenario's variants that are applied to the plan being built.
     variants: &'a [&'a Variant],
     schedulers: &'a Schedulers,
 }

@@ -10,16 +10,18 @@ use crate::node::NodeIndex;
 use crate::time::SimTime;
 use std::time::Duration;
 
-/// The maximum number of successive leaders that are cut off.
+/// The maximum number of successive leaders that this fault cuts off from the network.
 const FALLS_MAX: u64 = 4;
 
-/// The shortest and the longest time until the next check for a new leader.
+/// The range of delays, from shortest to longest, after which this fault next checks whether a new
+/// leader has been elected.
 const NOTICED: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(12));
 
-/// The state of this fault while it lasts.
+/// The state of an ongoing fault that cuts off successive leaders.
 #[derive(Debug)]
 pub(super) struct Relay {
-    /// The leader that was cut off last. The next field has the cuts that isolate it.
+    /// The leader that this fault most recently cut off from the network. `cuts` holds the network
+    /// cuts that isolate it.
     fallen: NodeIndex,
     cuts: Vec<Cut>,
     /// How many more leaders will be cut off.
@@ -37,7 +39,7 @@ impl Run<'_> {
         }
     }
 
-    /// Cuts a leader off until another master takes over.
+    /// Partitions the leading master from all other nodes, until another master has taken over.
     fn fall(&mut self, leader: NodeIndex, more: u64, lasts: Duration) {
         let names = self.names(&[leader]);
         self.announce(&format!("cut off while it leads: {names}"));

@@ -13,7 +13,7 @@ use tepui_core::model::FrameworkInfo;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::{self, replicated};
 
-/// A replicated scheduler of a plan.
+/// The configuration of one replicated scheduler in a simulation plan.
 #[derive(Clone, Debug)]
 pub(super) struct Scheduler {
     pub name: String,
@@ -55,8 +55,8 @@ impl Run<'_> {
         group.leader(&self.world).map(|(node, _)| node)
     }
 
-    /// Checks that each replicated scheduler that runs has a subscribed leader, and that all its
-    /// instances have that leader's address.
+    /// Checks that each running replicated scheduler has a leader that is subscribed to the master,
+    /// and that all instances of that scheduler know this leader's address.
     pub(super) fn instances_agree(&self) -> Result<(), String> {
         for group in &self.world.groups {
             let leader = group

@@ -177,7 +177,8 @@ impl Run<'_> {
         self.plan(undo_at, Planned::NoQuota(role));
     }
 
-    /// Sends the request that undoes a random one.
+    /// Sends the planned follow-up request `what` for an earlier random operator request, such as
+    /// reactivating an agent.
     pub(super) fn undo_request(&mut self, what: Planned) {
         if self.healing {
             return;

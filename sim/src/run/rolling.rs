@@ -43,7 +43,7 @@ impl Run<'_> {
         true
     }
 
-    /// Restarts the next process.
+    /// Continues a rolling restart by restarting the process of its next node.
     pub(super) fn roll(&mut self, mut rolling: Rolling) {
         if self.healing {
             return;

@@ -17,7 +17,7 @@ use tepui_core::model::DrainConfig;
 struct Drain {
     agents: Vec<(NodeIndex, AgentId)>,
     config: DrainConfig,
-    /// The orders that deactivate the agents and have no answer yet.
+    /// The ids of the requests to deactivate the agents that have not been answered yet.
     deactivations: BTreeSet<u64>,
     evacuation: Evacuation,
 }
@@ -72,7 +72,8 @@ impl Run<'_> {
     }
 
     pub(super) fn on_moves_ended(&mut self, id: u64, is_complete: bool) {
-        // The drain may have been cancelled when all faults were healed.
+        // Do nothing if the drain is no longer listed. It may have been cancelled when all faults
+        // were healed.
         let Some(drain) = self.operators.start_first.0.remove(&id) else {
             return;
         };

@@ -25,15 +25,15 @@ pub(super) struct StepState<'a> {
     /// The name of the scenario list that contains this step, and the step's number in that list.
     pub list: &'static str,
     pub entry: usize,
-    /// Whether the step is still waiting for its condition. The next field counts how many times
-    /// the awaited event has happened.
+    /// Whether the step is still waiting for its condition. `occurred` counts how many times the
+    /// awaited event has happened.
     pub waits: bool,
     pub occurred: u64,
-    /// How many times the step was executed.
+    /// How many times this step of the scenario has been executed so far.
     pub done: u32,
     /// When the duration (`for`) of the step's last execution ends.
     pub ends_at: SimTime,
-    /// Since when the target of the step has selected no node.
+    /// The time since which the step has been unable to find a node that matches its target.
     pub no_target_since: Option<SimTime>,
     /// The first message rule that the step created.
     pub rule: Option<RuleKey>,
@@ -138,7 +138,8 @@ impl Run<'_> {
         ids.iter().any(|id| registry.admitted().contains_key(id))
     }
 
-    /// Called when something happened that a step may wait for.
+    /// Handles an event of the simulation that may trigger a scenario step: checks it against the
+    /// `when` condition of each waiting step.
     pub(super) fn on_occurrence(&mut self, occurrence: &Occurrence) {
         self.on_client_occurrence(occurrence);
         if self.healing {
@@ -157,8 +158,8 @@ impl Run<'_> {
         }
     }
 
-    /// Counts the occurrence if the condition is about it. Returns whether it has happened often
-    /// enough.
+    /// Counts `occurrence` if it matches `condition`. Returns whether enough matching occurrences
+    /// have happened to meet the condition.
     fn is_met(&mut self, index: usize, condition: &Condition, occurrence: &Occurrence) -> bool {
         if condition.occurrence != occurrence.name() {
             return false;

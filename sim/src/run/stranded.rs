@@ -20,10 +20,11 @@ const STRANDED_MAX: Duration = Duration::from_secs(40);
 /// masters in turn.
 const PER_MASTER: Duration = Duration::from_secs(10);
 
-/// How often the invariant is checked while any partition exists.
+/// While any network partition exists: how often to check that a leader which most agents cannot
+/// reach is replaced in time.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// The state that is kept between two checks.
+/// The state that the check for stranded agents remembers from one run of the check to the next.
 #[derive(Debug, Default)]
 pub(super) struct Stranded {
     is_planned: bool,
@@ -58,7 +59,8 @@ impl Run<'_> {
         self.later(Some(lasts), Undo::Heal(cuts));
     }
 
-    /// Starts the periodic check. Call this when a partition starts.
+    /// Schedules the periodic check for agents that a partition has cut off from the leader, unless
+    /// it is already scheduled. Call this when a partition starts.
     pub(super) fn watch_stranded(&mut self) {
         if !std::mem::replace(&mut self.stranded.is_planned, true) {
             self.plan(self.world.now + CHECK_EVERY, Planned::Stranded);

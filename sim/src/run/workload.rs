@@ -14,7 +14,7 @@ use std::time::Duration;
 /// stop the client forever.
 const APPEND_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The state of all clients.
+/// The state of the simulated clients that append values to the replicated log.
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     every: Vec<Duration>,
@@ -71,7 +71,7 @@ impl Run<'_> {
         self.clients.next_token
     }
 
-    /// Appends the value of a step of the scenario.
+    /// Makes `node` append `value` to the log, as requested by a step of the scenario.
     pub(super) fn append(&mut self, node: NodeIndex, value: Arc<[u8]>) {
         let token = self.next_token();
         let now = self.world.now;
@@ -79,8 +79,8 @@ impl Run<'_> {
             .plan_local(now, node, Delivery::Append { token, value });
     }
 
-    /// Called for each occurrence. If it acknowledges a client's value, the client appends its next
-    /// value.
+    /// Called for every event that the simulation observes. If the event confirms that a client's
+    /// value was appended to the log, makes that client append its next value.
     pub(super) fn on_client_occurrence(&mut self, occurrence: &Occurrence) {
         let Occurrence::Appended { node, token } = occurrence else {
             return;

@@ -43,7 +43,8 @@ impl World {
         };
         let storage = storage.cloned();
         let mut info = spec.info.clone();
-        // The boot ids of the two hosts must differ, even after further reboots.
+        // Give the clone a large offset, so that its boot id differs from the original host's even
+        // after either host reboots again.
         let boot = original.host.boot + 1_000 * (to.0 + 1);
         let copy = &mut self.nodes[to.slot()];
         let Spec::Agent(spec) = &mut copy.spec else {
@@ -183,7 +184,8 @@ impl World {
         }
     }
 
-    /// Draws how much later than usual a container or a process starts. Mostly this is zero.
+    /// Randomly chooses by how much the start of a container or a process is delayed. The delay is
+    /// usually zero.
     pub(super) fn lateness(&mut self) -> Duration {
         let faults = &mut self.streams.faults;
         if self.hosts.late.draw(faults) {

@@ -31,7 +31,8 @@ impl Default for Bounds {
 }
 
 impl Bounds {
-    /// Counts one more event. Returns `false` if there were too many.
+    /// Counts one more simulated event. Returns `false` if the run has exceeded its limit on
+    /// events, either in total or at a single instant.
     #[inline]
     pub(super) fn allow(&mut self, time_advances: bool) -> bool {
         if time_advances {

@@ -82,7 +82,8 @@ impl World {
         }
     }
 
-    /// Lets a tracer record which event schedules which.
+    /// Attaches `tracer` to the event queue, so that it records which event caused each new event
+    /// to be scheduled.
     pub(crate) fn trace_queue(&mut self, tracer: &Tracer) {
         self.queue.trace(tracer);
     }

@@ -11,7 +11,7 @@ use tepui_core::log;
 use tepui_core::message::operator::{Request, RequestId};
 use tepui_core::message::{agent, executor, scheduler};
 
-/// An entry of the queue.
+/// An event in the simulation's event queue.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
     /// A datagram arrives.
@@ -36,12 +36,12 @@ pub enum Event {
     Resume {
         /// The connection.
         key: ConnectionKey,
-        /// The sending side.
+        /// The side of the connection that sends the messages.
         from: Side,
     },
     /// Data on a connection was not acknowledged for too long.
     StallTimeout {
-        /// The connection.
+        /// The connection on which the data is stalled.
         key: ConnectionKey,
         /// The sending side.
         from: Side,
@@ -51,17 +51,17 @@ pub enum Event {
     },
     /// A state machine may have reached its deadline.
     Tick {
-        /// The node.
+        /// The node whose state machine may have reached its deadline.
         node: NodeIndex,
     },
     /// A disk has finished a sync.
     Synced {
-        /// The node.
+        /// The node whose disk has finished the sync.
         node: NodeIndex,
         /// The value of [`Node::run`](crate::node::Node::run). The event is dropped if the process
         /// has restarted since.
         run: u32,
-        /// The lane of the disk.
+        /// The lane (write queue) of the node's disk whose sync has completed.
         lane: u8,
     },
     /// An input for one node, other than messages and ticks.
@@ -134,7 +134,7 @@ pub(super) use map_payload;
 /// An input of a node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Delivery {
-    /// The node's deadline has passed.
+    /// The time for which the node requested its next tick has been reached.
     Tick,
     /// A datagram from another master.
     Datagram {
@@ -145,10 +145,10 @@ pub enum Delivery {
     },
     /// The connection to another master broke.
     LinkBroken {
-        /// The other master.
+        /// The master at the other end of the broken connection.
         with: MasterId,
     },
-    /// Writes are durable.
+    /// The node's disk has made the writes of one lane durable, up to the write `up_to`.
     Persisted {
         /// The lane of the disk.
         lane: u8,
@@ -176,54 +176,54 @@ pub enum Delivery {
     Append {
         /// Identifies the value in the answer.
         token: u64,
-        /// The value.
+        /// The bytes to append to the replicated log.
         value: Arc<[u8]>,
     },
     /// An operator sends a request to a master.
     Operator {
         /// Identifies the request in the answer.
         id: RequestId,
-        /// The request.
+        /// The operator's request.
         request: Request,
     },
     /// An operator requests a change of the masters.
     ChangeMasters {
         /// Identifies the change in the answer.
         token: u64,
-        /// The change.
+        /// The requested change to the set of masters.
         change: log::Change,
     },
     /// The launch delay has passed, so the container now starts on the agent's host.
     LaunchContainer(Arc<ContainerLaunch>),
     /// A container has ended.
     ContainerExited {
-        /// The container.
+        /// The container that has exited.
         container_id: ContainerId,
         /// Exit code, or 128 + signal.
         status: Option<i32>,
     },
     /// A task's process has started.
     ProcessStarted {
-        /// The task.
+        /// The task whose process has started.
         task_id: TaskId,
     },
     /// Tells an executor how to monitor a task that is about to start.
     Watch {
-        /// The task.
+        /// The task that the executor must monitor.
         task_id: TaskId,
         /// The task's health check and time limit.
         watch: Box<tepui_core::executor::Watch>,
     },
     /// An executor's health check has ended.
     Checked {
-        /// The task.
+        /// The task whose health was checked.
         task_id: TaskId,
         /// Why the check has failed, if it has.
         failure: Option<&'static str>,
     },
     /// A task's process has ended.
     ProcessExited {
-        /// The task.
+        /// The task whose process has exited.
         task_id: TaskId,
         /// The `serial` of the [`TaskProcess`](crate::host::TaskProcess). The exit is ignored if
         /// the task has been started again with another process.
@@ -238,19 +238,19 @@ pub enum Delivery {
     },
     /// A user's request reaches an instance of a replicated scheduler.
     Submit {
-        /// The request's id.
+        /// The id of the user's request that reaches the scheduler instance.
         id: u64,
     },
     /// An instance of a replicated scheduler is asked to give up its leadership.
     Abdicate,
-    /// A scheduler is stopped.
+    /// Tells a scheduler to stop.
     Stop {
         /// Whether the framework is torn down as well.
         teardown: bool,
     },
     /// An agent is shut down permanently.
     Shutdown,
-    /// A master could not connect to an instance of a replicated scheduler.
+    /// A master could not connect to one of the processes of a replicated scheduler.
     NotListening {
         /// The instance's address.
         address: String,

@@ -1,4 +1,5 @@
-//! Puts an [initial state](crate::run::InitialState) on disks and hosts, before their nodes start.
+//! Writes an [initial state](crate::run::InitialState) to the simulated disks and hosts, before the
+//! nodes on those hosts start.
 
 use super::World;
 use crate::disk::Disk;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tepui_core::log;
 use tepui_core::machine::Machine as _;
 
-/// The number that a lane of the log has on the simulated disk.
+/// Returns the number by which the simulated disk identifies one of the log's write lanes.
 pub(super) const fn lane_number(lane: log::Lane) -> u8 {
     match lane {
         log::Lane::Log => 0,
@@ -17,7 +17,8 @@ pub(super) const fn lane_number(lane: log::Lane) -> u8 {
     }
 }
 
-/// The lane of the log that has this number on the simulated disk.
+/// Converts the number of a lane (a separately synced sequence of writes) on the simulated disk to
+/// the replicated log's corresponding lane.
 pub(super) const fn lane_of(number: u8) -> log::Lane {
     match number {
         Disk::SNAPSHOT_LANE => log::Lane::Snapshot,

@@ -53,15 +53,16 @@ pub struct Streams {
     pub nodes: Rng,
     /// Disk latencies, and which writes survive a crash.
     pub disk: Rng,
-    /// Which messages are encoded and decoded.
+    /// The random number generator that chooses which messages are really encoded and decoded.
     pub sample: Rng,
-    /// Targets and durations of faults.
+    /// The random number generator that chooses the targets and durations of faults.
     pub faults: Rng,
-    /// Which instance of a replicated scheduler receives a request.
+    /// The random number stream that chooses which instance of a replicated scheduler receives a
+    /// request.
     pub workload: Rng,
 }
 
-/// Counts of one run.
+/// Counters of the events, messages, writes and faults in one simulation run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     /// Inputs that nodes handled.
@@ -72,7 +73,7 @@ pub struct Counts {
     pub round_trips: u64,
     /// Writes made durable.
     pub writes: u64,
-    /// Faults that happened.
+    /// How many faults have occurred in the simulation so far.
     pub faults: u64,
 }
 
@@ -99,13 +100,13 @@ pub struct World {
     pub observer: Observer,
     /// Records inputs and effects, if enabled.
     pub recorder: Recorder,
-    /// The run's counts.
+    /// Counters of what has happened in the run, such as the number of messages sent.
     pub counts: Counts,
     /// A hash over all effects of all nodes.
     pub trace: TraceHash,
-    /// The random streams.
+    /// The streams of random numbers that the simulation uses.
     pub streams: Streams,
-    /// The limits that end a run without progress.
+    /// The limits at which the simulator aborts a run that makes no progress.
     pub bounds: Bounds,
     pub(crate) misbehaving: BTreeMap<NodeIndex, Misbehaviour>,
     queue: Queue<Event>,
@@ -131,7 +132,8 @@ pub struct World {
 const EFFECTS_MAX: usize = MasterNode::EFFECTS_MAX;
 
 impl World {
-    /// An empty world.
+    /// Creates a simulated world without any nodes. Its random number streams are derived from
+    /// `seed`.
     #[must_use]
     pub fn new(seed: u64, network: NetworkConfig, disks: DiskConfig, observer: Observer) -> World {
         let root = Rng::from_seed(seed, "simulation");

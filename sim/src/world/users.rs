@@ -1,5 +1,5 @@
-//! Notifies the simulated users of replicated schedulers of events, and executes the actions that
-//! they request.
+//! Connects the simulated users of replicated schedulers to the world: delivers events to these
+//! users, and executes the actions that they request.
 
 use super::{Delivery, Event, World};
 use crate::clock::Clock;
@@ -14,7 +14,7 @@ use tepui_core::model::TaskInfo;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_core::time::Wall;
 
-/// How long a request takes to reach an instance.
+/// The simulated time that a user's request takes to reach an instance of a replicated scheduler.
 const REQUEST_TAKES: Duration = Duration::from_micros(200);
 
 /// How long a request takes to fail when no instance leads. It must not be zero, because users may

@@ -1,4 +1,4 @@
-//! Predictions, and what the real scheduler then does on a [`Cluster`].
+//! Tests that compare capacity predictions with what the real scheduler then does on a [`Cluster`].
 
 mod cases;
 mod random;

@@ -1,4 +1,4 @@
-//! The error of all checks in this crate.
+//! The error type that all checks in this crate return.
 
 use alloc::string::String;
 

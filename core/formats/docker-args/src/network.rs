@@ -1,8 +1,8 @@
-//! The network that a container names.
+//! Validates the network that a Docker container asks to join.
 
 use crate::Error;
 
-/// The parameters that choose a network.
+/// The parameters of `docker run` that select the container's network.
 pub const NETWORK_PARAMETERS: [&str; 2] = ["net", "network"];
 
 /// The error for a container with several networks.

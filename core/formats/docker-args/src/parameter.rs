@@ -37,7 +37,8 @@ const REFUSED_ULIMITS: [&str; 3] = ["nice", "rtprio", "rttime"];
 const LOG_DRIVERS: [&str; 4] = ["journald", "json-file", "local", "none"];
 const LOG_OPTIONS: [&str; 6] = ["compress", "env", "labels", "max-file", "max-size", "tag"];
 
-/// A safe parameter. Each variant has the meaning of its argument of `docker run`.
+/// A Docker parameter that is safe for a task to use. Each variant has the same meaning as the
+/// corresponding argument of `docker run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "Docker's manual describes the arguments")]
 pub enum Parameter<'a> {
@@ -70,10 +71,10 @@ pub enum Parameter<'a> {
     NoNewPrivileges,
     PidsLimit(i64),
     ReadOnly(bool),
-    /// In bytes.
+    /// The size of the container's `/dev/shm`, in bytes.
     ShmSize(i64),
     StopSignal(&'a str),
-    /// In seconds.
+    /// How long the container may take to stop before it is killed, in seconds.
     StopTimeout(i64),
     Tmpfs {
         path: &'a str,
@@ -121,7 +122,8 @@ fn parse<'a>(
         "env" | "e" => environment(value)?,
         // An exposed port is only a description: it is not published.
         "expose" => Parameter::NoEffect,
-        // Safe, because the `user` parameter can already specify any group.
+        // Allowing `group-add` grants no new privileges, because the `user` parameter can already
+        // specify any group.
         "group-add" => Parameter::GroupAdd(value),
         "hostname" => Parameter::Hostname(value),
         "init" => Parameter::Init(boolean(value)?),
@@ -145,7 +147,7 @@ fn parse<'a>(
         "read-only" => Parameter::ReadOnly(boolean(value)?),
         "restart" if value == "no" => Parameter::NoEffect,
         "restart" => return Err(String::from("the scheduler replaces a task that ends")),
-        // Containers are always removed.
+        // `--rm` has no effect, because containers are always removed.
         "rm" => boolean(value).map(|_| Parameter::NoEffect)?,
         "security-opt" => security_option(value)?,
         "shm-size" => Parameter::ShmSize(bytes(value)?),
@@ -208,7 +210,7 @@ fn only_false(value: &str, otherwise: &str) -> Result<Parameter<'static>, String
     }
 }
 
-/// A size with an optional unit, such as `64m`.
+/// Parses a size with an optional unit, such as `64m`, into bytes.
 fn bytes(value: &str) -> Result<i64, String> {
     let text = value.to_ascii_lowercase();
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());

@@ -1,4 +1,4 @@
-//! The error of both readers.
+//! The error type of the JSON reader and the YAML reader.
 
 /// Why a file is not valid JSON or YAML.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +30,7 @@ pub enum SyntaxError {
         line: usize,
         /// The column, counting from 1.
         column: usize,
-        /// What is wrong there.
+        /// A description of what is wrong with the YAML.
         problem: String,
     },
 }

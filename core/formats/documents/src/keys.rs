@@ -45,7 +45,7 @@ pub enum Kind {
     App,
     /// A pod of Marathon.
     Pod,
-    /// A group of Marathon.
+    /// A Marathon group of apps.
     Group,
     /// A job of Chronos.
     Job,
@@ -90,7 +90,7 @@ pub(crate) struct ObjectKind {
     /// A small valid object, as JSON.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test writes the manual"))]
     pub example: &'static str,
-    /// In the order of the table.
+    /// The keys that such an object may have, in the order in which `keys.txt` lists them.
     pub keys: Vec<Key>,
 }
 

@@ -30,7 +30,8 @@ fn element(value_type: Type) -> Type {
         .unwrap_or(value_type)
 }
 
-/// The name and the keys of the objects that a key holds, if it holds any.
+/// If the value of `key` is an object, or a list or map of objects, returns the name and the
+/// description of that kind of object.
 fn nested(key: &Key) -> Option<(&'static str, &'static ObjectKind)> {
     let mut alternatives = element(key.value_type).alternatives();
     alternatives.find_map(|name| Some((name, TABLE.get(name)?)))
@@ -40,7 +41,8 @@ fn parse(example: &str) -> Value {
     serde_json::from_str(example).unwrap_or_else(|error| panic!("{example}: {error}"))
 }
 
-/// Puts `object` in a list or a map, if the key holds one.
+/// Wraps the example `object` in a list or a map if the value of `key` has such a type. Otherwise
+/// returns it unchanged.
 fn wrap(key: &Key, object: Value) -> Value {
     if key.value_type.item().is_some() {
         json!([object])
@@ -53,7 +55,8 @@ fn wrap(key: &Key, object: Value) -> Value {
     }
 }
 
-/// The part of a definition that shows the last key of `path`.
+/// Builds an example fragment of a definition that contains the last key of `path`, nested in the
+/// keys before it.
 fn example(path: &[Step]) -> Value {
     let (Step { key, .. }, rest) = path.split_first().expect("a path has a key");
     let value = if let Some(next) = rest.first() {
@@ -92,7 +95,8 @@ fn needs_quotes(text: &str) -> bool {
     !starts_plainly || text.contains(['[', '>', ';'])
 }
 
-/// The lines of an object in YAML's block style. Keys are in the order of the table.
+/// Formats an object as lines in YAML's block style. Its keys appear in the order in which `kind`
+/// lists them.
 fn yaml_lines(object: &Value, kind: Option<&ObjectKind>) -> Vec<String> {
     let keys = kind.map_or(&[][..], |kind| &kind.keys);
     let mut entries: Vec<_> = object.as_object().expect("an object").iter().collect();
@@ -151,12 +155,12 @@ fn describe(value_type: Type) -> String {
     names.join(" or ")
 }
 
-/// The page of one of [`DEFINITION_KINDS`], while it is written.
+/// The reference page for one of [`DEFINITION_KINDS`], while it is being generated.
 struct Page {
     kind: Kind,
     root: &'static ObjectKind,
     text: String,
-    /// The examples that a reader rejects.
+    /// The examples on this page that the parser of definitions rejects.
     problems: Vec<String>,
 }
 
@@ -194,7 +198,8 @@ impl Page {
         }
     }
 
-    /// Reads an example as a part of a small definition.
+    /// Validates the YAML example `yaml` by merging it into a small, complete definition and
+    /// parsing the result.
     fn check(&self, yaml: &str) -> Result<(), String> {
         let mut definition = parse(self.root.example);
         let documents = read_yaml(yaml).map_err(|error| error.to_string())?;

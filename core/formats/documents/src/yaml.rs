@@ -25,7 +25,7 @@ enum Node<'a> {
     /// A value that is quoted, or a block of lines.
     Quoted(Cow<'a, str>),
     Plain(Cow<'a, str>),
-    /// Indexes of nodes.
+    /// A YAML list. Contains the indexes of its elements in the tree's `nodes`.
     List(Vec<usize>),
     /// Indexes of nodes, alternating between keys and values.
     Object(Vec<usize>),
@@ -70,10 +70,10 @@ fn cause(text: &str, why: &ScanError) -> String {
     }
 }
 
-/// One value for each document that is not empty.
+/// Parses YAML text, and returns one value for each of its non-empty documents.
 ///
 /// # Errors
-/// The line and the column of the first mistake.
+/// If the text is invalid. The error has the line and the column of the first mistake.
 pub fn read_yaml(text: &str) -> Result<Vec<Value>, SyntaxError> {
     let tree = Tree::parse(text)?;
     let mut reader = Reader {
@@ -183,7 +183,8 @@ impl Reader<'_, '_> {
             Node::Quoted(text) | Node::Plain(text) => text.len(),
             _ => 0,
         };
-        // These limits also stop an alias that is inside its own anchor.
+        // Enforce the limits on size and depth. They also stop the endless expansion of an alias
+        // that is inside its own anchor.
         let size = VALUE_BYTES + bytes;
         if size > self.bytes_left || depth > DEPTH_MAX {
             return Err(error(
@@ -267,7 +268,8 @@ impl Reader<'_, '_> {
     }
 }
 
-/// The meaning of a value without quotes.
+/// Converts an unquoted YAML scalar to JSON. The expected type `of` decides whether it becomes a
+/// number, a boolean or a string.
 fn plain(text: &str, of: Type) -> Result<Value, String> {
     let allows = |name: &str| of.alternatives().any(|own| own == name);
     let is_number = allows("number") || allows("count");

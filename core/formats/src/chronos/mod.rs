@@ -9,13 +9,13 @@ use tepui_jobs::JobName;
 /// Why a job cannot be read. Reading stops at the first invalid field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The document is not an object with a valid name.
+    /// The job definition is not a JSON object, or has no valid name.
     #[error("{0}")]
     Unnamed(String),
     /// A field of the job is invalid.
     #[error("job '{job}': {why}")]
     Invalid {
-        /// The job.
+        /// The name of the job that has the invalid field.
         job: JobName,
         /// The field's name, and what is wrong with it.
         why: String,

@@ -1,5 +1,5 @@
-//! Writes a job as Chronos shows it, with the fields of both its versions. Posting the result back
-//! changes nothing.
+//! Writes a job as JSON in the format of Chronos' API, with the fields of both Chronos versions.
+//! Posting that JSON back leaves the job unchanged.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -12,7 +12,8 @@ use tepui_workload::{
     VolumeSource,
 };
 
-// The names of values, for reading and writing. The first of each list is the default.
+// Each of these tables pairs the values of an enum with their names in a job's JSON. The tables are
+// used for both reading and writing, and the first entry of each is the default.
 pub(super) const AFTER: [(&str, After); 3] = [
     ("success", After::Success),
     ("failure", After::Failure),
@@ -28,7 +29,7 @@ pub(super) const KINDS: [(&str, ContainerKind); 2] = [
     ("DOCKER", ContainerKind::Docker),
     ("MESOS", ContainerKind::Mesos),
 ];
-/// Whether a volume is read-only.
+/// The names of a volume's modes, each with whether it makes the volume read-only.
 pub(super) const MODES: [(&str, bool); 2] = [("RW", false), ("RO", true)];
 
 fn name_of<T: PartialEq>(names: &[(&'static str, T)], value: &T) -> Option<&'static str> {
@@ -42,7 +43,8 @@ pub fn after(after: After) -> &'static str {
     name_of(&AFTER, &after).unwrap_or_default()
 }
 
-/// All keys of a job, without its status. `default_user` is shown for a job that names no user.
+/// Converts a job's definition to Chronos' JSON, with all its keys but without the job's status.
+/// `default_user` is shown for a job that names no user.
 #[must_use]
 pub fn definition(job: &Job, default_user: &str) -> Value {
     // No `..` here, so that a new field does not compile until it is written.

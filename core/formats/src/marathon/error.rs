@@ -21,7 +21,7 @@ pub enum Error {
 /// A value that has the wrong type or is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrongType {
-    /// As [`Problem::path`].
+    /// Where the value is in the document, in the same format as [`Problem::path`].
     pub path: String,
     /// What the reader expected.
     pub mismatch: Mismatch,

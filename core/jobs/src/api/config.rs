@@ -36,9 +36,9 @@ pub struct Config {
 pub struct DefaultSize {
     /// The number of CPUs.
     pub cpus: Scalar,
-    /// An amount in MiB.
+    /// The default memory of a job, in MiB.
     pub mem: Scalar,
-    /// An amount in MiB.
+    /// The default disk space of a job, in MiB.
     pub disk: Scalar,
 }
 
@@ -58,7 +58,8 @@ impl Default for Config {
 }
 
 impl Config {
-    /// How many results each job keeps. `bytes` is the cost of all stored results.
+    /// How many past results each job may retain if there are `jobs` jobs. `bytes` is the size of
+    /// all stored results; if it exceeds the limit, each job retains only one.
     pub(crate) fn history_of_each(&self, jobs: usize, bytes: u64) -> usize {
         if bytes > self.history_bytes_max {
             return 1;

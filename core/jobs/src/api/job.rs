@@ -15,11 +15,13 @@ use tepui_core::resources::Scalar;
 use tepui_core::wire;
 use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Network, Operator, Secrets};
 
-/// The limit on a job's name, which leaves space for the other parts of a task's id.
+/// The maximum length of a job's name, in bytes. The name is part of each task's id, so it must
+/// leave space for the id's other parts.
 const NAME_BYTES_MAX: usize = 160;
 const PARENTS_MAX: usize = 1_000;
 const DEFINITION_BYTES_MAX: usize = 512 * 1024;
-/// Linux rejects longer arguments and variables.
+/// The maximum length of one argument or environment variable of a job. Linux refuses to start a
+/// program with longer ones.
 const ARGUMENT_BYTES_MAX: usize = 127 * 1024;
 
 /// The name of a job: letters, digits, spaces and `_ - . #`. Cheap to clone.
@@ -108,7 +110,8 @@ impl Trigger {
         }
     }
 
-    /// The parents, in the order of their names.
+    /// The names of the parent jobs that trigger this job, sorted. Empty if the job is scheduled or
+    /// started manually.
     pub fn parents(&self) -> impl Iterator<Item = &JobName> {
         let parents = match self {
             Trigger::Parents(parents) => Some(parents),
@@ -125,12 +128,13 @@ impl Trigger {
 /// Which results of its parents a job waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum After {
-    /// A success, or a failure of a parent with [`Job::soft_error`].
+    /// Wait until the parent succeeds. A failure also counts if the parent has [`Job::soft_error`]
+    /// set.
     #[default]
     Success,
-    /// A failure, after all retries.
+    /// The job waits for its parents to fail. A run counts as failed only after all its retries.
     Failure,
-    /// A success or a failure.
+    /// The job waits for each parent to finish, whether it succeeds or fails.
     Any,
 }
 
@@ -143,7 +147,7 @@ pub enum CatchUp {
     /// Only the latest of the missed times runs, late. The earlier ones are recorded without
     /// running.
     One,
-    /// All run late, in order and one at a time.
+    /// Every missed scheduled time gets a late run. These runs start in order, one at a time.
     All,
 }
 
@@ -172,13 +176,15 @@ pub struct Job {
     pub command: String,
     /// Whether `command` is a line for the shell.
     pub shell: bool,
-    /// The arguments of the program or of the image's entry point. A shell line has none.
+    /// The arguments of the program or of the image's entry point. Empty if `command` is a shell
+    /// command line.
     pub arguments: Vec<String>,
     /// Environment variables. They cannot override those that the scheduler sets.
     pub environment: Vec<(String, String)>,
     /// The user that runs the command; the framework's user if absent.
     pub user: Option<String>,
-    /// Files for the sandbox, in Chronos' older form. Cannot be combined with `fetch`.
+    /// The URIs of files to download into the sandbox. This is Chronos' older alternative to
+    /// `fetch`, and cannot be combined with it.
     pub uris: Vec<String>,
     /// Files for the sandbox.
     pub fetch: Vec<Fetch>,
@@ -194,14 +200,14 @@ pub struct Job {
     pub mem: Scalar,
     /// The disk space of each run, in MiB.
     pub disk: Scalar,
-    /// The command of a custom executor; empty for the agent's own.
+    /// The command of a custom executor. Empty if the job uses the agent's built-in executor.
     pub executor: String,
-    /// Added to the executor's command.
+    /// Extra flags that are appended to the custom executor's command.
     pub executor_flags: String,
     /// The data that a custom executor receives. If this is empty, the executor receives `command`
     /// instead.
     pub task_data: String,
-    /// How late a scheduled time may still start.
+    /// How long after its scheduled time a run may still start.
     pub epsilon: Duration,
     /// How many more attempts a run gets after its first one has failed.
     pub retries: u32,
@@ -220,7 +226,7 @@ pub struct Job {
     /// Whether an attempt ends with [`crate::Request::Complete`], rather than when its task
     /// finishes.
     pub is_async: bool,
-    /// Whether children start although this job has failed.
+    /// Whether the jobs that depend on this job start even if this job has failed.
     pub soft_error: bool,
     /// Whether the job's runs are placed before those of other jobs.
     pub high_priority: bool,

@@ -1,4 +1,4 @@
-//! What users give to the scheduler, and what they read from it.
+//! The job scheduler's API: the types that users send to it and read from it.
 
 pub(crate) mod config;
 pub(crate) mod job;

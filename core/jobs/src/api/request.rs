@@ -1,4 +1,4 @@
-//! Requests, their answers, and events.
+//! The requests that the job scheduler accepts, its answers to them, and the events that it emits.
 
 use super::config::DefaultSize;
 use super::job::{Job, JobName, listed};
@@ -56,7 +56,7 @@ impl Request {
 /// One job of a [`Request::Post`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Post {
-    /// The definition.
+    /// The definition of the posted job.
     pub job: Arc<Job>,
     /// The initial counters of a job that is migrated from another scheduler. Ignored if the job
     /// exists.

@@ -15,16 +15,16 @@ use tepui_workload::Agent;
 /// to the scheduled time of the run of that ancestor that started the chain.
 pub(crate) type Round = BTreeMap<JobName, Wall>;
 
-/// Why a run exists.
+/// What triggered a run of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
     /// A scheduled time was reached.
     Schedule,
     /// A scheduled time runs late, according to the job's [`crate::CatchUp`] policy.
     CatchUp,
-    /// All parents have ended as the job requires.
+    /// All parent jobs have finished with the results that this job requires.
     Parents,
-    /// A user's request.
+    /// A user requested the run.
     Manual,
 }
 
@@ -43,9 +43,9 @@ pub struct Run {
     pub id: u64,
     /// The scheduled time, or the time at which the parents or a user caused the run.
     pub due: Wall,
-    /// Why the run exists.
+    /// What triggered the run.
     pub cause: Cause,
-    /// Added to the command of a manual run.
+    /// Extra arguments that are appended to the job's command when a user starts the run manually.
     pub arguments: String,
     /// What the run is doing.
     pub phase: Phase,
@@ -101,7 +101,7 @@ impl Run {
     }
 }
 
-/// What an open run is doing.
+/// The current phase of a job's unfinished run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     /// The run waits for an offer, or for earlier runs.
@@ -134,7 +134,8 @@ pub struct Attempt {
     pub started: Option<Wall>,
     /// How the attempt ended; `None` while it is in progress.
     pub end: Option<AttemptEnd>,
-    /// How many elements a data processing job has reported.
+    /// The number of data elements that the job has reported as processed in this attempt. Used by
+    /// data processing jobs.
     pub elements: u64,
 }
 
@@ -152,15 +153,15 @@ impl Attempt {
 pub struct AttemptEnd {
     /// When the attempt ended: by the agent's clock if the agent reported it.
     pub at: Wall,
-    /// The kind of end.
+    /// The attempt's outcome, such as success or failure.
     pub how: Ending,
     /// The command's exit status, or 128 plus the signal that ended it.
     pub exit: Option<i32>,
-    /// The start of the last status update's message.
+    /// The first part of the message in the task's last status update.
     pub message: String,
 }
 
-/// The kinds of an attempt's end.
+/// How an attempt to run a job ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ending {
     /// The command succeeded.
@@ -181,15 +182,15 @@ pub enum Ending {
 pub struct Record {
     /// The [`Run::id`]. Scheduled times without a run use consecutive ids, starting at this one.
     pub id: u64,
-    /// The first scheduled time.
+    /// The earliest of the scheduled times that this record covers.
     pub due: Wall,
     /// The last scheduled time; equal to `due` if `count` is 1.
     pub last_due: Wall,
     /// How many scheduled times have this result. More than 1 only if they were missed or skipped.
     pub count: u64,
-    /// Why the run existed.
+    /// What triggered the run, such as the job's schedule.
     pub cause: Cause,
-    /// The result.
+    /// The result of the run or of the scheduled times that this record covers.
     pub outcome: Outcome,
     /// When the result was recorded.
     pub at: Wall,

@@ -1,4 +1,4 @@
-//! What can be read about one job.
+//! The status of one job, as clients of the scheduler can read it.
 
 use super::job::{Job, JobName, listed};
 use super::run::{Outcome, Phase, Record, Round, Run};
@@ -35,14 +35,15 @@ pub(crate) struct State {
     /// How many scheduled times were *spent* (run, missed or skipped), over all schedules that the
     /// job has had.
     pub(crate) spent: u64,
-    /// How many of the spent scheduled times have a result.
+    /// How many of the scheduled times counted in `spent` already have a recorded result.
     pub(crate) resolved: u64,
-    /// The open runs, oldest first.
+    /// The job's runs that have not ended yet, oldest first.
     pub(crate) runs: Vec<Run>,
     pub(crate) next_run: u64,
     /// How many records were ever added to the history.
     pub(crate) records: u64,
-    /// The parents that have finished with the required result since parents last started this job.
+    /// The parent jobs that have finished with the required result since the last time that this
+    /// job was started by its parents.
     pub(crate) marks: BTreeMap<JobName, Mark>,
     pub(crate) counters: Counters,
     pub(crate) totals: Totals,
@@ -126,7 +127,7 @@ pub enum LastResult {
 pub enum Activity {
     /// The job has no open run.
     Idle,
-    /// All its open runs wait for a launch.
+    /// All of the job's unfinished runs are waiting to be launched.
     Queued,
     /// This many of the job's runs were launched.
     Running(usize),
@@ -147,7 +148,7 @@ pub struct Statistics {
 }
 
 impl JobStatus {
-    /// The definition.
+    /// The job's definition.
     #[must_use]
     pub fn job(&self) -> &Arc<Job> {
         &self.job
@@ -287,7 +288,7 @@ impl JobStatus {
 pub enum Waiting {
     /// The job is disabled.
     Disabled,
-    /// Every scheduled time has a result.
+    /// The schedule has no more times to run at: every scheduled time already has a result.
     UsedUp,
     /// The job runs only on request.
     Request,

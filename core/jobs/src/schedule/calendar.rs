@@ -14,7 +14,8 @@ pub struct Calendar {
     rule: Rule,
     zone: Zone,
     has_named_zone: bool,
-    /// The first start of a repeat, or the time from which a cron line applies.
+    /// The first scheduled time of a repeating schedule, or the time from which a cron expression
+    /// applies.
     start: Start,
     posted: Wall,
 }
@@ -29,14 +30,15 @@ pub(crate) struct Cursor {
     pub(crate) index: u64,
     /// The next scheduled time; `None` if the schedule is exhausted.
     pub(crate) next: Option<Wall>,
-    /// The zone's offset at `next` in milliseconds, by the rules that computed it; 0 without a
-    /// named zone.
+    /// The time zone's UTC offset at `next`, in milliseconds, according to the zone rules with
+    /// which `next` was computed. It is 0 if the schedule has no named zone.
     pub(super) offset: i64,
     /// The version of the zone rules that computed `next`. Empty if the schedule has no named zone.
     pub(crate) zone_rules: String,
 }
 
-/// Consecutive scheduled times that the cursor passed in one move.
+/// A series of consecutive scheduled times that a job's position in its schedule has advanced past
+/// in one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Spent {
     pub(crate) first: Wall,
@@ -111,7 +113,7 @@ impl Calendar {
         core::iter::from_fn(move || self.spend_one(&mut cursor))
     }
 
-    /// The cursor at the first scheduled time.
+    /// Returns a new cursor that points to the calendar's first scheduled time.
     pub(crate) fn begin(&self) -> Cursor {
         let mut cursor = Cursor {
             posted: self.posted,
@@ -194,7 +196,8 @@ impl Calendar {
         let after_last = repeat
             .period
             .occurrence(self.start, &self.zone, cursor.index);
-        // Times from the year 9999 on cannot be written.
+        // A time in the year 9999 or later cannot be formatted. In that case, return the schedule's
+        // original text.
         let Some(next) = cursor.next.or(after_last.map(Wall)) else {
             return schedule.text.clone();
         };
@@ -260,8 +263,9 @@ impl Calendar {
         }
     }
 
-    /// Returns the time from which to search a cron line after `due`. `due` may have been computed
-    /// with other zone rules, and the same local time must not run again under this build's rules.
+    /// Returns the time at which to start searching for the cron schedule's next scheduled time
+    /// after `due`. `due` may have been computed with other time zone rules, and its local time
+    /// must not run a second time under this build's rules.
     fn after(&self, cursor: &Cursor, due: Wall) -> i64 {
         due.0.max(self.same_local_time(cursor, due)) + 1
     }
@@ -281,7 +285,8 @@ impl Calendar {
         repeat.period.occurrence(self.start, &self.zone, index)
     }
 
-    /// Returns the first index from `low` on whose scheduled time is not before `until`.
+    /// Returns the smallest index, starting at `low`, whose scheduled time is at or after `until`,
+    /// or does not exist because the schedule is over.
     fn search(&self, repeat: &Repeat, mut low: u64, until: i64) -> u64 {
         let is_before = |index| self.nth(repeat, index).is_some_and(|at| at < until);
         // A period has at least 1 ms, so the doubling ends after 48 rounds at most.

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 /// The largest single change of any zone's clock.
 const CHANGE_MAX: i64 = 3 * HOUR;
 
-/// The rarest line, a 29 February on one weekday, matches within 40 years.
+/// How many days ahead to search for the next time that matches a cron line. Even the rarest line,
+/// 29 February on one particular weekday, matches within 40 years.
 const SEARCH_DAYS_MAX: i64 = 41 * 366;
 
 const ALL_HOURS: u64 = (1 << 24) - 1;
@@ -95,7 +96,8 @@ impl Field {
     }
 }
 
-/// The values of each field, one bit each.
+/// A parsed cron expression. Each numeric field is a bit mask with one bit for each value that
+/// matches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Line {
     minutes: u64,

@@ -44,7 +44,8 @@ impl Repeat {
     }
 }
 
-/// A time as it was written, in milliseconds.
+/// The start time of a schedule as the user wrote it: the local time, and the UTC offset if one was
+/// given, both in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Start {
     pub(super) local: i64,

@@ -56,7 +56,8 @@ fn date(text: &str) -> Option<Date> {
     }
 }
 
-/// `H[:M[:S]]` in milliseconds. The last part may have a fraction.
+/// Parses a time of day, `H[:M[:S]]`, into milliseconds since midnight. The last part may have a
+/// fraction.
 fn since_midnight(text: &str) -> Option<i64> {
     if text.is_empty() {
         return Some(0);
@@ -76,7 +77,8 @@ fn since_midnight(text: &str) -> Option<i64> {
     Some(millis)
 }
 
-/// `+HH`, `+HH:MM` or `+HHMM`, or the same with `-`.
+/// Parses a UTC offset of the form `+HH`, `+HH:MM` or `+HHMM`, or the same with `-`. Returns it in
+/// milliseconds.
 fn offset(text: &str) -> Option<i64> {
     let (sign, rest) = text.split_at_checked(1)?;
     let (hours, rest) = rest.split_at_checked(2)?;

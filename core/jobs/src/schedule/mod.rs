@@ -126,7 +126,8 @@ impl Schedule {
         matches!(self.rule, Rule::Repeat(_)) && self.text.contains("//")
     }
 
-    /// The text as it was posted. [`crate::JobStatus::schedule_text`] shows what is left of it.
+    /// The schedule's text as it was posted. [`crate::JobStatus::schedule_text`] shows the part of
+    /// the schedule that has not run yet.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text

@@ -24,7 +24,8 @@ fn calendar(text: &str, zone: &str) -> Calendar {
     Calendar::new(&schedule, at("2026-01-01T00:00Z"))
 }
 
-/// Asserts the scheduled times from the first of `expected` on, which are in UTC.
+/// Asserts that the schedule `text` in `zone` has the `expected` scheduled times, starting from the
+/// first of them. `expected` is a space-separated list of UTC times.
 #[track_caller]
 fn assert_due(text: &str, zone: &str, expected: &str) {
     let expected: Vec<Wall> = expected.split(' ').map(at).collect();
@@ -172,7 +173,8 @@ fn many_due_times_are_spent_at_once() {
     assert_eq!(huge.due_times(Wall(0)).count(), 1);
 }
 
-/// The cursor was stored by rules in which New York has no summer time.
+/// Checks a cursor that was stored under different time zone rules, in which New York has no summer
+/// time: no run may be repeated or lost.
 #[test]
 fn other_zone_rules_neither_double_nor_lose_a_run() {
     for text in ["R/2026-07-01T09:00:00/P1D", "0 9 * 7 *"] {

@@ -1,4 +1,4 @@
-//! When each job needs attention next, by the wall clock.
+//! Tracks, for each job, the wall-clock time at which the scheduler must next process it.
 
 use crate::JobName;
 use core::time::Duration;
@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::timers::Timers;
 
-/// The wall clock can be set at any moment, so the scheduler reads it at least this often.
+/// The longest time that the scheduler sleeps before it reads the wall clock again, because that
+/// clock can be changed at any moment.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// A timer for each job. The timers hold milliseconds since 1970 in place of monotonic time, so

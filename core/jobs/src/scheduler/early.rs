@@ -15,7 +15,7 @@ use tepui_core::time::Wall;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::Agent;
 
-/// The early layout of [`State`]. When you append a field to [`State`], do not add it here.
+/// An older stored layout of [`State`]. When you append a field to [`State`], do not add it here.
 #[derive(Serialize, Deserialize)]
 pub(super) struct EarlyState {
     cursor: Option<Cursor>,
@@ -33,7 +33,8 @@ pub(super) struct EarlyState {
     inherited_ids: UsedIds,
 }
 
-/// A run that is read in the early layout, and written in the layout of [`crate::Run`].
+/// A job's run in the early storage layout. It is read in that layout, and written back in the
+/// layout of [`crate::Run`].
 #[derive(Serialize, Deserialize)]
 struct EarlyRun {
     id: u64,
@@ -55,7 +56,7 @@ struct EarlyRun {
     round: Round,
 }
 
-/// Decodes a state in either layout.
+/// Decodes a job's stored state, which may have the current layout or the early one (`EarlyState`).
 pub(super) fn decode_state(bytes: &[u8]) -> Result<State, DecodeError> {
     // Try the current layout first. This is safe, because a run in the early layout always fails to
     // decode in the current one: it is too short, or has an empty id, a length or a letter where

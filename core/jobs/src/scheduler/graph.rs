@@ -1,4 +1,5 @@
-//! Parents and children, and the checks that a set of posted jobs must pass together.
+//! Tracks the parent and child relations between jobs, and validates the jobs of one request as a
+//! set.
 
 use super::Table;
 use crate::{Error, Job, JobName, Post};
@@ -11,7 +12,8 @@ use tepui_core::wire;
 /// The limit on a job's children, which are all updated in the step in which its run ends.
 const CHILDREN_MAX: usize = 10_000;
 
-/// The jobs of one request are stored in one write, whose size the masters limit.
+/// The maximum total size of the jobs that one request may post. They are stored in a single write,
+/// and the masters limit the size of a write.
 const POSTED_BYTES_MAX: usize = 40 << 20;
 /// The approximate bytes that a new job stores besides its definition and its two keys.
 const STATE_BYTES: usize = 150;
@@ -48,7 +50,8 @@ impl Children {
     }
 }
 
-/// Checks the posted jobs together with those that exist.
+/// Validates the posted jobs, both on their own and in combination with the existing jobs in
+/// `table`.
 pub(super) fn check(
     posts: &[Post],
     table: &Table,
@@ -121,7 +124,8 @@ pub(super) fn find_cycle<'a>(
     starts: impl Iterator<Item = &'a Job>,
     find: impl Fn(&JobName) -> Option<&'a Job>,
 ) -> Option<Vec<JobName>> {
-    // A job is `false` while it is on the path, and `true` once all its ancestors were visited.
+    // Maps each visited job to `false` while the job is on the current search path, and to `true`
+    // once all its ancestors have been visited.
     let mut is_done = BTreeMap::new();
     for start in starts {
         if is_done.contains_key(&start.name) {

@@ -5,7 +5,7 @@ use super::{Jobs, Step, edit};
 use alloc::vec::Vec;
 use tepui_workload::{Agent, Demand, Placement, Reason};
 
-/// How many runs of a class are placed with one search.
+/// The maximum number of waiting runs of the same class that one search for agents places.
 const BATCH_MAX: usize = 256;
 /// How many batches one step places. This limits the step's duration but not the throughput,
 /// because the remaining offers are requested again.

@@ -1,4 +1,5 @@
-//! What outlives a run or a job: tasks that must be killed, and the task ids of deleted jobs.
+//! Tracks what remains after a run has ended or a job was deleted: tasks that must still be killed,
+//! and task ids that a new job of the same name must avoid.
 
 use super::{Step, spec, storage};
 use crate::JobName;

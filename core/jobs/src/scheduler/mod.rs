@@ -137,7 +137,8 @@ impl Replicated for Jobs {
                     self.on_dropped(task_id, step);
                 }
             }
-            // Every launch is stored first, so no decision has to wait for reconciliation.
+            // Ignore these events. `Reconciled` does not matter, because the scheduler stores each
+            // launch before it sends it, and so knows all its tasks without reconciliation.
             Event::Reconciled
             | Event::Rescind { .. }
             | Event::Message { .. }

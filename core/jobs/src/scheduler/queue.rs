@@ -14,7 +14,7 @@ use tepui_core::resources::Scalar;
 use tepui_core::time::{Now, Wall};
 use tepui_workload::{Census, Constraint, Demand, Needs, Pool, SecretVersions, Waiting};
 
-/// How many agents an explanation examines.
+/// The maximum number of agents that are examined to explain why a run is waiting.
 const EXPLAINED_AGENTS_MAX: usize = 200;
 
 /// A waiting run. Tickets sort in launch order: high priority first, then by scheduled time.
@@ -88,7 +88,8 @@ impl Queue {
             .filter(|one| class.tickets.insert(Ticket::clone(one)))
             .count();
         self.len += added;
-        // Remove the old tickets only now, so that a class which stays in use keeps its statistics.
+        // Remove the job's old tickets after adding the new ones. Otherwise its class could become
+        // empty in between, and lose its statistics.
         if let Some((old_key, mut old_tickets)) = old {
             old_tickets.retain(|one| old_key != key || !tickets.contains(one));
             self.take_out(&old_key, &old_tickets);
@@ -140,7 +141,8 @@ impl Queue {
         entry.is_some_and(|(_, tickets)| tickets.iter().any(|ticket| ticket.run == run))
     }
 
-    /// The first ticket of each class that can be placed.
+    /// Returns the ticket of the first waiting run in each class, with the key of that class.
+    /// Classes whose secrets are missing are left out, because their runs cannot be placed.
     pub(super) fn heads(&self) -> BTreeMap<Ticket, Arc<ClassKey>> {
         let classes = self.classes.iter().filter(|(key, _)| self.has_secrets(key));
         let head = |key: &Arc<ClassKey>, class: &Class| {
@@ -183,7 +185,8 @@ impl Class {
         }
     }
 
-    /// Compiles the patterns, and returns their number.
+    /// Compiles the constraints in `key` for this class. Returns how many of them are regular
+    /// expressions.
     pub(super) fn compile(&mut self, key: &ClassKey) -> usize {
         self.census = Some(Census::new(&key.constraints));
         key.constraints

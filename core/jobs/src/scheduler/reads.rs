@@ -27,7 +27,7 @@ pub struct Metrics {
     pub dropped_launches: u64,
     /// How many failed attempts were followed by another one.
     pub retries: u64,
-    /// How many first attempts have started.
+    /// How many runs have started their first attempt.
     pub starts: u64,
     /// The total delay between the scheduled times of first attempts and their reported starts.
     pub lateness_sum: Duration,
@@ -45,7 +45,7 @@ impl Metrics {
 }
 
 impl Jobs {
-    /// One job.
+    /// The job with this name, if it exists.
     #[must_use]
     pub fn job(&self, name: &str) -> Option<&Arc<JobStatus>> {
         self.table.get(name)

@@ -1,4 +1,5 @@
-//! The task of an attempt, with the id, the name and the variables that Chronos gives it.
+//! Builds the Mesos task for one attempt to run a job, with the same id, name and environment
+//! variables that Chronos would give it.
 
 use crate::{Job, JobName, Run};
 use alloc::format;
@@ -86,7 +87,7 @@ fn bare(job: &Job) -> TaskSpec {
 pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> TaskSpec {
     let mut spec = bare(job);
     spec.command = if !job.executor.is_empty() {
-        // Each task has an executor of its own, because the variables differ.
+        // Give each task its own executor, because the environment variables differ between tasks.
         spec.executor = ExecutorId::new(task_id.as_str()).ok();
         spec.data = if job.task_data.is_empty() {
             joined(&job.command, &run.arguments).into_bytes()
@@ -122,7 +123,8 @@ fn joined(line: &str, more: &str) -> String {
     }
 }
 
-/// For a command that starts with a URL: the file to download, and the line that runs it.
+/// If `command` starts with a URL, returns the file to download, and the command line that runs the
+/// downloaded file.
 fn download(command: &str) -> Option<(Fetch, String)> {
     let (uri, rest) = command.split_once(' ').unwrap_or((command, ""));
     let (scheme, path) = uri.split_once("://")?;

@@ -101,7 +101,7 @@ fn put<T: Serialize>(key: String, value: Option<&T>, step: &mut Step) {
     }
 }
 
-/// The entries whose keys start with `prefix`, with the rest of their keys.
+/// The entries whose keys start with `prefix`. Each key is returned without that prefix.
 fn below<'a>(entries: &'a Entries, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
     let from = entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
     from.map_while(move |(key, value)| Some((key.strip_prefix(prefix)?, &**value)))

@@ -15,13 +15,14 @@ use tepui_core::timers::Timers;
 /// used last. The time is short because a false alarm costs nothing, while each launch on an
 /// unresponsive agent delays a job.
 const SLOW_AFTER: Duration = Duration::from_millis(500);
-/// The agent enforces the time limit. The scheduler sends a kill this much later, for executors
-/// that do not.
+/// How long after a task's time limit the scheduler sends a kill. Normally the agent enforces the
+/// limit, so the kill only matters for executors that do not.
 const KILL_MARGIN: Duration = Duration::from_secs(2);
 /// This long after its time limit, a task on an unreachable agent is assumed to have stopped.
 const END_MARGIN: Duration = Duration::from_secs(10);
-/// The time limit counts from the start of the command. If no start was reported, the agent is
-/// assumed to need at most this long to fetch files and images.
+/// The longest time that an agent is assumed to need for fetching a task's files and images. A
+/// task's time limit counts from the start of its command, so this is used to estimate that start
+/// if none was reported.
 const START_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,7 +49,8 @@ pub(super) struct Tasks {
 }
 
 impl Tasks {
-    /// Adds or updates the run's current attempt. Returns its task if that must be killed.
+    /// Starts tracking the task of the run's current attempt, or updates its entry. Returns the ids
+    /// of the task and its agent if the task must be killed.
     pub(super) fn track(&mut self, job: &Job, run: &Run, now: Time) -> Option<(TaskId, AgentId)> {
         let attempt = run.current()?;
         let task_id = &attempt.task_id;
@@ -104,7 +106,8 @@ impl Tasks {
         }
     }
 
-    /// The next task whose time limit has passed.
+    /// Returns the next task that has exceeded its time limit, and marks it as overdue. Also marks
+    /// the tasks that have not started in time as slow.
     pub(super) fn pop_overdue(&mut self, now: Time) -> Option<TaskId> {
         while let Some(task_id) = self.starts.pop_due(now) {
             if let Some(task) = self.tasks.get_mut(&task_id) {
@@ -156,8 +159,8 @@ impl Task {
             Phase::Running if !self.is_overdue => {
                 Some(self.running_since? + job.time_limit? + KILL_MARGIN)
             }
-            // The agent enforces only the time limit that the task was launched with, even if the
-            // job's limit has changed since.
+            // Use the time limit that the task was launched with. The unreachable agent enforces
+            // that limit, even if the job's limit has changed since.
             Phase::Unreachable => {
                 let latest_start = self.unreachable_since? + START_MAX;
                 Some(self.running_since.unwrap_or(latest_start) + run.agent_limit? + END_MARGIN)

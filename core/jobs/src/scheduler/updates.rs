@@ -12,8 +12,8 @@ use tepui_core::model::{Reason, TaskState, TaskStatus};
 
 /// How many characters of a status update's message are stored.
 const MESSAGE_MAX: usize = 240;
-/// The maximum number of launches in the first reconciliation after a subscription. The driver
-/// reconciles the rest.
+/// The maximum number of launched tasks that the scheduler asks about in its first reconciliation
+/// after subscribing. The driver reconciles the remaining tasks.
 const FIRST_RECONCILIATION_MAX: usize = 1_000;
 
 impl Jobs {
@@ -28,7 +28,8 @@ impl Jobs {
             .filter(|(_, task)| task.phase == Phase::Launched);
         let ids = launched.map(|(task_id, task)| (task_id.clone(), Some(task.agent_id.clone())));
         let tasks: Vec<_> = ids.take(FIRST_RECONCILIATION_MAX).collect();
-        // An empty list would reconcile all tasks.
+        // Skip the call if there are no tasks, because the master treats an empty list as a request
+        // to reconcile all tasks.
         if !tasks.is_empty() {
             step.call(Call::Reconcile { tasks });
         }
@@ -124,7 +125,8 @@ impl Jobs {
         state: TaskState,
         step: &mut Step,
     ) {
-        // The end of a task is often reported twice.
+        // Ignore a terminal update for a task that is not tracked as a leftover, because a task's
+        // exit is often reported twice.
         if state.is_over() && self.leftovers.task(task_id).is_none() {
             return;
         }

@@ -61,7 +61,8 @@ pub mod call {
         ResourceProviderInfo,
     };
 
-    // Mesos declares these once more for agents, with the same fields.
+    // Mesos declares these calls separately for agents, but with the same fields, so the master's
+    // types are reused.
     pub use crate::v1::master::call::{GetMetrics, ListFiles, ReadFile, SetLoggingLevel};
 
     enumeration! {
@@ -204,7 +205,8 @@ pub mod response {
         self, AgentInfo, DrainConfig, Task, TaskResourceLimitation, TaskState, TimeInfo,
     };
 
-    // Mesos declares these once more for agents, with the same fields.
+    // Reuse the master's response types. Mesos declares separate ones for agents, but they have the
+    // same fields.
     pub use crate::v1::master::response::{
         GetFlags, GetHealth, GetLoggingLevel, GetMetrics, GetOperations, GetVersion, ListFiles,
         ReadFile,

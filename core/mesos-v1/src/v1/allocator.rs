@@ -1,4 +1,4 @@
-//! Schedulers' answers to inverse offers.
+//! The messages that describe how schedulers have answered inverse offers.
 
 use crate::v1::{FrameworkId, TimeInfo};
 

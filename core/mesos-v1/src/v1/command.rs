@@ -1,4 +1,4 @@
-//! Commands and their environment.
+//! The messages of Mesos' v1 API that describe commands and their environment variables.
 
 use crate::v1::{
     ContainerInfo, DiscoveryInfo, DurationInfo, ExecutorId, FrameworkId, Labels, Resource,

@@ -1,4 +1,4 @@
-//! Resource providers.
+//! The messages of Mesos' v1 API that describe resource providers.
 
 use crate::v1::{self, Attribute, CommandInfo, ContainerInfo, Resource, ResourceProviderId};
 

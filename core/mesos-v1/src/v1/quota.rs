@@ -1,4 +1,4 @@
-//! Quota.
+//! The messages of Mesos' v1 API that describe quotas.
 
 use crate::v1::{self, Resource};
 

@@ -10,7 +10,8 @@ use tepui_core::time::Wall;
 /// A user's command to a running deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Control {
-    /// No further task is replaced, and no further step begins.
+    /// Pauses the deployment: it replaces no further task and begins no further step until it is
+    /// resumed.
     Pause,
     /// Continues a paused deployment, and restarts its deadlines.
     Resume,
@@ -27,7 +28,7 @@ pub enum Control {
 pub enum Phase {
     /// Not all canaries are ready yet.
     Canaries,
-    /// All canaries are ready.
+    /// All canary tasks are ready, and the deployment waits to be promoted before it continues.
     AwaitingPromotion,
     /// A user has paused the deployment.
     Paused,
@@ -40,7 +41,7 @@ pub enum Phase {
 /// The progress of an app in a deployment that has `rollout` settings, is paused or is a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RolloutView {
-    /// The phase.
+    /// The phase that the app's rollout is currently in.
     pub phase: Phase,
     /// How many canaries are needed; 0 after the promotion.
     pub canaries: usize,
@@ -69,7 +70,7 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Setback")]
 pub struct FailedDeployment {
-    /// The deployment.
+    /// The id of the deployment that did not succeed.
     pub deployment: DeploymentId,
     /// The version that the deployment tried to roll out.
     pub version: Version,
@@ -90,7 +91,8 @@ pub struct FailedDeployment {
 }
 
 impl FailedDeployment {
-    /// Whether this record still applies to an app whose latest version is `latest`.
+    /// Whether this failed deployment is still relevant to an app whose latest version is `latest`:
+    /// no user has changed the app since, or dismissed the warning.
     #[must_use]
     pub fn is_current(&self, latest: Version) -> bool {
         latest <= self.settled && !self.is_dismissed

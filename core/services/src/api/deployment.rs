@@ -34,7 +34,7 @@ impl fmt::Display for DeploymentId {
 /// The immutable plan that leads from one desired state to the next.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Deployment {
-    /// The id.
+    /// The unique id of this deployment.
     pub id: DeploymentId,
     /// The version that it deploys.
     pub version: Version,
@@ -47,11 +47,11 @@ pub struct Deployment {
 /// One app before and after a change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AppDifference {
-    /// The app.
+    /// The id of the app that the change affects.
     pub id: PathId,
-    /// `None` if the app is new.
+    /// The app's definition before the change; `None` if the change creates the app.
     pub before: Option<Arc<Definition>>,
-    /// `None` if the app is removed.
+    /// The app's definition after the change, or `None` if the change removes the app.
     pub after: Option<Arc<Definition>>,
 }
 
@@ -71,11 +71,11 @@ impl AppDifference {
 pub struct Action {
     /// The type of the action.
     pub kind: ActionKind,
-    /// The app.
+    /// The app that the action applies to.
     pub app: PathId,
 }
 
-/// The types of actions.
+/// What an action of a deployment does to its app.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ActionKind {
     /// Creates the app, without tasks.
@@ -104,7 +104,7 @@ impl ActionKind {
 /// A deployment that has not ended.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeploymentView {
-    /// The plan.
+    /// The deployment's plan: the steps that it carries out.
     pub deployment: Arc<Deployment>,
     /// The index of the current step, from 0.
     pub step: usize,

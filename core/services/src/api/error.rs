@@ -14,7 +14,7 @@ pub struct Problem {
     /// The path in Marathon's JSON, such as `/healthChecks(0)/portIndex`; `/` for the whole
     /// document.
     pub path: String,
-    /// What is wrong.
+    /// A message that says what is wrong with the value at `path`.
     pub message: String,
 }
 
@@ -58,28 +58,28 @@ pub enum Error {
     /// The request is invalid (HTTP 422).
     #[error("Object is not valid")]
     Invalid(Vec<Problem>),
-    /// The object does not exist (HTTP 404).
+    /// No app with this id exists (HTTP 404).
     #[error("App '{0}' does not exist")]
     NoApp(PathId),
-    /// The object does not exist (HTTP 404).
+    /// The app does not have this version (HTTP 404).
     #[error("App '{0}' does not exist in version {1}")]
     NoAppVersion(PathId, Version),
-    /// The object does not exist (HTTP 404).
+    /// The group does not exist (HTTP 404).
     #[error("Group '{0}' does not exist")]
     NoGroup(PathId),
-    /// The object does not exist (HTTP 404).
+    /// The group has no such version (HTTP 404).
     #[error("Group '{0}' does not exist in version {1}")]
     NoGroupVersion(PathId, Version),
-    /// The object does not exist (HTTP 404).
+    /// There is no task with this id (HTTP 404).
     #[error("Task '{0}' does not exist")]
     NoTask(TaskId),
-    /// The object does not exist (HTTP 404).
+    /// The deployment does not exist (HTTP 404).
     #[error("DeploymentPlan {0} does not exist")]
     NoDeployment(DeploymentId),
-    /// The object already exists (HTTP 409).
+    /// An app with this id already exists (HTTP 409).
     #[error("An app with id [{0}] already exists.")]
     AppExists(PathId),
-    /// The object already exists (HTTP 409).
+    /// A group with this id already exists (HTTP 409).
     #[error("Group {0} is already created. Use PUT to change this group.")]
     GroupExists(PathId),
     /// These deployments lock the affected apps (HTTP 409).
@@ -98,7 +98,7 @@ pub enum Error {
     /// 403).
     #[error("{0}")]
     Forbidden(String),
-    /// The object does not exist (HTTP 404).
+    /// The volume does not exist (HTTP 404).
     #[error("Volume '{0}' does not exist")]
     NoVolume(String),
 }

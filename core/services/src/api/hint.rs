@@ -4,7 +4,7 @@ use crate::definition::PathId;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-/// One warning about a request.
+/// A warning about something in a request that is valid, but probably unintended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Hint {
@@ -20,7 +20,7 @@ pub struct Hint {
 pub struct OtherApp {
     /// The app's ID.
     pub id: PathId,
-    /// The text of the hint without that ID.
+    /// The hint's text without this app's ID, for callers who may not see the app.
     pub anonymous_text: String,
 }
 

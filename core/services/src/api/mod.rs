@@ -1,4 +1,5 @@
-//! What the scheduler exchanges with its driver, and what can be read.
+//! The scheduler's public types: the requests and outputs that it exchanges with its driver, and
+//! the read-only views of its state.
 
 mod adaptive;
 mod deployment;

@@ -1,4 +1,5 @@
-//! Events for subscribers, and work for the driver.
+//! The outputs of the app scheduler: events for subscribers, and work that its driver must carry
+//! out, such as health check probes.
 
 use super::{Deletion, Deployment, Probe, Task};
 use crate::definition::{Definition, PathId, Version};
@@ -28,20 +29,22 @@ pub enum Event {
         /// The message of the status.
         message: String,
     },
-    /// `health_status_changed_event` and `instance_health_changed_event`.
+    /// The health of a task has changed. Published as Marathon's `health_status_changed_event` and
+    /// `instance_health_changed_event`.
     HealthChanged {
         /// The task after the change.
         task: Arc<Task>,
         /// Whether all of its checks pass.
         alive: bool,
     },
-    /// `failed_health_check_event`.
+    /// A health check of a task failed. Published as Marathon's `failed_health_check_event`.
     HealthCheckFailed {
         /// The task.
         task: Arc<Task>,
         /// The index among the health checks of [`Task::definition`].
         check: usize,
     },
+    /// A task is being killed because it is unhealthy. Published as Marathon's
     /// `unhealthy_instance_kill_event`.
     UnhealthyKill {
         /// The task.
@@ -53,7 +56,7 @@ pub enum Event {
     HealthChecksAdded(Arc<Definition>),
     /// `remove_health_check_event`, for each health check of this definition.
     HealthChecksRemoved(Arc<Definition>),
-    /// `group_change_success`.
+    /// Marathon's event `group_change_success`: this group was changed, and now has this version.
     GroupChanged(PathId, Version),
     /// `deployment_info`: the step with this index has started.
     StepStarted(Arc<Deployment>, usize),
@@ -61,9 +64,9 @@ pub enum Event {
     StepSucceeded(Arc<Deployment>, usize),
     /// `deployment_step_failure`: the deployment was cancelled in this step.
     StepFailed(Arc<Deployment>, usize),
-    /// `deployment_success`.
+    /// Marathon's event `deployment_success`: the deployment has completed all its steps.
     DeploymentSucceeded(Arc<Deployment>),
-    /// `deployment_failed`, with the reason.
+    /// Marathon's event `deployment_failed`: this deployment has failed, for this reason.
     DeploymentFailed(Arc<Deployment>, String),
     /// `app_terminated_event`: the last task of a removed app has ended.
     AppTerminated(PathId),
@@ -71,20 +74,22 @@ pub enum Event {
     UnknownTaskEnded(TaskId, TaskState),
     /// `scheduler_registered_event`, or `scheduler_reregistered_event`.
     Registered {
-        /// The framework.
+        /// The framework id under which the scheduler is subscribed.
         framework_id: FrameworkId,
         /// The leading master.
         master: MasterInfo,
-        /// Whether this leader was subscribed before.
+        /// Whether this scheduler instance has already subscribed once since it became the
+        /// scheduler's leader.
         again: bool,
     },
+    /// The scheduler has lost its connection to the master. Published as Marathon's
     /// `scheduler_disconnected_event`.
     Disconnected,
-    /// `framework_message_event`.
+    /// An executor sent a message to the scheduler (Marathon's `framework_message_event`).
     Message {
         /// The executor's agent.
         agent_id: AgentId,
-        /// The sender.
+        /// The executor that sent the message.
         executor_id: ExecutorId,
         /// The payload.
         data: Arc<[u8]>,

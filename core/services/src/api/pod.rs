@@ -1,4 +1,4 @@
-//! The containers of a pod's instance.
+//! The state of the individual containers in a running instance of a pod.
 
 use super::Task;
 use crate::definition::{PathId, PodContainer};

@@ -1,4 +1,4 @@
-//! Checks that the leader runs over the network.
+//! Probes: the checks of tasks that the leading scheduler performs over the network.
 
 use alloc::string::String;
 use core::time::Duration;
@@ -10,17 +10,18 @@ use tepui_core::ids::TaskId;
 /// failure, and the probe is retried later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
-    /// Must be returned with the result.
+    /// Identifies this probe. The driver must pass the id back to the scheduler together with the
+    /// probe's result.
     pub id: ProbeId,
-    /// How to check.
+    /// The protocol with which the driver probes the task.
     pub protocol: ProbeProtocol,
-    /// A host name or an IP address.
+    /// The host name or IP address that the check connects to.
     pub host: String,
-    /// The port.
+    /// The port on `host` that the probe connects to.
     pub port: u16,
     /// The path of the `GET` request; empty for TCP.
     pub path: String,
-    /// The probe fails if it takes longer.
+    /// The probe fails if it takes longer than this.
     pub timeout: Duration,
     /// Whether the body of the response is needed.
     pub wants_body: bool,
@@ -31,7 +32,7 @@ pub struct Probe {
 pub struct ProbeId {
     /// The task.
     pub task_id: TaskId,
-    /// The check.
+    /// Which of the task's checks this probe runs.
     pub check: CheckId,
     pub(crate) term: u64,
     pub(crate) serial: u64,
@@ -60,9 +61,10 @@ pub enum ProbeProtocol {
 /// The result of a [`Probe`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeResult {
-    /// The probe.
+    /// The id of the probe that this result belongs to.
     pub id: ProbeId,
-    /// What happened. The scheduler decides whether the check has passed.
+    /// The raw outcome of the probe, such as an HTTP response. The scheduler decides from it
+    /// whether the check has passed.
     pub outcome: ProbeOutcome,
 }
 
@@ -73,7 +75,7 @@ pub enum ProbeOutcome {
     Connected,
     /// An HTTP response was received, with any status.
     Response(Response),
-    /// No connection or no response, with the reason.
+    /// The probe could not connect, or received no response. Contains the reason.
     Failed(String),
 }
 

@@ -17,19 +17,20 @@ use tepui_workload::{SecretVersions, TaskSpec};
 pub enum Request {
     /// Changes apps or groups, and starts a deployment. The answer is [`Reply::Changed`].
     Change {
-        /// The change.
+        /// The requested change to apps or groups.
         change: Change,
         /// Cancels the deployments that lock the affected apps.
         force: bool,
-        /// Validates and plans, but changes nothing. Locks are ignored.
+        /// If set, the scheduler validates and plans the change, but does not apply it. Locks that
+        /// running deployments hold on the apps are ignored.
         dry_run: bool,
     },
     /// Kills tasks, which are then replaced. The answer is [`Reply::Killed`].
     Kill {
         /// The tasks.
         tasks: Selection,
-        /// Also destroys their persistent volumes. With [`Selection::App`] this includes the
-        /// volumes that no task uses.
+        /// Whether to destroy the killed tasks' persistent volumes too. With [`Selection::App`],
+        /// this includes the app's volumes that no task uses.
         wipe: bool,
     },
     /// Stops a deployment without undoing it.
@@ -40,8 +41,8 @@ pub enum Request {
     Subscribe(String),
     /// Removes a subscribed URL, if it is stored.
     Unsubscribe(String),
-    /// Registers a load balancer for 30 seconds. Kills of tasks with ports wait for its
-    /// confirmation.
+    /// Registers a load balancer for 30 seconds. Before the scheduler kills a task with ports, it
+    /// waits until the load balancer confirms that it no longer sends requests to that task.
     Balancer {
         /// A name that identifies the load balancer.
         name: String,
@@ -56,9 +57,9 @@ pub enum Request {
     /// Like [`Request::Change`], for a caller with limited permissions. The driver must check them
     /// against [`crate::Services::affected`] immediately before this step.
     Guarded {
-        /// The change.
+        /// The change that the caller requests.
         change: Change,
-        /// Whether to cancel the deployments that lock its apps.
+        /// Whether to cancel running deployments that lock the apps affected by the change.
         force: bool,
         /// Whether to only validate and plan the change.
         dry_run: bool,
@@ -74,9 +75,10 @@ pub enum Request {
     Control(DeploymentId, Control),
     /// The CPU usage of the tasks in [`crate::Services::measured_tasks`], in thousandths of a CPU.
     CpuUse(Vec<(TaskId, u64)>),
-    /// What a registered load balancer has measured. A request to a sleeping app wakes it.
+    /// Reports the traffic that a registered load balancer has measured for each app. If a sleeping
+    /// app has received a request, the scheduler wakes it.
     Traffic {
-        /// The load balancer.
+        /// The name of the load balancer that reports the traffic.
         name: String,
         /// The traffic of each app.
         apps: Vec<(PathId, Traffic)>,
@@ -92,8 +94,9 @@ pub enum Request {
     Wipe(Arc<str>),
     /// Destroys the kept volumes of the apps that the change with this version removed.
     WipeRemoved(Version),
-    /// Lets an app continue without the volumes with this key, which are kept until they are wiped.
-    /// They must be unknown or lost, or belong to an instance that does not run.
+    /// Lets an app continue without the volumes with this key. The volumes remain until they are
+    /// wiped. Only allowed if the volumes are unknown or lost, or belong to an instance that is not
+    /// running.
     SetAside(Arc<str>),
     /// Stores the leader's [`crate::Config`], so that the masters can export it. The driver sends
     /// this to each new leader.
@@ -113,12 +116,12 @@ pub enum Change {
     Apps {
         /// The apps, each at most once.
         apps: Vec<(PathId, AppChange)>,
-        /// Whether the apps must exist.
+        /// Whether the apps must not exist yet, must exist already, or are created if necessary.
         mode: Mode,
     },
     /// Removes an app and kills its tasks.
     DeleteApp(PathId),
-    /// Replaces all tasks of an app, by its upgrade strategy.
+    /// Replaces all tasks of an app with new ones, following the app's upgrade strategy.
     Restart(PathId),
     /// Kills tasks, and scales their apps down by the same number.
     KillAndScale(Selection),
@@ -126,7 +129,7 @@ pub enum Change {
     Group {
         /// The desired state of the group.
         group: GroupUpdate,
-        /// Whether the group must exist.
+        /// Specifies whether the group must already exist for this change to be accepted.
         mode: Mode,
     },
     /// Multiplies the instances of all apps in a group, rounded up.
@@ -154,32 +157,32 @@ pub enum Change {
 /// Whether the target of a change must exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
-    /// It must not exist (`POST`).
+    /// The target of the change must not exist yet (`POST`).
     Create,
-    /// It is created if necessary (`PUT`).
+    /// The target is created if it does not exist yet (`PUT`).
     Put,
-    /// It must exist (`PATCH`).
+    /// The target of the change must already exist (`PATCH`).
     Update,
 }
 
 /// The new definition of one app. The id in [`Change::Apps`] overrides the id in the definition.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum AppChange {
-    /// The whole definition.
+    /// Replaces the app's whole definition with this one.
     Replace(Arc<App>),
     /// A partial update that the driver could not apply. The request is rejected with these
     /// problems, together with those of its other apps.
     Invalid(Vec<Problem>),
-    /// The current definition with this number of instances.
+    /// Scales the app to this number of instances, and leaves the rest of its definition unchanged.
     Scale(u32),
-    /// The definition of an earlier version.
+    /// Reverts the app to the definition that it had in this earlier version.
     Revert(Version),
 }
 
 /// The desired state of a group. A field that is `None` is left unchanged.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupUpdate {
-    /// The group.
+    /// The id of the group to update.
     pub id: PathId,
     /// The complete list of the group's own apps: unlisted ones are removed. The list may also
     /// contain apps of subgroups.
@@ -204,7 +207,7 @@ pub enum Selection {
     Tasks(Vec<TaskId>),
     /// The tasks of an app.
     App {
-        /// The app.
+        /// The id of the app whose tasks are selected.
         id: PathId,
         /// If set, selects only the tasks on this host.
         host: Option<String>,
@@ -223,7 +226,7 @@ pub enum Reply {
     Killed(Vec<Arc<Task>>),
     /// The request has no other result.
     Done,
-    /// The key of the volumes that are being created.
+    /// Spare volumes are being created. Contains the key that identifies them.
     Spare(Arc<str>),
 }
 
@@ -253,7 +256,7 @@ pub enum Affected {
     Roles,
     /// The change creates, changes or removes an app, or cancels its deployment.
     App {
-        /// The app.
+        /// The id of the app.
         id: PathId,
         /// The specs of the app's new tasks, with one for each container of a pod. Empty if the app
         /// is only scaled or removed, or its deployment is cancelled.
@@ -263,6 +266,9 @@ pub enum Affected {
 
 impl Change {
     /// Calls `act` with each complete app definition in the change.
+    ///
+    /// Tools that simulate a change use this to inspect or edit its apps first. Changes without a
+    /// definition, such as scaling, are skipped.
     pub fn each_app(&mut self, act: &mut dyn FnMut(&mut App)) {
         match self {
             Change::Group { group, .. } => group.each_app(act),

@@ -28,9 +28,9 @@ pub struct Task {
     pub host_ports: Vec<u16>,
     /// The task's IP addresses, as the agent reported them.
     pub ip_addresses: Vec<String>,
-    /// The state in the last status. Users see [`Task::state`].
+    /// The task's state in its latest status update. Users are shown [`Task::state`] instead.
     pub reported: TaskState,
-    /// When it was launched.
+    /// When the task was launched.
     pub staged_at: Wall,
     /// When it was first reported as running.
     pub started_at: Option<Wall>,
@@ -47,15 +47,17 @@ pub struct Task {
     pub awaits_min_uptime: bool,
     /// Set if the task is being killed.
     pub kill: Option<KillCause>,
-    /// Set while its agent is unreachable.
+    /// When the task's agent became unreachable; `None` while it is reachable.
     pub unreachable_since: Option<Wall>,
-    /// Whether it has been unreachable for so long that it is replaced.
+    /// Whether the task has been unreachable for so long that the scheduler starts a replacement.
     pub is_inactive: bool,
     /// Whether the app's definition has changed so that the task must be replaced.
     pub is_outdated: bool,
-    /// Whether it is outdated, and its version was replaced before it was approved.
+    /// Whether the task is outdated and belongs to an app version that was replaced before a user
+    /// had approved it.
     pub is_abandoned: bool,
-    /// Whether it must move because its agent is due for maintenance.
+    /// Whether the task must move to another agent, because its current agent is due for
+    /// maintenance.
     pub is_evacuating: bool,
     /// Whether it must move because it breaks a constraint. This happens if it returns after it was
     /// replaced, or if a restart is rolled back.
@@ -79,9 +81,9 @@ pub enum KillCause {
     Removed,
     /// The task is outdated, or must move to another agent.
     Replaced,
-    /// Its health check has failed too often.
+    /// The task's health check has failed too often.
     Unhealthy,
-    /// It did not start in time.
+    /// The task did not start in time.
     LaunchTimeout,
 }
 
@@ -103,7 +105,8 @@ impl KillCause {
 /// The results of one health check of one task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
-    /// The last result that counts; `None` before the first one.
+    /// Whether the check last passed, not counting ignored results such as failures during the
+    /// grace period. `None` until there is such a result.
     pub alive: Option<bool>,
     /// The failures since the last success.
     pub consecutive_failures: u32,

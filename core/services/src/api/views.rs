@@ -16,7 +16,7 @@ use tepui_workload::Explanation;
 /// An app with its tasks.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AppView {
-    /// The latest version.
+    /// The latest version of the app's definition.
     pub definition: Arc<Definition>,
     /// The number of tasks in each state.
     pub counts: Counts,
@@ -48,30 +48,30 @@ pub struct AppHistory {
 /// Numbers of tasks, by [`super::Task::state`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Staging or starting.
+    /// The number of tasks that are staging or starting.
     pub staged: usize,
-    /// Running.
+    /// The number of running tasks.
     pub running: usize,
-    /// Running, with health checks that all pass.
+    /// The number of running tasks whose health checks all pass.
     pub healthy: usize,
-    /// Running, with a health check that fails.
+    /// The number of running tasks that fail at least one health check.
     pub unhealthy: usize,
 }
 
 /// A task that failed, was lost, or was killed because it was unhealthy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// The task.
+    /// The task that failed, was lost, or was killed.
     pub task_id: TaskId,
-    /// The state in which it ended.
+    /// The terminal state of the failed task.
     pub state: TaskState,
-    /// The message of its last status.
+    /// The message in the task's last status update.
     pub message: String,
-    /// Its agent's host name.
+    /// The host name of the agent on which the task failed.
     pub host: String,
-    /// Its agent.
+    /// The id of the agent on which the failed task ran.
     pub agent_id: AgentId,
-    /// The version from which it was launched.
+    /// The version of the app from which the failed task was launched.
     pub version: Version,
     /// When it failed.
     pub at: Wall,
@@ -80,9 +80,9 @@ pub struct Failure {
 /// An app with tasks that are not launched yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QueueEntry {
-    /// The version from which they will be launched.
+    /// The version of the app from which the missing tasks will be launched.
     pub definition: Arc<Definition>,
-    /// How many tasks are missing.
+    /// How many of the app's tasks still have to be launched.
     pub count: usize,
     /// What is left of the backoff; zero if there is none.
     pub delay_left: Duration,
@@ -90,7 +90,7 @@ pub struct QueueEntry {
     pub explanation: Explanation,
 }
 
-/// Totals for metrics.
+/// The service scheduler's totals of apps, groups, deployments and tasks, for its metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
     /// The number of apps.
@@ -99,7 +99,7 @@ pub struct Statistics {
     pub groups: usize,
     /// The number of deployments that have not ended.
     pub deployments: usize,
-    /// The tasks of all apps.
+    /// The task counts, summed over all apps.
     pub tasks: Counts,
     /// The tasks that wait for an offer or for the end of a backoff.
     pub waiting: usize,

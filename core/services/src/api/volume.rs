@@ -16,9 +16,9 @@ use tepui_workload::{Agent, OfferedVolume};
 pub enum VolumeState {
     /// The volumes belong to an app.
     Attached,
-    /// The volumes' app was removed.
+    /// The app that owned the volumes was removed, but the volumes have not been deleted.
     Kept,
-    /// Other volumes have replaced these.
+    /// The app no longer uses these volumes, because other volumes were attached in their place.
     Replaced,
     /// The volumes were created empty, to be filled and then attached.
     Spare,
@@ -37,14 +37,17 @@ pub struct VolumeView {
     pub state: VolumeState,
     /// The agent that has the volumes.
     pub agent_id: AgentId,
-    /// The agent's description; `None` while a spare is being created.
+    /// The description of the agent that has the volumes; `None` while a spare volume is being
+    /// created.
     pub agent: Option<Arc<Agent>>,
-    /// The task that uses the volumes. It may still be stopping on volumes that were already
-    /// detached.
+    /// The task that uses the volumes. If the volumes were already detached, this may be a task
+    /// that is still stopping.
     pub task_id: Option<TaskId>,
-    /// The start and the end of the keep time; `None` for attached volumes.
+    /// For unattached volumes, the start and the end of the period for which they are retained;
+    /// `None` for attached volumes.
     pub kept: Option<(Wall, Wall)>,
-    /// Only [`Retention::Timed`] volumes are deleted at the end of `kept`.
+    /// Whether the volumes expire. Only with [`Retention::Timed`] are they deleted when the period
+    /// in `kept` is over.
     pub retention: Retention,
     /// Set if the volumes' agent is not in the cluster. Only known for volumes that an app needs.
     pub absence: Option<Absence>,
@@ -64,7 +67,7 @@ pub enum Retention {
     Unverified(Option<Wall>),
     /// The volumes may have been used after the backup. Their app waits until a user decides.
     Disputed,
-    /// The app continued without the volumes while their agent was absent.
+    /// The volumes' agent was absent, and the app continued without these volumes.
     Lost,
     /// The volumes were `Lost`, and their agent returned at this time.
     Returned(Wall),
@@ -75,7 +78,7 @@ pub enum Retention {
 pub struct StrayView {
     /// The key of the reservation.
     pub key: Arc<str>,
-    /// The app in the key. It may not exist.
+    /// The app that the reservation's key names. That app may not exist.
     pub app: PathId,
     /// The agent that has the volumes.
     pub agent: Arc<Agent>,
@@ -85,7 +88,8 @@ pub struct StrayView {
     pub volumes: Vec<OfferedVolume>,
     /// When the volumes were found.
     pub since: Wall,
-    /// Whether their app waits until a user decides about them.
+    /// Whether the app that these volumes belong to is waiting for a user to decide what to do with
+    /// them.
     pub is_disputed: bool,
 }
 
@@ -103,9 +107,9 @@ pub struct Absence {
 pub enum AbsenceKind {
     /// The agent does not respond.
     Unreachable,
-    /// An operator has marked it gone.
+    /// An operator has marked the agent as gone.
     Gone,
-    /// It was shut down, for example for a maintenance.
+    /// The agent was shut down, for example for maintenance.
     Removed,
 }
 
@@ -120,7 +124,7 @@ pub struct Deletion {
     pub agent_id: AgentId,
     /// The agent's host name; `None` for a spare that was not created yet.
     pub host: Option<String>,
-    /// Why they are deleted.
+    /// Why the volumes are deleted.
     pub cause: DeletionCause,
     /// When the deletion was decided.
     pub at: Wall,
@@ -131,7 +135,7 @@ pub struct Deletion {
 pub enum DeletionCause {
     /// A user requested the deletion.
     Wiped,
-    /// The keep time has ended.
+    /// The period for which the detached volume was to be retained is over.
     Expired,
     /// A user has removed the app, and the scheduler keeps no volumes.
     AppRemoved,
@@ -166,11 +170,11 @@ impl fmt::Display for DeletionCause {
 /// Something about an app's data that an operator must decide or repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataWarning {
-    /// The app. It may not exist.
+    /// The id of the app that the warning is about. An app with this id does not necessarily exist.
     pub app: PathId,
     /// Whether an instance is down because of the problem.
     pub is_critical: bool,
-    /// When the problem started.
+    /// When the problem with the app's data started.
     pub since: Wall,
     /// A description for users, with the host, the time, and the commands that help.
     pub text: String,

@@ -26,7 +26,8 @@ struct Stored {
     references: u32,
 }
 
-/// Most old versions are never read again, so a new leader decodes only those in use.
+/// An archived definition, either still encoded or decoded. A new leader decodes only the versions
+/// in use, because most old versions are never read again.
 #[derive(Clone, Debug)]
 enum Value {
     Encoded(Arc<[u8]>),
@@ -54,7 +55,7 @@ impl<'de> Deserialize<'de> for Value {
 }
 
 impl Archive {
-    /// The key of a definition's entry.
+    /// The storage key of the given version of an app's definition.
     pub fn key(id: &PathId, version: Version) -> String {
         format!("{DEFINITION}{id}@{}", version.0.0)
     }
@@ -105,7 +106,8 @@ impl Archive {
         versions.insert(version, stored);
     }
 
-    /// Returns a definition, and decodes it without caching if necessary.
+    /// Returns this version of an app's definition. If the definition is still stored in encoded
+    /// form, it is decoded, but the result is not cached.
     pub fn get(&self, id: &PathId, version: Version) -> Option<Arc<Definition>> {
         match &self.apps.get(id)?.get(&version)?.value {
             Value::Encoded(bytes) => wire::decode(bytes).ok(),
@@ -131,7 +133,8 @@ impl Archive {
         Ok(definition)
     }
 
-    /// Adds a reference.
+    /// Increments the reference count of this version of the app `id`, so that its definition stays
+    /// in the archive.
     pub fn retain(&mut self, id: &PathId, version: Version) {
         if let Some(stored) = self.stored(id, version) {
             stored.references += 1;

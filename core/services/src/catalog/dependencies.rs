@@ -26,7 +26,7 @@ struct Visit<'a> {
     path: &'a PathId,
     /// The direct dependencies of `path` that have yet to be ranked.
     unvisited: Vec<&'a PathId>,
-    /// The highest rank among its dependencies so far.
+    /// The highest rank among the dependencies of `path` that have been ranked so far.
     highest: u32,
 }
 
@@ -74,6 +74,8 @@ impl<'a> Graph<'a> {
             return stored.chain(changed).map(|app| &app.id).collect();
         };
         let groups = path.ancestors().filter_map(|group| {
+            // The proposal overrides the catalog. It has the value `None` for a group that it
+            // removes.
             let changed = self.proposal.groups.get(group).map(Option::as_ref);
             changed.unwrap_or_else(|| self.catalog.groups.get(group))
         });
@@ -101,7 +103,8 @@ impl<'a> Graph<'a> {
                 let Some(done) = stack.pop() else {
                     return Ok(outermost.highest);
                 };
-                // A group does not lengthen the chain.
+                // Only an app ranks higher than its dependencies. A group gets the highest rank
+                // among its dependencies.
                 let is_app = self.app(done.path).is_some();
                 let rank = if is_app {
                     done.highest + 1
@@ -114,7 +117,7 @@ impl<'a> Graph<'a> {
                 continue;
             };
             match self.ranks.get(path) {
-                // The path was ranked earlier.
+                // The path already has a rank from an earlier visit, so reuse that rank.
                 Some(Some(rank)) => top.highest = top.highest.max(*rank),
                 // The path is still being visited, so it depends on itself.
                 Some(None) => return Err(cycle(&stack, path)),

@@ -17,6 +17,8 @@ const PROBLEMS_MAX: usize = 1_000;
 /// The limit on the compiled size of the new patterns in one request. Compiling them blocks the
 /// leader.
 const PATTERN_BYTES_MAX: usize = 24 << 20;
+/// The `place` of an app or group whose problems are reported without a prefix in their JSON paths.
+const NO_PATH_PREFIX: &str = "";
 
 /// Returns the largest actual size of an app's volume with this index, if that is known.
 type Granted<'a> = &'a dyn Fn(&PathId, usize) -> Option<Scalar>;
@@ -27,7 +29,7 @@ pub struct Draft<'a> {
     pub(super) config: &'a Config,
     pub(super) version: Version,
     pub(super) apps: BTreeMap<PathId, Option<Wanted>>,
-    /// The dependencies of groups.
+    /// The dependencies of each group that this draft changes. `None` removes the group.
     pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
     /// The `enforceRole` values that the request sets for groups.
     pub(super) enforced: BTreeMap<PathId, bool>,
@@ -38,13 +40,15 @@ pub struct Draft<'a> {
     pub(super) keeps_roles: bool,
     granted: Granted<'a>,
     pattern_bytes: usize,
-    /// See [`Wanted::reclaimed`].
+    /// For each app that reverts to an earlier version, the service ports that were assigned to
+    /// that version. See [`Wanted::reclaimed`].
     reclaimed: BTreeMap<PathId, Vec<u16>>,
 }
 
 pub(super) struct Wanted {
     pub app: App,
-    /// Overrides [`Definition::restarted_at`].
+    /// If set, the value to use for the app's [`Definition::restarted_at`], which is the version of
+    /// its last restart.
     pub restarted_at: Option<Version>,
     /// The assigned service ports of the earlier version to which the app reverts.
     pub reclaimed: Vec<u16>,
@@ -80,7 +84,7 @@ impl<'a> Draft<'a> {
     /// Returns the app of an `earlier` version, for reverting to it. Service ports that it cannot
     /// get back are reset to 0. Also records which of its ports the scheduler had assigned, so that
     /// [`Self::put`] does not treat them as chosen by the user.
-    fn recall(&mut self, earlier: &Definition) -> App {
+    fn prepare_revert(&mut self, earlier: &Definition) -> App {
         let id = &earlier.app.id;
         self.reclaimed
             .insert(id.clone(), earlier.assigned_ports.clone());
@@ -89,15 +93,21 @@ impl<'a> Draft<'a> {
     }
 
     /// Converts an earlier version of a group into the update that restores it.
-    fn recall_group(&mut self, group: &Group) -> GroupUpdate {
-        let all = group.apps.iter().map(|app| self.recall(app));
+    fn prepare_group_revert(&mut self, group: &Group) -> GroupUpdate {
+        let all = group.apps.iter().map(|app| self.prepare_revert(app));
         let (pods, apps) = all.partition(|app| app.pod.is_some());
         GroupUpdate {
             id: group.id.clone(),
             apps: Some(apps),
             pods: Some(pods),
             enforce_role: None,
-            groups: Some(group.groups.iter().map(|g| self.recall_group(g)).collect()),
+            groups: Some(
+                group
+                    .groups
+                    .iter()
+                    .map(|g| self.prepare_group_revert(g))
+                    .collect(),
+            ),
             dependencies: Some(group.dependencies.clone()),
         }
     }
@@ -144,9 +154,10 @@ impl<'a> Draft<'a> {
         for problem in app.problems(before, self.config) {
             self.report(problem, place);
         }
-        // A revert may specify a smaller volume. That is allowed, and the volume keeps its size.
-        let is_recalled = self.reclaimed.contains_key(&app.id);
-        if !is_recalled
+        // Skip the check for shrinking volumes if the app is being reverted. A revert may specify a
+        // smaller volume, in which case the volume keeps its size.
+        let is_revert = self.reclaimed.contains_key(&app.id);
+        if !is_revert
             && let Some(before) = before
             && let Some(problem) = app.shrinkage(before, |index| (self.granted)(&app.id, index))
         {
@@ -159,6 +170,7 @@ impl<'a> Draft<'a> {
             reclaimed: self.reclaimed.remove(&id).unwrap_or_default(),
             place: place.into(),
         };
+        // `Some(Some(_))` means that the draft already creates or updates this app.
         if let Some(Some(_)) = self.apps.insert(id.clone(), Some(wanted)) {
             let message = format!("'{id}' occurs more than once");
             self.report(Problem::new("/id", message), place);
@@ -191,7 +203,7 @@ impl<'a> Draft<'a> {
                     .archive
                     .get(id, *version)
                     .ok_or_else(|| Error::NoAppVersion(id.clone(), *version))?;
-                Ok(self.recall(&earlier))
+                Ok(self.prepare_revert(&earlier))
             }
         };
         match result {
@@ -214,8 +226,8 @@ impl<'a> Draft<'a> {
     pub fn revive(&mut self, earlier: &Definition) {
         self.keeps_roles = true;
         if self.catalog.app(&earlier.app.id).is_none() {
-            let app = self.recall(earlier);
-            self.put(app, None, "");
+            let app = self.prepare_revert(earlier);
+            self.put(app, None, NO_PATH_PREFIX);
         }
     }
 
@@ -223,7 +235,7 @@ impl<'a> Draft<'a> {
     pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
         let app = &self.existing(id)?.app;
         if app.instances > 0 {
-            self.put(App::clone(app), Some(self.version), "");
+            self.put(App::clone(app), Some(self.version), NO_PATH_PREFIX);
         }
         Ok(())
     }
@@ -251,7 +263,7 @@ impl<'a> Draft<'a> {
             {
                 instances = rules.bounded(instances);
             }
-            self.put(scaled(&definition.app, instances), None, "");
+            self.put(scaled(&definition.app, instances), None, NO_PATH_PREFIX);
         }
         Ok(())
     }
@@ -264,6 +276,8 @@ impl<'a> Draft<'a> {
 
     /// Marks a group and all apps and groups below it for removal, except those that the draft
     /// already changes.
+    ///
+    /// In the draft's maps, the value `None` marks a removal.
     fn remove_group(&mut self, id: &PathId) {
         for (app, _) in id.within(&self.catalog.apps) {
             self.apps.entry(app.clone()).or_insert(None);
@@ -298,12 +312,14 @@ impl<'a> Draft<'a> {
             _ => {}
         }
         // The group is the whole request, so the JSON paths of its problems have no prefix.
-        self.put_group(group, "");
+        self.put_group(group, NO_PATH_PREFIX);
         Ok(())
     }
 
     /// Validates a group and adds it to the draft, with its apps, pods and subgroups. Each level of
     /// the recursion has a longer id, which limits its depth.
+    ///
+    /// Problems are collected under the JSON path `place`.
     fn put_group(&mut self, group: &GroupUpdate, place: &str) {
         let id = &group.id;
         // The API would read `/a/versions` as the versions of `/a`.
@@ -326,6 +342,7 @@ impl<'a> Draft<'a> {
             self.report(Problem::new("/dependencies", message), place);
         }
         let dependencies = Some(dependencies.into_iter().collect());
+        // `Some(Some(_))` means that the draft already creates or updates this group.
         if let Some(Some(_)) = self.groups.insert(id.clone(), dependencies) {
             let message = format!("'{id}' occurs more than once");
             self.report(Problem::new("/id", message), place);
@@ -367,7 +384,8 @@ impl<'a> Draft<'a> {
             let is_pod = stored.definition.app.pod.is_some();
             let list = if is_pod { &group.pods } else { &group.apps };
             if list.is_some() {
-                // A listed app is already in the draft, and stays as it is.
+                // Mark the app as removed, unless the request lists it. A listed app is already in
+                // the draft, and stays as it is.
                 self.apps.entry(app.clone()).or_insert(None);
             }
         }
@@ -383,8 +401,8 @@ impl<'a> Draft<'a> {
     /// Adds the changes that restore a group, with all its members, to an earlier version.
     pub fn revert_group(&mut self, id: &PathId, version: Version) -> Result<(), Error> {
         let earlier = self.catalog.group_at(id, version)?;
-        let update = self.recall_group(&earlier);
-        self.put_group(&update, "");
+        let update = self.prepare_group_revert(&earlier);
+        self.put_group(&update, NO_PATH_PREFIX);
         Ok(())
     }
 
@@ -397,12 +415,15 @@ impl<'a> Draft<'a> {
         groups: &[(PathId, Option<Vec<PathId>>)],
         enforced: &[(PathId, bool)],
     ) {
+        // The restored apps keep their earlier roles, regardless of what their groups enforce.
         self.keeps_roles = true;
         self.enforced.extend(enforced.iter().cloned());
         for difference in apps {
             if let Some(before) = &difference.before {
-                let app = self.recall(before);
-                self.put(app, Some(before.restarted_at), "");
+                // Restore the time of the last restart too, so that the rollback does not outdate
+                // the tasks of that version.
+                let app = self.prepare_revert(before);
+                self.put(app, Some(before.restarted_at), NO_PATH_PREFIX);
             } else {
                 self.apps.insert(difference.id.clone(), None);
             }
@@ -412,6 +433,8 @@ impl<'a> Draft<'a> {
         for (id, before) in groups.iter().rev() {
             let mut apps = id.within(&self.catalog.apps);
             let mut inner = id.within(&self.catalog.groups).skip(1);
+            // In the draft's maps, the value `None` marks a removal. So `Some(None)` from `get`
+            // means that the draft removes that member.
             let is_empty = apps.all(|(app, _)| matches!(self.apps.get(app), Some(None)))
                 && inner.all(|(group, _)| matches!(self.groups.get(group), Some(None)));
             let dependencies = match before {

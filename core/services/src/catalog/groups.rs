@@ -1,4 +1,5 @@
-//! Builds the tree of a group, in its current or an earlier version.
+//! Builds the tree of apps and subgroups below a group, for the group's current version or an
+//! earlier one.
 
 use super::Catalog;
 use crate::api::Error;

@@ -84,7 +84,8 @@ impl Draft<'_> {
                 catalog.ports.users(port) > own_uses
             })
         };
-        // Look at the other apps only if a port is in use elsewhere, which is rare.
+        // Look at the other apps only if a port is in use elsewhere, which is rare. The key is a
+        // service port, and whether it is UDP only.
         let mut owners: BTreeMap<(u16, bool), &App> = BTreeMap::new();
         if self.wanted().any(is_contested) {
             for definition in catalog.apps(&PathId::root()) {

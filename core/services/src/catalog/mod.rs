@@ -36,10 +36,10 @@ pub struct Catalog {
     apps: BTreeMap<PathId, Listed>,
     /// All groups, including the root and the parent of every app and group.
     groups: BTreeMap<PathId, GroupInfo>,
-    /// The last changes, oldest first.
+    /// The most recent changes of the catalog, oldest first.
     revisions: VecDeque<Revision>,
     ports: ServicePorts,
-    /// The sum of the maximum numbers of instances of all apps.
+    /// The total number of instances, with each app counted at the maximum that it can have.
     instances: usize,
     versions_max: usize,
     pub archive: Archive,
@@ -158,7 +158,8 @@ impl Catalog {
         apps.map(|(_, listed)| &listed.definition)
     }
 
-    /// See [`crate::Services::lasting_state`].
+    /// Formats the catalog's part of [`crate::Services::lasting_state`]: the number of instances,
+    /// the size of the archive, the service ports and the revisions.
     pub fn lasting_state(&self) -> String {
         let sizes = (self.instances, self.archive.bytes());
         format!("{sizes:?} {:?} {:?}", self.ports, self.revisions)
@@ -202,8 +203,8 @@ impl Catalog {
             let before = difference.before.as_ref().map(|before| before.version);
             revision.apps.push((difference.id.clone(), before));
         }
-        // Retain the old definitions first, because `set_app` may release their last other
-        // reference.
+        // Add archive references to the old definitions before calling `set_app`, which may release
+        // the only other reference to them.
         for (id, version) in revision.definitions() {
             self.archive.retain(id, version);
         }

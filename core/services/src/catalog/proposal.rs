@@ -23,11 +23,13 @@ const INSTANCE_BYTES: usize = 500;
 #[derive(Debug)]
 pub struct Proposal {
     pub version: Version,
-    /// See [`crate::Changed::hints`].
+    /// Warnings about things in the request that are valid, but probably unintended. See
+    /// [`crate::Changed::hints`].
     pub hints: Vec<crate::Hint>,
     /// The apps that differ, ordered by id.
     pub apps: Vec<AppDifference>,
-    /// The rank of each of `apps`, which is higher than the ranks of all apps that it depends on.
+    /// The dependency rank of each entry in `apps`. An app's rank is higher than the ranks of all
+    /// apps that it depends on.
     pub ranks: Vec<u32>,
     /// The earlier dependencies of the groups that differ; `None` for new groups.
     pub groups_before: Vec<(PathId, Option<Vec<PathId>>)>,
@@ -35,7 +37,8 @@ pub struct Proposal {
     pub enforced_before: Vec<(PathId, bool)>,
     /// The groups that differ, and all groups that get a new version because a member differs.
     pub(super) groups: BTreeMap<PathId, Option<GroupInfo>>,
-    /// Whether it changes the enforcement of a role, or gives an app a role that is not enforced.
+    /// Whether the proposal changes whether a group enforces its role, or gives an app a role that
+    /// its group does not enforce.
     pub chooses_roles: bool,
 }
 
@@ -124,6 +127,7 @@ impl Draft<'_> {
         while let Some(id) = parents.pop_last() {
             if !self.has_group(&id) {
                 parents.extend(id.parent());
+                // The new group has no dependencies.
                 self.groups.insert(id, Some(Vec::new()));
             }
         }
@@ -219,6 +223,7 @@ fn define(
     free: &mut impl Iterator<Item = u16>,
 ) -> Result<Arc<Definition>, Error> {
     let mut app = wanted.app;
+    // `reclaimed` has the assigned ports of the earlier version, if the change reverts to one.
     let assigned = ports::assign(&mut app, before.map(|b| &**b), &wanted.reclaimed, free);
     let Some(assigned_ports) = assigned else {
         let message = "All service ports are in use. Name a port, or widen the range with \
@@ -235,7 +240,8 @@ fn define(
         restarted_at: restarted_at.unwrap_or(version),
         assigned_ports,
     };
-    // A change that replaces no tasks continues the previous configuration.
+    // If the change replaces no tasks, it does not count as a configuration change, so the
+    // definition keeps its `last_config_change_at`.
     if let Some(before) = before
         && before.restarted_at == definition.restarted_at
         && before.app.same_tasks(&definition.app)

@@ -15,7 +15,8 @@ fn is_top_level(group: &PathId) -> bool {
 fn top_of(app: &PathId) -> Option<PathId> {
     let mut parts = app.parts();
     let top = parts.next()?;
-    // The last part is the app's own name, so there must be a second one.
+    // Require a second part in the id. The last part is the app's own name, so an app with only one
+    // part is in no top-level group.
     parts.next()?;
     PathId::parse(top).ok()
 }
@@ -59,9 +60,10 @@ impl Draft<'_> {
         let Some(role) = role.filter(|role| *role != self.config.role) else {
             return;
         };
-        // An app from before the enforcement keeps its role. Otherwise even scaling it would
-        // restart it.
+        // An app that existed before its group began to enforce a role keeps its own role.
+        // Otherwise any change, even scaling, would change the app's role and so restart it.
         let before = self.catalog.app(&app.id);
+        // `keeps_roles` is set when apps return to earlier versions, which keep their roles.
         let is_enforced = !self.keeps_roles && self.enforces_role(&top);
         if is_enforced && before.is_none_or(|before| before.app.has_group_role) {
             let given = app.role.replace(role.clone());
@@ -78,7 +80,8 @@ impl Draft<'_> {
     /// needs a special permission for that.
     pub(super) fn chooses_roles(&self, proposal: &Proposal) -> bool {
         let changes_group = proposal.groups.iter().any(|(id, info)| {
-            // A group that is removed can be created again, with the default.
+            // Treat a removed group as if it had the default setting, because it can be created
+            // again with that default.
             let by_default = self.config.new_groups_enforce_roles && is_top_level(id);
             let after = info.as_ref().map_or(by_default, |info| info.enforce_role);
             after != self.enforced_before(id)

@@ -16,12 +16,13 @@ pub struct Rollout {
     pub canaries: u32,
     /// The deployment is promoted automatically once all canaries have been ready for this long.
     pub auto_promote: Option<Duration>,
-    /// Overrides [`crate::Config::min_uptime`].
+    /// How long a task that replaces another one must run before it counts as ready. Overrides
+    /// [`crate::Config::min_uptime`] for this app.
     #[serde(default)]
     pub min_uptime: Option<Duration>,
 }
 
-/// How the number of instances follows the load.
+/// The autoscaling settings of an app, which adjust its number of instances to its load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Autoscale {
     /// The minimum number of instances. With 0, an app without requests scales to zero.
@@ -50,7 +51,8 @@ impl Autoscale {
         self.min.max(1)..=self.max
     }
 
-    /// Clamps `instances` to [`Self::awake`].
+    /// Clamps `instances` to the range that is allowed while the app is not sleeping; see
+    /// [`Self::awake`].
     #[must_use]
     pub fn bounded(&self, instances: u32) -> u32 {
         instances.min(self.max).max(*self.awake().start())

@@ -17,13 +17,15 @@ use tepui_workload::{
     ResourceLimits, Secrets, VolumeSource,
 };
 
-/// With the value `true`, a task of the app starts only after the previous one has ended.
+/// If an app has this label with the value `true`, its new task starts only after its previous task
+/// has stopped.
 pub const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
 
 /// With the value `true`, the app is restarted when one of its secrets gets a new value.
 pub const SECRET_RESTART_LABEL: &str = "TEPUI_RESTART_ON_SECRET_CHANGE";
 
-/// Longer names and values of labels are left out of the environment, as in Marathon.
+/// The maximum length of a label's name or value in a task's environment. Longer labels are left
+/// out, as in Marathon.
 pub(crate) const LABEL_BYTES_MAX: usize = 512;
 
 /// An app. Changing any field from `id` to `every_agent` replaces its tasks, and so does changing
@@ -32,7 +34,7 @@ pub(crate) const LABEL_BYTES_MAX: usize = 512;
 pub struct App {
     /// The id.
     pub id: PathId,
-    /// A line for `/bin/sh -c`.
+    /// The command line that the app's tasks run with `/bin/sh -c`.
     pub cmd: Option<String>,
     /// A program and its arguments, or the arguments of the image's entry point. Cannot be combined
     /// with `cmd`.
@@ -47,7 +49,7 @@ pub struct App {
     pub mem: Scalar,
     /// The disk space of each sandbox, in MiB.
     pub disk: Scalar,
-    /// The GPUs of each task.
+    /// The number of GPUs that each task requests.
     pub gpus: u32,
     /// The path of a custom executor; empty or `//cmd` for the agent's own.
     pub executor: String,
@@ -84,8 +86,8 @@ pub struct App {
     pub labels: BTreeMap<String, String>,
     /// The delay after failures.
     pub backoff: Backoff,
-    /// The limits for rolling updates. For an app with persistent volumes, callers default to
-    /// [`UpgradeStrategy::RESIDENT`].
+    /// The limits on the number of tasks during a rolling update. If an app with persistent volumes
+    /// specifies none, the code that builds the app should use [`UpgradeStrategy::RESIDENT`].
     pub upgrade: UpgradeStrategy,
     /// Which tasks are killed first.
     pub kill_selection: KillSelection,
@@ -103,7 +105,7 @@ pub struct App {
     /// The secrets that tasks receive. Tasks are launched only while all of them exist.
     #[serde(default)]
     pub secrets: Secrets,
-    /// The deadline and the canaries of its deployments.
+    /// The deadline and the canary settings for this app's deployments.
     #[serde(default)]
     pub rollout: Rollout,
     /// The autoscaling rules. If set, `instances` is only the initial number, or 0 for a suspended
@@ -219,7 +221,7 @@ impl App {
         }
     }
 
-    /// The service port of each port.
+    /// For each of the app's ports, in order, the number of its service port.
     pub fn service_ports(&self) -> impl Iterator<Item = u16> + use<'_> {
         self.ports.iter().map(|port| port.service_port)
     }
@@ -288,7 +290,8 @@ impl App {
         }
     }
 
-    /// The path of the custom executor.
+    /// Returns the path of the app's custom executor, or `None` if the app uses the default command
+    /// executor.
     pub(crate) fn custom_executor(&self) -> Option<&str> {
         match self.executor.as_str() {
             "" | "//cmd" => None,
@@ -298,7 +301,8 @@ impl App {
 
     /// Converts equivalent definitions to one canonical form, so that they compare as equal.
     pub(crate) fn normalise(&mut self) {
-        // Web forms send empty strings for fields that were not filled in.
+        // Treat empty strings as missing values, because web forms send them for fields that were
+        // not filled in.
         self.user.take_if(|user| user.is_empty());
         for port in &mut self.ports {
             port.name.take_if(|name| name.is_empty());

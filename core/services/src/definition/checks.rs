@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 /// How a task's health is checked, and by which component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthProtocol {
-    /// The leader sends an HTTP request. Passes with a status from 200 to 399.
+    /// The leading scheduler instance sends an HTTP request to the task. The check passes if the
+    /// status is from 200 to 399.
     Http,
     /// Like `Http`, over TLS.
     Https,
@@ -32,7 +33,7 @@ impl HealthProtocol {
         !matches!(self, Self::Http | Self::Https | Self::Tcp)
     }
 
-    /// Whether the check has a path.
+    /// Whether checks with this protocol use an HTTP path.
     #[must_use]
     pub const fn has_path(self) -> bool {
         !matches!(self, Self::Tcp | Self::MesosTcp | Self::Command)
@@ -46,10 +47,10 @@ pub struct HealthCheck {
     pub protocol: HealthProtocol,
     /// The HTTP path. Normalised to `/` if missing, and to `None` for protocols without a path.
     pub path: Option<String>,
-    /// The shell line of a `Command` check.
+    /// The command line that a `Command` check runs in a shell.
     pub command: Option<String>,
-    /// The index among the app's ports. Normalised to 0 if `port` is missing too, and the app has a
-    /// port.
+    /// The index of the port to check, in the app's list of ports. Normalised to 0 if neither this
+    /// field nor `port` is set and the app has a port.
     pub port_index: Option<u32>,
     /// A fixed port, in place of `port_index`.
     pub port: Option<u16>,
@@ -57,11 +58,12 @@ pub struct HealthCheck {
     pub grace_period: Duration,
     /// The time between two checks.
     pub interval: Duration,
-    /// A check fails if it takes longer.
+    /// How long a single check may take before it counts as failed.
     pub timeout: Duration,
     /// The task is killed after this many failures in a row; never if 0.
     pub max_consecutive_failures: u32,
-    /// The wait before an agent's first check.
+    /// If an agent runs this check: how long the agent waits before it runs the check for the first
+    /// time.
     pub delay: Duration,
     /// Whether a status from 100 to 199 is neither a success nor a failure.
     pub ignore_http_1xx: bool,
@@ -131,15 +133,15 @@ pub struct ReadinessCheck {
     pub name: String,
     /// Whether to use HTTPS instead of HTTP.
     pub https: bool,
-    /// The path.
+    /// The URL path that the readiness check requests.
     pub path: String,
     /// The name of one of the app's ports.
     pub port_name: String,
     /// The time between two checks.
     pub interval: Duration,
-    /// A check fails if it takes longer.
+    /// A readiness check fails if it takes longer than this.
     pub timeout: Duration,
-    /// The status codes that pass.
+    /// The HTTP status codes with which the check passes.
     pub statuses: Vec<u16>,
     /// Whether the last response is kept for display.
     pub preserve_last_response: bool,

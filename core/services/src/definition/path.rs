@@ -25,7 +25,7 @@ pub enum PathError {
          digits, with hyphens or dots between them"
     )]
     Segment,
-    /// There are more `..` than parents.
+    /// The path has so many `..` segments that it leads above the root group.
     #[error("must not lead out of the root group")]
     AboveRoot,
     /// Longer than [`PATH_BYTES_MAX`].
@@ -83,7 +83,8 @@ impl PathId {
         PathId::of_volume(task_id.as_str())
     }
 
-    /// The app of the volumes with this key, which has the form of a task's id.
+    /// Extracts the id of the owning app from a volume's key. The key has the same form as a task
+    /// id, such as `shop_db.UUID`.
     #[must_use]
     pub fn of_volume(key: &str) -> Option<PathId> {
         let (name, _) = key.rsplit_once('.')?;

@@ -13,11 +13,12 @@ use tepui_workload::{
     Volume, VolumeSource,
 };
 
-/// What a pod has beyond its [`App`].
+/// The settings that a pod has in addition to those of its [`App`].
 ///
-/// The app's `ports` and `health_checks` are those of all containers, in their order, and its
-/// `container` has the persistent volumes under their names. Its `user`, `env`, `labels` and
-/// `secrets` apply to all containers. The scheduler sets its resources to the sums.
+/// The app's `ports` and `health_checks` list those of all containers, in container order. The
+/// app's `container` holds the pod's persistent volumes under their names. The app's `user`, `env`,
+/// `labels` and `secrets` apply to all containers. The scheduler sets the app's resources to the
+/// totals of the pod.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Pod {
     /// The pod's containers; at least one.
@@ -80,7 +81,7 @@ pub struct PodVolume {
 pub enum PodVolumeSource {
     /// A directory that is empty when an instance starts.
     Ephemeral,
-    /// An absolute path of the host.
+    /// The file or directory at this absolute path on the host.
     Host(String),
     /// The secret with this alias, as a file.
     Secret(String),
@@ -88,7 +89,7 @@ pub enum PodVolumeSource {
     Persistent,
 }
 
-/// A volume in one container.
+/// A mount of one of the pod's volumes in one of its containers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodMount {
     /// The name of a [`PodVolume`].
@@ -280,7 +281,8 @@ impl App {
                 PodVolumeSource::Secret(alias) => {
                     secrets.files.push((mount.path.clone(), alias.clone()));
                 }
-                // These volumes are directories of the executor, which the caller adds.
+                // Skip these volumes: they are directories that belong to the pod's executor, and
+                // the caller mounts them.
                 PodVolumeSource::Ephemeral | PodVolumeSource::Persistent => {}
             }
         }

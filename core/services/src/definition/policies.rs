@@ -20,20 +20,21 @@ impl UpgradeStrategy {
         maximum_over_capacity: Ratio::ONE,
     };
 
-    /// The default of apps with persistent volumes.
+    /// The default upgrade strategy for apps with persistent volumes.
     pub const RESIDENT: UpgradeStrategy = UpgradeStrategy {
         minimum_health_capacity: Ratio::percent(50),
         maximum_over_capacity: Ratio::ZERO,
     };
 
-    /// How many of `instances` stay healthy.
+    /// How many of an app's `instances` must stay healthy during a rolling update.
     #[must_use]
     pub fn min_healthy(self, instances: usize) -> usize {
         self.minimum_health_capacity.ceil(instances as u64) as usize
     }
 
-    /// How many tasks may exist at once. If this is not more than [`Self::min_healthy`], a rolling
-    /// update needs one more.
+    /// The maximum number of tasks that an app with this many instances may have at once. If that
+    /// number does not exceed [`Self::min_healthy`], a rolling update needs one task beyond it to
+    /// make progress.
     #[must_use]
     pub fn capacity(self, instances: usize) -> usize {
         instances + self.maximum_over_capacity.floor(instances as u64) as usize
@@ -52,7 +53,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Marathon's values.
+    /// The default launch backoff, with the same values as in Marathon.
     pub const DEFAULT: Backoff = Backoff {
         first: Duration::from_secs(1),
         factor: Ratio::percent(115),
@@ -73,29 +74,31 @@ impl Backoff {
 /// Which task is killed if several are equally useful.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KillSelection {
-    /// The one that was launched last.
+    /// Kill the task that was launched last.
     #[default]
     YoungestFirst,
-    /// The one that was launched first.
+    /// The task that was launched earliest is killed first.
     OldestFirst,
 }
 
 /// What happens to a task whose agent is unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnreachableStrategy {
-    /// The task is never replaced. This is the default for apps with persistent volumes.
+    /// A task on an unreachable agent is never replaced. This is the default for apps with
+    /// persistent volumes.
     Disabled,
     /// The task is replaced after a timeout.
     Enabled {
-        /// After this time a replacement is started.
+        /// How long the task may be unreachable before the scheduler starts a replacement.
         inactive_after: Duration,
-        /// After this time the task is forgotten, and killed if it returns.
+        /// Once the task has been unreachable for this long, the scheduler forgets it, and kills it
+        /// if it returns.
         expunge_after: Duration,
     },
 }
 
 impl UnreachableStrategy {
-    /// Replaces the task at once.
+    /// The default strategy, which replaces a task as soon as it becomes unreachable.
     pub const DEFAULT: UnreachableStrategy = UnreachableStrategy::Enabled {
         inactive_after: Duration::ZERO,
         expunge_after: Duration::ZERO,

@@ -1,4 +1,5 @@
-//! Decimal factors.
+//! `Ratio`: a non-negative factor in decimal fixed point, which avoids the rounding errors of
+//! binary floating point.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +30,7 @@ impl Ratio {
         valid.then_some(Ratio((value * UNIT as f64 + 0.5) as u64))
     }
 
-    /// The nearest floating-point number.
+    /// Converts the ratio to the nearest `f64`.
     #[must_use]
     pub fn to_f64(self) -> f64 {
         self.0 as f64 / UNIT as f64

@@ -34,18 +34,19 @@ impl fmt::Display for Version {
 /// One stored version of an app. It is normalised, and its service ports are assigned.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Definition {
-    /// The app.
+    /// The app's definition in this version.
     pub app: Arc<App>,
     /// When this version was accepted.
     pub version: Version,
-    /// The last change of `instances`, or the last change that replaced tasks.
+    /// The version of the most recent change that either modified `instances` or replaced tasks.
     pub last_scaling_at: Version,
-    /// The last change that replaced tasks.
+    /// The version of the last change to the app that required its tasks to be replaced.
     pub last_config_change_at: Version,
-    /// The last restart. Tasks of earlier versions are outdated, even if their definition is the
-    /// same.
+    /// The version at which the app was last restarted. Tasks of earlier versions are outdated,
+    /// even if their definition is the same.
     pub restarted_at: Version,
-    /// The service ports that were requested as 0. They are never required as host ports.
+    /// The service ports that the scheduler has chosen because the definition requested port 0.
+    /// They are never required as host ports.
     pub assigned_ports: Vec<u16>,
 }
 
@@ -58,7 +59,7 @@ impl Definition {
     }
 }
 
-/// A group without its members.
+/// The settings and the version of an app group, without the apps and subgroups that it contains.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupInfo {
     /// Apps and groups that are deployed before everything in this group.
@@ -73,13 +74,14 @@ pub struct GroupInfo {
 /// A group with everything in it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
-    /// The id.
+    /// The group's id.
     pub id: PathId,
     /// Apps and groups that are deployed before everything in this group.
     pub dependencies: Vec<PathId>,
     /// The last change of the group or of anything in it.
     pub version: Version,
-    /// Whether new apps in this top-level group must have the role with its name.
+    /// Whether new apps in this top-level group must use the role that has the same name as the
+    /// group.
     pub enforce_role: bool,
     /// The apps and pods directly in the group, ordered by id.
     pub apps: Vec<Arc<Definition>>,

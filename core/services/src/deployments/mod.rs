@@ -25,7 +25,8 @@ type EnforcedBefore = Vec<(PathId, bool)>;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Deployments {
     running: BTreeMap<DeploymentId, Running>,
-    /// Each app's deployment, and whether it replaces the app's tasks.
+    /// For each app that a deployment locks: the id of that deployment, and whether the deployment
+    /// replaces the app's tasks.
     locks: BTreeMap<PathId, (DeploymentId, bool)>,
 }
 
@@ -189,6 +190,7 @@ impl Deployments {
         archive: &mut Archive,
     ) {
         for action in plan.steps.iter().flatten() {
+            // A lock names its deployment, and says whether that restarts the app.
             let lock = (plan.id.clone(), action.kind == ActionKind::Restart);
             self.locks.insert(action.app.clone(), lock);
         }
@@ -302,7 +304,7 @@ impl Deployments {
         archive: &mut Archive,
         writes: &mut Writes,
     ) -> Option<Running> {
-        // Resetting the rollout state deletes its stored entry.
+        // Reset the rollout state to its default, because that also deletes its stored entry.
         self.set_rollout_state(id, RolloutState::default(), writes);
         let running = self.running.remove(id)?;
         for app in &running.plan.apps {

@@ -32,7 +32,8 @@ pub fn plan(
         if before.is_none() {
             starts.push(action(ActionKind::Start));
         }
-        // A version that starts a new configuration replaces the app's tasks.
+        // The app's tasks must be replaced if the app already existed and this version is the one
+        // that changed its configuration.
         let has_changed = before.is_some() && after.last_config_change_at == after.version;
         let kind = if (has_changed || is_restarting(id)) && after.app.instances > 0 {
             ActionKind::Restart

@@ -24,7 +24,7 @@ enum Owner {
     Group(PathId),
     /// The deployment with this id.
     Deployment(String),
-    /// The entry affects all apps.
+    /// The stored entry belongs to the scheduler as a whole, and affects all apps.
     Scheduler,
     /// The entry does not affect tasks, and is never exported.
     NotExported,
@@ -66,10 +66,10 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
     owner.ok_or_else(|| corrupt(name))
 }
 
-/// The result of [`select`].
+/// The stored entries that [`select`] chose for an export, and what it left out.
 #[derive(Debug, Default)]
 pub struct Selected {
-    /// The entries that remain.
+    /// The stored entries that were selected for the export.
     pub entries: Entries,
     /// Whether any app was left out.
     pub has_hidden_apps: bool,
@@ -118,7 +118,8 @@ pub fn select(entries: &Entries, keeps: &dyn Fn(&PathId) -> bool) -> Result<Sele
             selected.entries.insert(name, Arc::clone(value));
         }
     }
-    // These two entries cover all apps, so remove what they say about the other ones.
+    // The entries `ROLES` and `MISSING` cover all apps, so remove from them the data of the apps
+    // that were not selected.
     if let Some(value) = selected.entries.get_mut(keys::ROLES) {
         let mut roles: BTreeMap<Role, bool> = wire::decode(value)?;
         roles.retain(|role, _| {
@@ -214,7 +215,8 @@ pub fn stored_moves<'a>(entry: impl Fn(&str) -> Option<&'a [u8]>, term: u64) -> 
     }
 }
 
-/// The keys that were stored with [`crate::Request::StoreMissingVolumes`].
+/// Returns the keys of the volumes whose data is missing, as stored by
+/// [`crate::Request::StoreMissingVolumes`].
 ///
 /// # Errors
 /// If the entry is invalid.

@@ -11,15 +11,16 @@ use serde::Serialize;
 use tepui_core::wire;
 use tepui_workload::{Container, Network, Port, VolumeSource};
 
-/// The labels that the scheduler reads.
+/// The labels that an export includes, because the scheduler reads them.
 const LABELS_KEPT: [&str; 3] = [
     SINGLE_INSTANCE_LABEL,
     SECRET_RESTART_LABEL,
     "HAPROXY_DEPLOYMENT_GROUP",
 ];
 
-/// The values that [`App::take_program`] removed and whose change would replace tasks. They can
-/// only be compared.
+/// The encoded values that [`App::take_program`] removed from an app, limited to those whose change
+/// would replace the app's tasks. They cannot be read back, only compared with those of another
+/// definition.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Program(Vec<u8>);
 

@@ -41,7 +41,8 @@ impl Services {
             };
             let id = app.id.clone();
             affected.push(Affected::App { id, outlines });
-            // The cancelled deployment may also contain apps of other teams.
+            // If the change cancels a running deployment, all apps of that deployment are affected
+            // too. They may belong to other teams.
             if cancels
                 && let Some(running) = self.deployments.locking(&app.id)
                 && cancelled.insert(&running.plan.id)

@@ -44,7 +44,8 @@ impl Services {
         {
             return false;
         }
-        // Suspending an app does not approve its rolling update.
+        // Suspending an app (scaling it to 0) does not approve its rolling update. So check whether
+        // this change continues an update that is still unapproved.
         let unapproved = self.services.get(&app.id).and_then(Service::unapproved);
         let continues =
             unapproved.is_some_and(|record| record.config == after.last_config_change_at);
@@ -112,6 +113,7 @@ impl Services {
         let after = app.after.as_ref()?;
         let approved = self.fallback_version(app, rollout_state, now)?;
         // A rollback needs no approval, and neither does a version with the approved tasks.
+        // `adopts` is true if the tasks of `approved` can keep running under the new version.
         if rollout_state.is_rollback || after.adopts(&approved) {
             return None;
         }
@@ -138,8 +140,9 @@ impl Services {
             let (Some(before), Some(after)) = (&app.before, &app.after) else {
                 continue;
             };
-            // A different version is a new decision by the user, and a suspended app launches
-            // nothing. Neither inherits any state.
+            // Do not carry over the paused or promoted state if the change has a definition that
+            // replaces tasks, because that is a new decision by the user. Also skip a suspended
+            // app, which launches nothing.
             if after.app.instances == 0 || !after.app.same_tasks(&before.app) {
                 continue;
             }

@@ -65,7 +65,8 @@ impl Services {
             .iter()
             .filter(|a| a.kind != ActionKind::Start)
         {
-            // The app is locked, so the catalog has the version of this deployment.
+            // Activate the app's version from the catalog. That is this deployment's version,
+            // because the deployment locks the app against other changes.
             let wanted = self.catalog.app(&action.app).cloned();
             self.touch_service(&action.app, turn, |service, cx| {
                 service.activate(wanted, Some(action.kind), cx);
@@ -140,10 +141,12 @@ impl Services {
             self.touch_service(&app.id, turn, |service, cx| {
                 service.set_failed_deployment(failed_deployment.clone(), cx);
                 if is_taken_over {
+                    // Only clear the action, because the successor continues the work.
                     return service.hand_over();
                 }
                 service.end_action(cx);
-                // The app's step had not started, so activate its new version without an action.
+                // If the deployment never reached this app's step, the app's new version is not
+                // active yet. Activate it without starting an action.
                 if service.active() != app.after.as_ref() {
                     service.activate(app.after.clone(), None, cx);
                 }

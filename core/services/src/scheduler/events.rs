@@ -18,8 +18,9 @@ use tepui_core::scheduler::Event;
 const RECONCILIATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a task's timeout is postponed while reconciliation is in progress.
 const POSTPONED: Duration = Duration::from_secs(1);
-/// How soon the master should repeat an inverse offer. The master does not report a cancelled
-/// maintenance: it only stops sending them.
+/// How soon the scheduler asks the master to repeat an inverse offer. The repetition is needed
+/// because the master does not report a cancelled maintenance: it only stops sending inverse offers
+/// for it.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(10);
 const STAY_AFTER: Duration = Duration::from_secs(60);
 /// How often to look for unowned reservations. Agents that were absent during one sweep are covered
@@ -27,7 +28,7 @@ const STAY_AFTER: Duration = Duration::from_secs(60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Services {
-    /// Dispatches one event from the master.
+    /// Passes one event from the master to the handler for its type.
     pub(super) fn handle_event(&mut self, event: &Event, turn: &mut Turn<'_>) {
         match event {
             Event::Subscribed {
@@ -38,8 +39,8 @@ impl Services {
                 self.shared.is_reconciled = false;
                 let end = turn.now.mono + RECONCILIATION_TIMEOUT;
                 self.shared.timers.set(Timer::Reconciliation, end);
-                // The subscription has only the scheduler's own role, so send the groups' roles
-                // again.
+                // A new subscription includes only the scheduler's own role, so tell the master
+                // about the roles of the app groups again.
                 self.roles.announce();
                 self.forget_sent_deletions();
                 // Look for leftover reservations, if the scheduler's roles can have any.
@@ -145,7 +146,8 @@ impl Services {
         if Hosts::is_probe(task_id) {
             return self.on_host_answer(status, turn);
         }
-        // After a rescue of the masters, an unknown task may be on a volume that the backup lacks.
+        // Extend the search for volumes, if one is in progress. After the masters were rescued from
+        // a backup, this unknown task may be using a volume that the backup does not list.
         self.extend_search(turn.now);
         if status.state.is_terminal() {
             turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
@@ -213,7 +215,8 @@ impl Services {
         can_leave
     }
 
-    /// Dispatches a timer that is due.
+    /// Passes an expired timer to the handler for its kind. Task timers are postponed until
+    /// reconciliation is complete.
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
         if matches!(timer, Timer::Task(_)) && !self.shared.is_reconciled {
             // The task may already have reached the awaited state. Wait for reconciliation to
@@ -239,14 +242,17 @@ impl Services {
                 self.touch_service(&id, turn, |service, _| service.wake());
             }
             Timer::Rollout(id) => {
-                // Converging the app evaluates its deadline and its promotion.
+                // The closure is empty because `touch_service` converges the app anyway, which
+                // checks whether its rollout is overdue or due for promotion.
                 self.touch_service(&id, turn, |_, _| ());
             }
             Timer::Moves(id) => {
                 self.touch_service(&id, turn, Service::expire_moves);
             }
+            // The keep time of an unattached volume has passed.
             Timer::Kept(key) => self.expire(&key, turn),
             Timer::Hosts => self.probe_hosts(turn),
+            // The record of a deletion, or of a volume that never appeared, has expired.
             Timer::Forget(key) => self.forget_volume(&key, turn),
             Timer::Search => self.on_search_timer(turn),
             Timer::Vacancies(id) => {
@@ -260,6 +266,7 @@ impl Services {
                     self.abandon(&id, &key, turn);
                 }
             }
+            // The master no longer announces maintenance of this agent, so its tasks stay.
             Timer::Stay(agent_id) => {
                 self.evacuate(&agent_id, false, turn);
             }

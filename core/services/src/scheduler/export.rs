@@ -1,4 +1,4 @@
-//! The scheduler's part in an [export](crate::export).
+//! The code with which this scheduler contributes its data to an [export](crate::export).
 
 use super::{Services, Turn};
 use crate::catalog::Archive;
@@ -31,14 +31,14 @@ impl Services {
         };
         let mut all = Services::restore(config, now, 1, Rng::from_seed(0, "reader"), entries)?;
         // A leader does this in its first step. Without it, no rolling update would appear paused
-        // or held.
+        // or waiting for approval.
         for id in Vec::from_iter(all.services.keys().cloned()) {
             all.load_rollout_plan(&id, now);
         }
         Ok(all)
     }
 
-    /// The settings.
+    /// The scheduler's configuration.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.shared.config
@@ -76,8 +76,8 @@ impl Services {
         ))
     }
 
-    /// The tasks that a user has requested to move. Moves are leases, and a new leader does not
-    /// continue them.
+    /// The tasks that a user has requested to move to another agent. A move expires unless it is
+    /// renewed, and a new leader does not continue it.
     #[must_use]
     pub fn moving_tasks(&self) -> BTreeSet<TaskId> {
         let all = self.services.values().flat_map(Service::moving_tasks);

@@ -118,8 +118,9 @@ fn wanted_is_deployed(state: &Services) -> Result<(), String> {
 /// Checks that all tasks of removed apps are being killed.
 fn tasks_have_owners(state: &Services) -> Result<(), String> {
     for (id, service) in &state.services {
-        // The tasks of a large app are killed over several steps, and the app stays touched until
-        // then.
+        // Skip apps that still exist. Also skip a removed app that is still in `touched`: the tasks
+        // of a large app are killed over several steps, and the app stays in that set until the
+        // last one.
         if state.catalog.app(id).is_some() || state.touched.contains(id) {
             continue;
         }
@@ -149,8 +150,8 @@ fn kills_are_sent(state: &Services) -> Result<(), String> {
 }
 
 /// Checks that the archive's reference counts match the actual references. The archive stores each
-/// version of an app for as long as the catalog, a deployment, a task or a kept volume refers to
-/// it.
+/// version of an app for as long as the catalog, a deployment, a task or an unattached ("kept")
+/// volume refers to it.
 fn versions_are_kept(state: &Services) -> Result<(), String> {
     let mut needed: BTreeMap<_, u32> = BTreeMap::new();
     let services = state.services.iter();

@@ -21,7 +21,8 @@ impl Services {
             parts.insert(format!("the deployment {}", running.plan.id), text);
         }
         for (id, service) in &self.services {
-            // A new leader creates an empty service for each removed app of a current step.
+            // Skip the empty services that a new leader creates for apps which a current deployment
+            // step removes.
             if service.active().is_some() || self.catalog.app(id).is_some() {
                 parts.insert(format!("the app {id}"), service.lasting_state());
             }

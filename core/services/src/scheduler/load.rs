@@ -1,4 +1,4 @@
-//! Passes measurements and moves to their apps.
+//! Forwards load measurements, and requests to move tasks, to the apps that they concern.
 
 use super::{Services, Turn};
 use crate::api::{Error, Task, Traffic};
@@ -56,8 +56,9 @@ impl Services {
         }
     }
 
-    /// Handles [`crate::Request::Move`]: starts moving each task to the given agent, or to any
-    /// other one. Skips unknown tasks, and rejects the whole request if any other task cannot move.
+    /// Handles [`crate::Request::Move`]: starts moving each task to the given agent or, if none is
+    /// given, to any other agent. Skips unknown tasks, and rejects the whole request if a known
+    /// task cannot move.
     pub(super) fn start_moves(
         &mut self,
         mut moves: Vec<(TaskId, Option<AgentId>)>,

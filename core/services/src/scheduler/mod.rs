@@ -51,7 +51,8 @@ const TASKS_PER_STEP_MAX: usize = 5_000;
 /// How many timers one step handles.
 const TIMERS_PER_STEP_MAX: usize = 10_000;
 
-/// The scheduler of services.
+/// The scheduler for long-running apps, and all its state: the catalog of definitions, the
+/// deployments, and each app's tasks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Services {
     catalog: Catalog,
@@ -173,10 +174,13 @@ impl Services {
             };
             let Some(id) = id else { break };
             self.load_rollout_plan(&id, turn.now);
+            // Decide whether the app must launch nothing because the state of its volumes is
+            // unclear.
             self.update_data_hold(&id);
             let is_finished = self.with_service(&id, turn, Service::converge) == Some(true);
             if self.budget == 0 {
-                // The app may have more to do, so it continues in the next step.
+                // The work budget of this step is used up. The app may have more to do, so queue it
+                // for the next step.
                 self.touched.insert(id);
                 break;
             }
@@ -185,6 +189,7 @@ impl Services {
             } else {
                 self.evaluate_rollout(&id, turn);
             }
+            // If the app waits for volumes, query the master about their agents.
             self.watch_hosts_of(&id, turn.now);
             self.remove_if_terminated(&id, turn);
         }
@@ -205,6 +210,7 @@ impl Services {
             return;
         }
         self.delete_attached_volumes(id, turn);
+        // Drop the stored permissions of the callers who changed the app.
         self.forget_authors(id, turn);
         if let Some(service) = self.services.remove(id) {
             service.terminate(&mut Context {
@@ -224,26 +230,32 @@ impl Services {
         // A reservation may have become idle.
         self.converge(turn);
         let queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
+        // Record whether there are unattached ("kept") volumes that may be deleted to free disk
+        // space. Then create the spares: empty volumes that users have requested ahead of time.
         self.shared.has_kept_volumes = self.may_reclaim();
         self.create_spares(turn.now);
         for id in &queue {
             if self.budget == 0 {
                 break;
             }
+            // An app is refilling if it replaces lost tasks from its previous version, while its
+            // rolling update waits for approval.
             let is_refilling = self
                 .services
                 .get(id)
                 .and_then(Service::refill_version)
                 .is_some();
             if self.place(id, offers, turn) && is_refilling {
-                // The offers went to the previous version. If that keeps crashing, it would take
-                // the next offers too, so give the canaries a turn now.
+                // The offers went to tasks of the app's previous version. If that version keeps
+                // crashing, it would take the next offers too, so try to place the canaries now.
                 self.converge(turn);
                 self.place(id, offers, turn);
             }
         }
+        // Delete unattached volumes early if a waiting app needs their disk space.
         self.reclaim(&queue, turn);
-        // The budget ran out, so request new offers for the apps that had no turn.
+        // This step has reached its limit on launches and kills, so request new offers for the apps
+        // that were not handled yet.
         if self.budget == 0 {
             self.shared.pool.wake();
         }
@@ -294,6 +306,7 @@ impl Replicated for Services {
                 }
             }
         }
+        // Load the unattached ("kept") volumes, and then the other records about volumes.
         let kept = data::restore_kept(now, entries, &mut catalog.archive, &mut shared)?;
         let data = data::Records::restore(now, entries, &kept, &mut shared)?;
         let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
@@ -313,9 +326,12 @@ impl Replicated for Services {
         })
     }
 
-    /// Handles one event from the master, and then finishes the step with any offers in it.
+    /// Handles one event from the master, and then finishes the step. If the event contains offers,
+    /// they are used while the step is finished.
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Writes) {
         let turn = &mut Turn { now, step };
+        // If the masters were just restored from a backup, mark the records of volumes as
+        // unverified.
         self.notice_rescue(turn);
         self.shared.pool.on_event(now, event);
         self.shared.kills.on_event(event);

@@ -1,4 +1,4 @@
-//! Describes apps for [predictions](crate::placement).
+//! Describes the scheduler's apps in the form that [placement predictions](crate::placement) need.
 
 use super::Services;
 use crate::api::{ActionKind, AppDifference, Changed, Deployment, Error};
@@ -17,38 +17,43 @@ impl Services {
     /// its latest version, as if its step in a running deployment had started. If its rolling
     /// update waits for a user, returns [`Services::placement_until_approval`] instead.
     pub fn placement(&self, id: &PathId) -> Option<AppPlacement> {
-        if let Some(held) = self.placement_until_approval(id) {
-            return Some(held);
+        if let Some(until_approval) = self.placement_until_approval(id) {
+            return Some(until_approval);
         }
         let latest = Arc::clone(self.catalog.app(id)?);
         let service = self.services.get(id)?;
         let is_restart = self.deployments.is_restarting(id);
-        let is_changing = is_restart || service.is_held() || service.active() != Some(&latest);
+        let is_changing =
+            is_restart || service.awaits_approval() || service.active() != Some(&latest);
         let action = if is_restart {
             Some(ActionKind::Restart)
         } else {
             None
         };
-        let paused_at = if service.is_held() {
+        // A paused deployment launches no task beyond the number of instances that the app had
+        // before it. That limit does not apply to a rolling update that waits for approval.
+        let instance_limit = if service.awaits_approval() {
             None
         } else {
-            service.paused_at()
+            service.instance_limit_while_paused()
         };
         Some(AppPlacement {
             is_changing,
             canaries: service.canaries(),
-            paused_at,
+            paused_at: instance_limit,
             ..self.placement_after(&latest, action)
         })
     }
 
-    /// Describes an app as it stays until a user promotes or resumes its rolling update: missing
-    /// tasks start in the previous version. Returns `None` if no rolling update is waiting.
+    /// Returns an app's placement data for the time while its rolling update waits for a user to
+    /// promote or resume it. During that time, missing tasks start in the previous version. Returns
+    /// `None` if no rolling update is waiting.
     pub fn placement_until_approval(&self, id: &PathId) -> Option<AppPlacement> {
         let service = self.services.get(id)?;
         let previous = Arc::clone(service.version_until_approval()?);
         Some(AppPlacement {
             wanted: service.wanted(),
+            // This tells the tools that the placement describes the previous version.
             is_held: true,
             ..self.placement_after(&previous, None)
         })
@@ -69,38 +74,39 @@ impl Services {
             return None;
         }
         let rollout_state = self.initial_rollout_state(change, deployment);
-        // A rolling update that is held now stays unapproved when it is superseded, so its fallback
-        // version still applies.
-        let held = self
+        // A rolling update that waits for approval now stays unapproved when it is superseded, so
+        // its fallback version still applies.
+        let awaiting = self
             .services
             .get(&app.id)
-            .filter(|service| service.is_held());
-        let last_good = held
+            .filter(|service| service.awaits_approval());
+        let last_good = awaiting
             .and_then(Service::fallback)
             .cloned()
             .or_else(|| self.fallback_version(app, &rollout_state, now))?;
+        // `adopts` is true if the tasks of `last_good` can keep running under the new version.
         let has_canaries =
             !after.adopts(&last_good) && self.needs_promotion(app, &last_good, &rollout_state);
         if has_canaries { Some(last_good) } else { None }
     }
 
-    /// Estimates whether new tasks of `app` would work. `answers` returns whether an agent is
+    /// Estimates whether new tasks of `app` would work. `is_connected` returns whether an agent is
     /// connected.
     #[must_use]
     pub fn reliability(
         &self,
         app: &App,
         now: Wall,
-        answers: &dyn Fn(&AgentId) -> bool,
+        is_connected: &dyn Fn(&AgentId) -> bool,
     ) -> Reliability {
         match self.services.get(&app.id) {
-            Some(service) => service.reliability(app, now, answers),
+            Some(service) => service.reliability(app, now, is_connected),
             None => Reliability::Works,
         }
     }
 
     /// Returns the versions from which tasks of an app may be launched: the latest one, the active
-    /// one, and the one that a held rolling update falls back to.
+    /// one, and the last working one, which is used while a rolling update waits for approval.
     #[must_use]
     pub fn launched_versions(&self, id: &PathId) -> Vec<Arc<Definition>> {
         let service = self.services.get(id);
@@ -112,15 +118,18 @@ impl Services {
         versions
     }
 
-    /// Returns the input from which tools predict where an app's tasks go, as if a deployment
-    /// started `action` with this version now. Changes nothing. For its canaries, see
-    /// [`Services::version_beside_canaries`].
+    /// Returns the data that tools need to predict where an app's tasks would be placed if a
+    /// deployment started `action` with `definition` now. Does not change the scheduler's state.
+    /// For the canaries of such a deployment, see [`Services::version_beside_canaries`].
     pub fn placement_after(
         &self,
         definition: &Arc<Definition>,
         action: Option<ActionKind>,
     ) -> AppPlacement {
         let id = &definition.app.id;
+        // A hold is a reason for which an app with persistent volumes must not launch tasks: a
+        // search for volumes after the masters were restored from a backup, or a choice between
+        // copies of its data that a user must make.
         let hold = if definition.app.is_resident() {
             self.hold_of_volumes(id)
         } else {

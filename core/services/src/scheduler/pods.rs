@@ -21,7 +21,8 @@ impl Services {
             calls.extend(task.mesos_ids().into_iter().map(|task_id| Call::Kill {
                 task_id,
                 agent_id: Some(task.agent.id.clone()),
-                // Each container was launched with its own grace period.
+                // Do not override the grace period, because each container was given its own at
+                // launch.
                 grace: None,
             }));
         }

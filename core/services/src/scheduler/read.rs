@@ -16,9 +16,10 @@ use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::time::Now;
 use tepui_workload::Explanation;
 
-/// How many agents' offers one read examines, over all apps.
+/// The maximum number of agents whose offers are examined for one read request, summed over all
+/// apps.
 const EXAMINED_MAX: usize = 200_000;
-/// How many versions of an app one read decodes.
+/// The maximum number of an app's stored versions that are decoded for one read request.
 const HISTORY_MAX: usize = 100;
 
 impl Services {
@@ -28,15 +29,16 @@ impl Services {
         self.view(self.catalog.app(id)?)
     }
 
-    /// All apps in a group and below it, ordered by id. The time does not depend on the number of
-    /// tasks.
+    /// All apps in a group and its subgroups, ordered by id. The cost of this call does not depend
+    /// on the number of tasks.
     #[must_use]
     pub fn apps(&self, group: &PathId) -> Vec<AppView> {
         let apps = self.catalog.apps(group);
         apps.filter_map(|app| self.view(app)).collect()
     }
 
-    /// Builds the snapshot of an app from its latest definition and its service.
+    /// Builds a read-only view of an app from its latest definition and its runtime state (its
+    /// `Service`).
     fn view(&self, definition: &Arc<Definition>) -> Option<AppView> {
         let id = &definition.app.id;
         let service = self.services.get(id)?;
@@ -63,7 +65,7 @@ impl Services {
         })
     }
 
-    /// The versions of an app that are kept, newest first.
+    /// The stored versions of an app, newest first. `None` if the app is unknown.
     #[must_use]
     pub fn app_versions(&self, id: &PathId) -> Option<Vec<Version>> {
         let versions = self.catalog.app_versions(id)?;
@@ -76,6 +78,8 @@ impl Services {
     pub fn app_history(&self, now: Now, id: &PathId) -> Option<AppHistory> {
         let current = self.catalog.app(id)?;
         let versions = self.catalog.app_versions(id)?;
+        // Unproven configurations never had a ready task. Distrusted ones failed, or were never
+        // approved.
         let unproven = self.services.get(id)?.unproven(now, &self.shared.config);
         let distrusted = self.services.get(id)?.distrusted();
         let newest = versions.iter().rev().take(HISTORY_MAX);
@@ -112,10 +116,11 @@ impl Services {
         self.catalog.group_versions(id)
     }
 
-    /// A group as it was at one of its versions, or at one of the root.
+    /// Returns a group as it was at `version`, which is a version of either this group or the root
+    /// group.
     ///
     /// # Errors
-    /// If it did not exist then, or the version is not kept any more.
+    /// If the group did not exist at that version, or the version is no longer stored.
     pub fn group_at(&self, id: &PathId, version: Version) -> Result<Group, Error> {
         self.catalog.group_at(id, version)
     }
@@ -157,7 +162,8 @@ impl Services {
         self.services.iter().filter_map(entry).collect()
     }
 
-    /// One app's entry in [`Self::queue`].
+    /// Returns the entry that [`Self::queue`] lists for the app `id`, or `None` if the app is not
+    /// in the launch queue.
     #[must_use]
     pub fn queue_entry(&self, now: Now, id: &PathId) -> Option<QueueEntry> {
         let service = self.services.get(id)?;
@@ -234,7 +240,8 @@ impl Services {
         }
     }
 
-    /// Explains a failed deployment, until the app is changed again.
+    /// Explains why the app's last deployment failed or was rolled back. Returns `None` if there
+    /// was no such deployment, or if the app has been changed since.
     fn why_deployment_failed(&self, id: &PathId) -> Option<String> {
         let failed_deployment = self.services.get(id)?.failed_deployment()?;
         let current = self.catalog.app(id)?;
@@ -269,7 +276,8 @@ impl Services {
         self.why_waiting_for_step(id)
             .or_else(|| service.data_wait(&self.shared).map(|wait| wait.text))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
-            // A rolling update that must kill before it can launch has no queue entry.
+            // Check for a missing secret separately, because a rolling update that must kill a task
+            // before it can launch one has no entry in the launch queue.
             .or_else(|| service.action().and(service.why_no_secret(&self.shared)))
             .or_else(|| service.why_undersized())
             .or_else(|| service.why_unsettled(&self.shared.balancers))
@@ -293,7 +301,8 @@ impl Services {
         self.framework_id.as_ref()
     }
 
-    /// Totals for metrics. The time does not depend on the number of tasks.
+    /// Returns the totals of apps, groups, deployments and tasks for the metrics. The running time
+    /// of this call does not depend on the number of tasks.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         let mut totals = Statistics {

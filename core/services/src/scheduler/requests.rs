@@ -38,6 +38,8 @@ impl Services {
                 }
                 return Ok(Reply::Changed(changed));
             }
+            // The same as `Change`, but with the caller's permissions, which are recorded for the
+            // changed apps.
             Request::Guarded {
                 change,
                 force,
@@ -85,6 +87,7 @@ impl Services {
             Request::StoreSettings => self.store_settings(turn),
             Request::StoreMoves => self.store_moves(turn),
             Request::StoreMissingVolumes(keys) => super::export::store_missing(&keys, turn),
+            // The simulator dictates the agents of the next launches.
             Request::Prescribe(agents) => self.shared.prescribed = agents,
             Request::Secrets(versions) => self.on_secrets(versions, turn),
             Request::Probed(result) => {
@@ -96,7 +99,7 @@ impl Services {
         Ok(Reply::Done)
     }
 
-    /// Deletes the kept volumes of the apps that the change with this version removed.
+    /// Deletes the volumes that were left behind by the apps that the change `version` removed.
     fn wipe_removed(&mut self, version: Version, turn: &mut Turn<'_>) {
         for key in self.kept_since(version) {
             self.delete(&key, DeletionCause::Wiped, turn);
@@ -258,7 +261,13 @@ impl Services {
             Change::Restart(id) => draft.restart(id)?,
             Change::KillAndScale(selection) => {
                 for (id, instances) in self.scaled_down(selection)? {
-                    draft.change_app(&id, &AppChange::Scale(instances), Mode::Update, "")?;
+                    let no_path_prefix = "";
+                    draft.change_app(
+                        &id,
+                        &AppChange::Scale(instances),
+                        Mode::Update,
+                        no_path_prefix,
+                    )?;
                 }
             }
             Change::Group { group, mode } => draft.change_group(group, *mode)?,
@@ -277,6 +286,7 @@ impl Services {
                 draft.undo(&apps, &running.groups_before, &running.enforced_before);
             }
             Change::Attach { volumes, replace } => {
+                // Recreate the app of the volumes if it was removed.
                 draft.revive(&*self.check_attach(volumes, replace)?);
             }
         }
@@ -295,7 +305,8 @@ impl Services {
     /// app, whose number cannot be set.
     fn scaled_down(&self, selection: &Selection) -> Result<BTreeMap<PathId, u32>, Error> {
         let mut remaining = BTreeMap::new();
-        // A request that is repeated while its tasks drain must not scale twice.
+        // Skip the tasks that are already being killed, so that a request that is repeated while
+        // its tasks drain does not scale the app down twice.
         for task in self.select(selection)?.iter().filter(|t| t.kill.is_none()) {
             let Some(app) = self
                 .catalog
@@ -394,6 +405,7 @@ impl Services {
         turn: &mut Turn<'_>,
     ) {
         if let Some(undone) = undone {
+            // These volumes were detached when the undone deployment removed their apps.
             for key in self.kept_since(undone.version) {
                 self.attach(&key, turn);
             }

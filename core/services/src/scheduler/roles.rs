@@ -47,7 +47,8 @@ impl Roles {
         })
     }
 
-    /// See [`Services::entries`].
+    /// Adds the entry with all group roles to `writes`, if there are any; see
+    /// [`Services::entries`].
     pub fn store_all(&self, writes: &mut Writes) {
         if !self.all.is_empty() {
             writes.put(ROLES.into(), wire::encode(&self.all));
@@ -60,7 +61,7 @@ impl Roles {
         self.is_outdated = !self.all.is_empty();
     }
 
-    /// See [`Services::lasting_state`].
+    /// Formats the group roles as text, for [`Services::lasting_state`].
     pub fn lasting_state(&self) -> String {
         format!("{:?}", self.all)
     }
@@ -137,7 +138,8 @@ impl Services {
         let roles: Vec<Role> = self.group_roles().cloned().collect();
         let mut framework = with_roles(info, &roles);
         framework.id.clone_from(&self.framework_id);
-        // All roles start suppressed. Waking the pool then revives the ones that need offers.
+        // Suppress offers for all roles at first. Waking the offer pool below then revives the
+        // roles that need offers.
         calls.push(Call::UpdateFramework {
             suppressed_roles: framework.roles.clone(),
             framework: Arc::new(framework),
@@ -146,9 +148,9 @@ impl Services {
     }
 
     /// Replaces the request for offers (`REVIVE`) in `calls`, if there is one, by calls that revive
-    /// only the roles that need offers: those of waiting apps, those with volumes, and the
-    /// scheduler's own. The master offers an agent to one role at a time, so each other role would
-    /// delay them by one round of offers.
+    /// only the roles that need offers: the roles of waiting apps, the roles with volumes, and the
+    /// scheduler's own role. The master offers an agent to one role at a time, so each unneeded
+    /// role would delay the needed offers by one round.
     pub(super) fn revive_by_role(&self, calls: &mut Vec<Call>) {
         let shared = &self.shared;
         if self.roles.all.is_empty() || shared.config.framework.is_none() {

@@ -82,15 +82,18 @@ impl Services {
 
     /// Returns the last version that is known to work. Missing tasks are launched from it while the
     /// rolling update `app` is paused or waits for a promotion.
+    ///
+    /// A *configuration* is a series of versions that launch the same tasks. It is identified by
+    /// the first of them, `last_config_change_at`.
     pub(super) fn fallback_version(
         &self,
         app: &AppDifference,
         rollout_state: &RolloutState,
         now: Now,
     ) -> Option<Arc<Definition>> {
-        // Skip the paused configuration. If a forced change took the rolling update over, the
-        // version before that change has the same configuration, and some of its tasks may have
-        // been ready.
+        // If the rolling update is paused, never roll back to its configuration. An earlier version
+        // can have the same configuration, if a forced change took the rolling update over. That
+        // version could look good, because some of its tasks may have been ready.
         let skipped = match &app.after {
             Some(after) if rollout_state.is_paused => Some(after.last_config_change_at),
             _ => None,
@@ -120,7 +123,8 @@ impl Services {
             .filter(|version| **version < before.version)
             .filter_map(|version| self.catalog.archive.get(&app.id, *version));
         let mut listed = core::iter::once(Arc::clone(before)).chain(older);
-        // Many forced changes can push the approved version out of the app's history.
+        // Fall back to the last approved version, which is stored separately because many forced
+        // changes can push it out of the app's history.
         let approved = || {
             service
                 .unapproved()
@@ -132,6 +136,8 @@ impl Services {
     /// Returns the changes that [`Change::Rollback`] undoes, with each `before` set to the version
     /// to restore. A rollback has no canaries, so it skips a version that failed or was never
     /// promoted.
+    ///
+    /// Such a version is called *distrusted*.
     pub(super) fn rollback_targets(&self, plan: &Deployment, now: Now) -> Vec<AppDifference> {
         let back = |app: &AppDifference| {
             let mut target = app.clone();
@@ -249,7 +255,8 @@ impl Services {
         let why = self.why_failed(app, cause, turn.now);
         let service = &self.services[app];
         let is_rolling_update = service.action() == Some(ActionKind::Restart);
-        // This stays true after the restart has failed, so it can also apply to a later deployment.
+        // Whether the active configuration comes from a restart for changed secrets. This stays
+        // true after the restart has failed, so it can also apply to a later deployment.
         let has_unproven_secrets = service.is_secret_restart();
         let mut reverts = self.should_auto_revert(app);
         // Distrust the configuration only after a failed rolling update. One that merely failed to
@@ -267,7 +274,8 @@ impl Services {
                 service.mark_secrets_failed(reverts, cx);
             });
         }
-        // `cancel` reports this as the reason, in place of a plain cancellation.
+        // Store why the deployment failed, so that `cancel` reports this failure instead of a plain
+        // cancellation.
         self.failure = Some(why.clone());
         let mut successor = None;
         if reverts
@@ -276,12 +284,14 @@ impl Services {
         {
             successor = Some(changed.deployment);
         }
-        // This does nothing if the rollback has already cancelled the deployment.
+        // Cancel the failed deployment. This has no effect if the rollback above has already
+        // cancelled it.
         self.cancel(&plan.id, None, turn);
         self.failure = None;
         for id in plan.apps.iter().map(|app| &app.id) {
             let mut outcome = Outcome::Failed;
-            // The rollback does not count if the app still gets the secret value that made it fail.
+            // Do not report the app as rolled back if it still receives the secret value that made
+            // it fail.
             let keeps_cause = has_unproven_secrets && id == app && !self.has_reverted_secrets(id);
             if successor.is_some()
                 && !keeps_cause
@@ -362,7 +372,8 @@ pub(super) fn failed_deployment(
     why: String,
     now: Now,
 ) -> FailedDeployment {
-    // The record stays current until the app gets a version that is later than this one.
+    // The record of this failed deployment stays current until the app gets a version later than
+    // `settled`.
     let settled = match successor {
         Some(rollback) if outcome != Outcome::Superseded => rollback.version.max(plan.version),
         _ => plan.version,

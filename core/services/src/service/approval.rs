@@ -89,10 +89,11 @@ impl Service {
         let is_obsolete = match &self.active {
             // The app was removed.
             None => true,
-            // The app is back on the approved version, or on one that launches the same tasks.
+            // No approval is needed any more: the app has returned to the approved version, or to a
+            // version that launches the same tasks.
             Some(active) if active.adopts(&unapproved.approved) => true,
-            // A suspended app got a different version, which starts like the first version of a new
-            // app.
+            // The record is also obsolete if the app was suspended and then got a different
+            // version, because that version starts like the first version of a new app.
             Some(active) => {
                 self.action() == Some(ActionKind::Scale)
                     && active.last_config_change_at != unapproved.config
@@ -131,16 +132,18 @@ impl Service {
         }
     }
 
-    /// Returns the last version that is known to work, if a rolling update is held (paused, or not
-    /// promoted yet). Missing tasks are launched from it instead of the new version.
+    /// Returns the last version that is known to work, if a rolling update waits for approval (it
+    /// is paused, or not promoted yet). Missing tasks are launched from it instead of the new
+    /// version.
     pub fn fallback(&self) -> Option<&Arc<Definition>> {
         if let Some(rollout) = &self.rollout_tracker {
             return rollout.plan.fallback.as_ref();
         }
-        // No deployment tracks the app now, but one may have ended before its approval.
+        // The app has no running deployment now, but an earlier deployment may have stopped before
+        // its rolling update was approved. In that case, fall back to the last approved version.
         let approved = &self.unapproved.as_ref()?.approved;
-        // An app that waits for its deployment step may still be on the approved version, and needs
-        // no fallback.
+        // Fall back to the approved version only if the active version differs from it. An app that
+        // waits for its step in a deployment may still run the approved version.
         if self.outdates(approved) {
             Some(approved)
         } else {
@@ -151,7 +154,8 @@ impl Service {
     /// Returns a message for users if the app's rolling update lost its deployment before it was
     /// approved, so that missing tasks start in the previous version. `None` in any other state.
     pub fn why_unapproved(&self) -> Option<String> {
-        if self.action.is_some() || !self.is_held() || self.active.as_ref()?.app.every_agent {
+        if self.action.is_some() || !self.awaits_approval() || self.active.as_ref()?.app.every_agent
+        {
             return None;
         }
         let id = &self.id;
@@ -183,6 +187,9 @@ impl Service {
 
     /// Marks the active configuration as approved, and allows rollbacks to it again. Call this when
     /// a rolling update has replaced all outdated tasks.
+    ///
+    /// A *distrusted* configuration is one that rollbacks skip, because it failed or was never
+    /// approved.
     pub fn approve(&mut self, cx: &mut Context<'_>) {
         self.set_unapproved(None, cx);
         if let Some(config) = self.config()

@@ -24,7 +24,8 @@ const FRESH: Duration = Duration::from_secs(20);
 /// running without the process that reports for it, but a retired load balancer must not block
 /// forever.
 const UNREGISTERED_MAX: Duration = Duration::from_secs(3600);
-/// With more load balancers than this, unregistered ones are forgotten immediately.
+/// If more load balancers than this have reported traffic, those that are no longer registered are
+/// forgotten immediately.
 const REPORTERS_MAX: usize = 200;
 /// The load may exceed the target by this percentage before the app scales up, so that noise adds
 /// no instance.
@@ -32,7 +33,7 @@ const TOLERANCE_PERCENT: u64 = 10;
 
 const LOAD_IS_SUITED: &str = "Its instances suit its load.";
 
-/// The measurements of one app. They are not stored.
+/// The CPU and traffic measurements by which one app is autoscaled. They are held only in memory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Load {
     cpu: BTreeMap<TaskId, (u64, Time)>,
@@ -47,7 +48,7 @@ pub(super) struct Load {
     evaluated_at: Time,
 }
 
-/// A sum of fresh measurements.
+/// The sum of the recent measurements of one autoscaling metric.
 #[derive(Clone, Copy, Default)]
 struct Sum {
     milli: u64,
@@ -138,7 +139,7 @@ impl Service {
             return;
         }
         // A new version wakes a sleeping app, so that the deployment shows whether the version
-        // works.
+        // works. `adopts` is true if the tasks of `before` can keep running under `after`.
         let may_sleep = rules.min == 0 && after.adopts(before);
         self.scaled = self.scaled.map(|count| match count {
             0 if may_sleep => 0,
@@ -197,7 +198,8 @@ impl Service {
         // Count only ready tasks: a starting task uses its CPU for startup, not for requests.
         let ready = self.tasks.all().values().filter(|task| task.is_ready());
         let mut cpu = Sum::of(ready.map(|task| load.cpu.get(&task.id).copied()), now);
-        // The load of an instance that is not ready is unknown.
+        // The CPU sum is incomplete unless it covers all placed instances, because the load of an
+        // instance that is not ready is unknown.
         cpu.is_complete &= cpu.parts >= u64::from(self.placed());
         let sum_traffic = |metric: fn(&Traffic) -> u64| {
             let values = self.reporters.iter().map(|name| {
@@ -266,8 +268,10 @@ impl Service {
         let is_overloaded =
             self.instances_for_load(rules, &sums, 100 + TOLERANCE_PERCENT) > current;
         let is_deploying = self.action.is_some();
-        // A deployment keeps its instances, which must show that they become ready.
+        // During a deployment, do not scale below the number of instances that are already placed,
+        // because they must stay to show that they become ready.
         let enough = if is_deploying {
+            // `placed` counts the wanted instances that have a task.
             needed.max(self.placed())
         } else {
             needed
@@ -286,7 +290,8 @@ impl Service {
             load.idle_since = None;
         }
         load.evaluated_at = now;
-        // Track since when fewer instances would be enough, and the most that were needed since.
+        // Record when the app began to need fewer instances than it has, and the highest number
+        // that it has needed since then.
         if may_scale_down && enough < current {
             let (since, peak) = load.low.unwrap_or((now, 0));
             load.low = Some((since, peak.max(enough)));
@@ -364,6 +369,7 @@ impl Service {
             request_rate: rate,
             ..
         } = self.sums(now);
+        // Since when fewer instances would be enough, and the most that were needed since then.
         let low = self.load.as_ref().and_then(|load| load.low);
         let sentence: String = match low {
             _ if wanted == 0 => "It sleeps, and the next request starts it.".into(),

@@ -15,7 +15,8 @@ const MESSAGE_MAX: usize = 2_000;
 pub(super) struct Delay {
     length: Duration,
     failed_at: Wall,
-    /// A new leader computes this from the other fields.
+    /// When the delay expires. This is not stored: a new leader computes it from `length` and
+    /// `failed_at`.
     #[serde(skip)]
     end: Time,
 }
@@ -27,7 +28,8 @@ impl Delay {
     }
 }
 
-/// For `#[serde(with)]`: a delay with its end, which a flight recording needs.
+/// For `#[serde(with)]`: serializes a delay together with the time at which it expires, which a
+/// flight recording needs.
 pub(super) mod with_end {
     use super::Delay;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -52,7 +54,7 @@ impl Service {
     pub(super) fn delay_left(&self, now: Now) -> Duration {
         // The next launch is a canary of the new version, which need not wait for a backoff that
         // the previous version caused.
-        if self.is_held() && !self.is_refilling && self.is_previous_delayed(now) {
+        if self.awaits_approval() && !self.is_refilling && self.is_previous_delayed(now) {
             return Duration::ZERO;
         }
         self.whole_delay_left(now)
@@ -119,7 +121,8 @@ impl Service {
             // lengthen the delay. Otherwise the loss of one rack would delay a large app for
             // minutes.
             Some(delay) if task.staged_at < delay.failed_at => {
-                // The running delay already covers this failure.
+                // If the current launch delay has not expired yet, leave it unchanged: it already
+                // covers this failure.
                 if now.mono < delay.end {
                     return;
                 }
@@ -149,7 +152,7 @@ impl Service {
     }
 }
 
-/// Truncates a message whose length a task controls.
+/// Truncates `message` to `MESSAGE_MAX` characters, because a task could make it arbitrarily long.
 pub(super) fn shortened(message: &str) -> String {
     message.chars().take(MESSAGE_MAX).collect()
 }

@@ -17,8 +17,9 @@ use tepui_core::ids::TaskId;
 use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::time::Now;
 
-/// A new task is checked more often than its interval until it passes, so that a deployment does
-/// not wait for a whole interval. Failures do not count during this time.
+/// The lower and upper bounds of the check interval for a new task. Until the task passes a check,
+/// it is checked more often than configured, so that a deployment does not wait for a whole
+/// interval. Failures do not count during this time.
 const EAGER_MIN: Duration = Duration::from_millis(250);
 const EAGER_MAX: Duration = Duration::from_secs(5);
 /// The shortest probe interval for an app that can scale to zero, where a request may be waiting
@@ -90,7 +91,7 @@ impl Service {
         }
         for check in check_ids(task) {
             let wait = match check {
-                // The agent runs this check.
+                // Schedule no probe for this health check, because the agent runs it.
                 CheckId::Health(index) if !is_probed(task, index) => continue,
                 // The task already has a result, as after a failover. Spread the probes out, or
                 // those of all tasks would be due at once.
@@ -127,8 +128,8 @@ impl Service {
     }
 
     /// Applies the readiness check of a newly activated version to an up-to-date task that has not
-    /// passed one yet. If the new version has no such check, the task counts as having passed.
-    /// Otherwise a running task is probed again at once.
+    /// passed a readiness check yet. If the new version has no readiness check, the task counts as
+    /// having passed. If it has one and the task is running, the task is probed again at once.
     pub(super) fn renew_readiness(&mut self, task: &Task, cx: &mut Context<'_>) {
         if task.passed_readiness_check || task.is_outdated {
             return;
@@ -249,7 +250,8 @@ impl Service {
         if let Some(cause) = &failure
             && is_in_grace(&task, index, cx.now)
         {
-            // The failure does not count, but it explains why a deployment waits.
+            // During the grace period, a failed health check does not count against the task. Still
+            // record its cause, which can explain why a deployment is waiting.
             self.tasks.modify(task_id, |task| {
                 task.health[index].last_failure_cause = Some(shortened(cause));
             });
@@ -265,7 +267,8 @@ impl Service {
         if limit == 0 || failures < limit {
             return Some(check.interval);
         }
-        // A leader that is cut off from the network fails all its probes, even for healthy tasks.
+        // Do not kill the task while the leader has not reconciled with the master. A leader that
+        // is cut off from the network fails all its probes, even for healthy tasks.
         if !cx.shared.is_reconciled {
             return Some(check.interval);
         }
@@ -306,7 +309,9 @@ impl Service {
         passed: bool,
         cx: &mut Context<'_>,
     ) {
-        // Every new failure counts, but reconciliation only repeats the last result.
+        // Ignore a result that repeats the known health, unless it is a new failure, because each
+        // failure is counted. A status from reconciliation only repeats the last result, so it is
+        // never a new failure.
         let is_new_failure = !passed && status.reason != Some(Reason::Reconciliation);
         if !is_new_failure && task.health[index].alive == Some(passed) {
             return;
@@ -339,7 +344,8 @@ impl Service {
                 health.last_failure_cause = Some(shortened(cause));
             } else {
                 health.consecutive_failures = 0;
-                // Clear the cause of a failure that did not count, from the grace period.
+                // If no failure has ever counted, any stored cause comes from an ignored failure
+                // during the grace period. Clear it.
                 if health.last_failure.is_none() {
                     health.last_failure_cause = None;
                 }

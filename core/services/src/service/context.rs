@@ -29,7 +29,8 @@ pub enum Timer {
     Check(TaskId, CheckId),
     /// The end of an app's backoff.
     Delay(PathId),
-    /// The next review of the vacant agents of an every-agent app that is being deployed.
+    /// While an app that runs on every agent is being deployed: the next check of the agents that
+    /// have no task of that app.
     Vacancies(PathId),
     /// A requested reservation has not appeared in any offer, and is abandoned.
     Reservation(PathId, Arc<str>),
@@ -44,15 +45,17 @@ pub enum Timer {
     Balancer(Arc<str>),
     /// The deadline of an app's deployment, or the promotion of its canaries.
     Rollout(PathId),
-    /// The lease or the target of a move of one of the app's tasks expires.
+    /// A time limit expires for a move of one of the app's tasks to another agent: either the
+    /// move's lease, or its choice of the target agent.
     Moves(PathId),
-    /// The keep time of an unattached volume ends.
+    /// The retention period of the unattached volume with this key expires.
     Kept(Arc<str>),
     /// The next query to the master about agents whose volumes apps are waiting for.
     Hosts,
     /// The record of a deletion or of an abandoned reservation expires.
     Forget(Arc<str>),
-    /// The search for volumes after a rescue ends.
+    /// The timer of the search for volumes that follows a rescue of the masters. When it fires, the
+    /// search is either stopped or extended.
     Search,
 }
 
@@ -69,7 +72,8 @@ pub struct Shared {
     /// The apps that need offers, longest waiting first.
     pub queue: BTreeSet<(Time, PathId)>,
     pub by_agent: BTreeMap<AgentId, BTreeSet<TaskId>>,
-    /// The serial and the start of each probe that has no result yet.
+    /// For each task and check with a probe in progress: the probe's serial number, and the time at
+    /// which it started.
     pub probes: BTreeMap<(TaskId, CheckId), (u64, Time)>,
     pub probe_serial: u64,
     /// Whether reconciliation has finished or timed out, so that task states are current. Until
@@ -82,7 +86,8 @@ pub struct Shared {
     pub secrets: SecretVersions,
     /// The apps that are restarted for a changed secret as soon as no deployment locks them.
     pub with_old_secrets: BTreeSet<PathId>,
-    /// The placements of the last [`crate::Request::Prescribe`] that are not used yet.
+    /// For each app and agent, how many tasks the last [`crate::Request::Prescribe`] assigned to
+    /// that agent that have not been launched yet.
     pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
     #[serde(default)]
     pub hosts: Hosts,

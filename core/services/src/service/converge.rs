@@ -41,7 +41,8 @@ impl Service {
         if self.has_old_secret(&cx.shared.secrets) {
             cx.shared.with_old_secrets.insert(self.id.clone());
         }
-        // Only a held rolling update sets this flag again, to launch from the previous version.
+        // Only a rolling update that waits for approval sets this flag again, to launch from the
+        // previous version.
         self.is_refilling = false;
         let app = &*active.app;
         let is_finished = if app.every_agent && app.instances > 0 {
@@ -72,9 +73,9 @@ impl Service {
         let limits = UpgradeLimits::of(app, wanted);
         let capacity = limits.capacity;
         let mut min_healthy = limits.min_healthy;
-        if self.is_held() {
+        if self.awaits_approval() {
             // The rolling update is paused or waits for a promotion, so it cannot finish yet.
-            self.converge_held(app, min_healthy, cx);
+            self.converge_until_approval(app, min_healthy, cx);
             return false;
         }
         let is_restart = self.action() == Some(ActionKind::Restart);
@@ -95,7 +96,9 @@ impl Service {
             .tasks
             .count(|c| is_kept(c) && c.condition != Condition::Ready);
         // A paused deployment does not scale up beyond the previous number of instances.
-        let goal = self.paused_at().map_or(wanted, |limit| limit.min(wanted));
+        let goal = self
+            .instance_limit_while_paused()
+            .map_or(wanted, |limit| limit.min(wanted));
         self.missing = goal.saturating_sub(kept);
         // While tasks are replaced, or if a task must not overlap with its predecessor, stopping
         // tasks count against the capacity too.
@@ -109,7 +112,8 @@ impl Service {
             };
             self.missing = self.missing.min(limit.saturating_sub(kept + old + ending));
         }
-        // A task that only waits to leave its agent does not hold a deployment up.
+        // Count ready tasks that are only waiting to be moved to another agent, so that they do not
+        // delay the deployment.
         let is_moving = |class: Class| class.must_move && !(class.is_outdated && is_restart);
         let moving = self
             .tasks
@@ -132,14 +136,14 @@ impl Service {
     }
 
     /// Kills tasks that are to be replaced, as long as `min_healthy` tasks remain. Does nothing
-    /// while a rolling update is held.
+    /// while a rolling update waits for approval.
     pub(super) fn kill_old(
         &mut self,
         min_healthy: usize,
         order: KillSelection,
         cx: &mut Context<'_>,
     ) {
-        if !self.is_held() {
+        if !self.awaits_approval() {
             self.kill_replaced(self.old_task_filter(), usize::MAX, min_healthy, order, cx);
         }
     }
@@ -247,7 +251,8 @@ impl Service {
         let Some(members) = self.tasks.least_useful(filter) else {
             return Vec::new();
         };
-        // Count the instances in each group.
+        // Count the app's instances for each value of its `GROUP_BY` fields, to find the most
+        // crowded values.
         let mut census = empty_census(&active.app);
         let all = self.tasks.all().values();
         for task in all.filter(|task| Class::of(task).is_instance()) {
@@ -285,8 +290,9 @@ impl Service {
             && let Some((crowding, rank, rest)) = heap.pop()
         {
             let task = tasks[rank];
-            // Earlier choices may have lowered this entry's crowding. It never rises, so it is
-            // enough to correct an entry when it reaches the top.
+            // Recompute the crowding of this entry, because the victims chosen so far may have
+            // lowered it. Crowding never rises, so it is enough to correct an entry when it reaches
+            // the top of the heap.
             let current = census.crowding(&task.agent);
             if current < crowding {
                 heap.push((current, rank, rest));

@@ -18,8 +18,8 @@ pub enum DataHold {
     Removed,
     /// The masters were rescued at this time, and the agents are being searched for volumes.
     Searching(Wall),
-    /// There are unattached volumes that may be newer than the app's own. The fields describe the
-    /// one found last.
+    /// There are unattached volumes whose data may be newer than the data in the app's attached
+    /// volumes. The fields describe the unattached volume that was found last.
     Disputed {
         key: Arc<str>,
         host: String,
@@ -30,6 +30,9 @@ pub enum DataHold {
 impl DataHold {
     /// Returns since when this hold has kept `app` from launching tasks, and a message that tells
     /// users why and what to do. `None` if the app was simply removed.
+    ///
+    /// A hold is a reason for which an app must not start on its volumes. The masters are *rescued*
+    /// when they are restored from a backup.
     pub fn explain(&self, app: &PathId) -> Option<(Wall, String)> {
         match self {
             DataHold::Removed => None,

@@ -32,7 +32,8 @@ const NAME_BYTES_MAX: usize = 300;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Balancers {
     names: BTreeSet<Arc<str>>,
-    /// The agent of each task, and the load balancers that have not confirmed it.
+    /// For each task whose kill is waiting: its agent, and the load balancers that have not yet
+    /// confirmed that they removed the task.
     unconfirmed: BTreeMap<TaskId, (AgentId, Vec<Arc<str>>)>,
 }
 
@@ -148,7 +149,8 @@ impl Shared {
             return;
         };
         names.retain(|other| **other != *name);
-        // The kill is only rescheduled if it is pending. It is not while the task is unreachable.
+        // Once all load balancers have confirmed, reschedule the task's kill, but only if one is
+        // pending. No kill is pending while the task is unreachable.
         if names.is_empty()
             && let Some((agent_id, _)) = unconfirmed.remove(task_id)
             && self.kills.remove(task_id)

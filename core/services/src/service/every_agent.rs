@@ -29,7 +29,8 @@ impl Service {
         let is_old = self.old_task_filter();
         let order = app.kill_selection;
         if cx.shared.is_reconciled {
-            // A task that breaks the constraints has no other agent to move to.
+            // Kill the tasks that violate the constraints instead of moving them. The app already
+            // runs on every eligible agent, so they cannot move to another one.
             let is_misplaced = |class: Class| class.must_move && class.is_instance();
             self.kill_some(usize::MAX, is_misplaced, order, KillCause::Scaled, cx);
             let tasks = self.tasks.count(|c| c.condition != Condition::Inactive);

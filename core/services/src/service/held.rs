@@ -1,5 +1,5 @@
-//! Converges an app whose rolling update is *held*: it is paused, waits for the promotion of its
-//! canaries, or lost its deployment in one of these states.
+//! Converges an app whose rolling update is *held*, which means that it waits for approval: it is
+//! paused, waits for the promotion of its canaries, or lost its deployment in one of these states.
 //!
 //! The new version gets no more tasks than its canaries. Other missing tasks start in the last
 //! version that is known to work.
@@ -25,14 +25,13 @@ fn is_abandoned(class: Class) -> bool {
 }
 
 impl Service {
-    /// Whether the app's rolling update is *held*, which means that it waits for approval: it is
-    /// paused, or its canaries are not promoted yet. While it is held, outdated tasks keep running,
-    /// and are relaunched if they exit.
-    pub fn is_held(&self) -> bool {
+    /// Whether the app's rolling update waits for approval: it is paused, or its canaries are not
+    /// promoted yet. Until then, outdated tasks keep running, and are relaunched if they exit.
+    pub fn awaits_approval(&self) -> bool {
         match self.action() {
             Some(ActionKind::Restart) => self.is_paused() || self.canaries() > 0,
             Some(_) => false,
-            // A rolling update that lost its deployment before its approval stays held.
+            // A rolling update that lost its deployment before its approval still waits for it.
             None => self.wanted() > 0 && self.fallback().is_some(),
         }
     }
@@ -40,26 +39,31 @@ impl Service {
     /// Returns the previous version if the next tasks are to be launched from it, to replace lost
     /// tasks while a rolling update waits for approval. `None` if they use the active version.
     pub fn refill_version(&self) -> Option<&Arc<Definition>> {
-        if self.is_refilling && self.is_held() {
+        if self.is_refilling && self.awaits_approval() {
             self.fallback()
         } else {
             None
         }
     }
 
-    /// Converges an app whose rolling update is held (paused, or not promoted yet): kills the tasks
-    /// that must go even so, and decides how many tasks to launch from which version. Nothing is
-    /// killed until reconciliation has shown which tasks still run.
-    pub(super) fn converge_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
+    /// Converges an app whose rolling update waits for approval (it is paused, or not promoted
+    /// yet): kills the tasks that must go even so, and decides how many tasks to launch from which
+    /// version. Nothing is killed until reconciliation has shown which tasks still run.
+    pub(super) fn converge_until_approval(
+        &mut self,
+        app: &App,
+        min_healthy: usize,
+        cx: &mut Context<'_>,
+    ) {
         if cx.shared.is_reconciled {
-            self.kill_replaced_while_held(app, min_healthy, cx);
-            self.kill_surplus_while_held(app, min_healthy, cx);
+            self.kill_replaced_until_approval(app, min_healthy, cx);
+            self.kill_surplus_until_approval(app, min_healthy, cx);
         }
-        self.plan_launches_while_held(app, min_healthy, cx.now);
+        self.plan_launches_until_approval(app, min_healthy, cx.now);
     }
 
-    /// How many tasks the new version should have while its rolling update is held: its canaries,
-    /// or as many as it already has.
+    /// How many tasks the new version should have while its rolling update waits for approval: its
+    /// canaries, or as many as it already has.
     fn new_version_target(&self) -> usize {
         let canaries = if self.is_paused() { 0 } else { self.canaries() };
         // Idle volumes that the new version has used count too. It may have changed their data, so
@@ -85,7 +89,12 @@ impl Service {
     /// must move to another agent, those of an earlier version that was never approved
     /// ("abandoned"), and as many old ones as the canaries need slots. At least `min_healthy` tasks
     /// remain.
-    fn kill_replaced_while_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
+    fn kill_replaced_until_approval(
+        &mut self,
+        app: &App,
+        min_healthy: usize,
+        cx: &mut Context<'_>,
+    ) {
         let order = app.kill_selection;
         let capacity = app.upgrade.capacity(self.wanted());
         let floor = self.min_ready_during_moves(min_healthy, capacity);
@@ -105,10 +114,12 @@ impl Service {
     }
 
     /// Kills surplus tasks while a rolling update waits for approval, for example after a
-    /// scale-down. First each version is limited to the wanted number on its own. If both together
-    /// are still too many, tasks of the new version go, so that its share does not rise.
-    fn kill_surplus_while_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
+    /// scale-down. First the old and the new version are each reduced to at most the wanted number
+    /// of tasks. If there are still too many in total, tasks of the new version are killed, so that
+    /// its share does not rise.
+    fn kill_surplus_until_approval(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
         let wanted = self.wanted();
+        // The outdated tasks that keep running until the approval.
         let is_staying = self.staying_task_filter(app);
         let order = app.kill_selection;
         let old_surplus = self.tasks.count(is_staying).saturating_sub(wanted);
@@ -120,7 +131,7 @@ impl Service {
         } else if self.is_paused() {
             app.upgrade.capacity(wanted).max(min_healthy + 1)
         } else {
-            // The canaries stay. `kill_replaced_while_held` removes old tasks for them.
+            // The canaries stay. `kill_replaced_until_approval` removes old tasks for them.
             return;
         };
         // If both versions together exceed the limit, remove new tasks: first those that are not
@@ -143,12 +154,16 @@ impl Service {
     /// Decides what to launch while a rolling update waits for approval. Sets `self.missing` to the
     /// number of tasks, and `self.is_refilling` if they replace lost tasks of the previous version.
     /// Otherwise they are canaries of the new version. Lost tasks normally come first.
-    fn plan_launches_while_held(&mut self, app: &App, min_healthy: usize, now: Now) {
+    ///
+    /// An *abandoned* task is from an earlier version that was never approved. The *fallback* is
+    /// the last version that is known to work.
+    fn plan_launches_until_approval(&mut self, app: &App, min_healthy: usize, now: Now) {
         let wanted = self.wanted();
         let capacity = app.upgrade.capacity(wanted);
         let goal = self.new_version_target();
         let new = self.tasks.count(is_new);
-        // With a fallback version, a new task replaces an old one only once it is ready.
+        // Count the instances that the new version already provides. If the app has a fallback
+        // version, only new tasks that are ready count.
         let covered = match self.fallback() {
             Some(_) => self.new_ready_count(),
             None => new,
@@ -159,19 +174,22 @@ impl Service {
         let taken = self.tasks.count(|c| c.condition != Condition::Inactive);
         let slots = self.task_limit(min_healthy, capacity).saturating_sub(taken);
         let missing_canaries = goal.saturating_sub(new);
-        // Idle volumes that the new version has used are not available to the old version.
+        // Compute how many lost tasks of the old version can be replaced. Idle volumes that the new
+        // version has already used do not count, because the old version may not use them.
         let mut slots_for_lost = slots.saturating_sub(self.upgraded_idle_count());
         self.is_refilling = lost > 0;
-        // Abandoned tasks stay until their replacements are ready. If those never are, both
-        // together would use up the slots that the canaries need.
+        // Set slots aside for the missing canaries. Abandoned tasks stay until their replacements
+        // are ready. If the replacements never become ready, they and the abandoned tasks would use
+        // up the slots that the canaries need.
         if self.replaces_abandoned(app) && self.tasks.count(is_abandoned) > 0 {
             slots_for_lost = slots_for_lost.saturating_sub(missing_canaries);
             if slots_for_lost == 0 {
                 self.is_refilling = false;
             }
         }
-        // Launch the canaries while the previous version is in backoff. If it crashes immediately,
-        // it would otherwise take every launch.
+        // While the previous version is in backoff, launch the missing canaries instead of
+        // replacing that version's lost tasks. Otherwise a previous version that crashes
+        // immediately would take every launch.
         if missing_canaries.min(slots) > 0 && !self.is_paused() && self.is_previous_delayed(now) {
             self.is_refilling = false;
         }

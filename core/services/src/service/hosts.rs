@@ -22,11 +22,15 @@ use tepui_workload::Agent;
 
 /// The prefix of a probe's task id. Unlike the ids of real tasks, these contain no dot.
 const PROBE_PREFIX: &str = "agent-probe-";
-/// A dead agent stays registered for 90 s with Mesos' default timeouts.
+/// An upper bound on how long a dead agent stays registered. With Mesos' default timeouts, that is
+/// 90 s.
 const DEAD_AGENT_REGISTERED_MAX: Duration = Duration::from_secs(120);
-/// A status of the first agent may still be on its way when the second agent sends its offer.
+/// How long a status from a volume's agent may be in transit. A status that arrives within this
+/// time after a second agent first offered the same volume may have been sent before that offer, so
+/// it does not prove that the second agent is a clone.
 const STATUS_DELAY_MAX: Duration = Duration::from_secs(2);
-/// The pool refuses offers for at most 120 s, so a connected agent offers again within this time.
+/// The time within which a connected agent offers a duplicate volume again. It is longer than the
+/// 120 s for which the pool refuses offers at most.
 const DUPLICATE_SEEN_WITHIN: Duration = Duration::from_secs(150);
 /// The maximum number of clones that are stored for one volume.
 const COPIES_MAX: usize = 16;
@@ -53,7 +57,8 @@ pub struct Hosts {
     /// The agents that were registered at their last probe, and have sent no offer since.
     #[serde(rename = "silent")]
     withholding: BTreeSet<AgentId>,
-    /// The probes without a final answer.
+    /// The agents whose state was queried from the master without a final answer yet, each with the
+    /// made-up task id that the query uses.
     probes: BTreeMap<AgentId, TaskId>,
     probe_serial: u64,
 }
@@ -81,7 +86,8 @@ impl Hosts {
         self.absent.get(agent_id).copied()
     }
 
-    /// See [`crate::Services::lasting_state`].
+    /// Formats the absent agents and the known copies of volumes, as a part of
+    /// [`crate::Services::lasting_state`].
     pub fn lasting_state(&self) -> String {
         format!("{:?} {:?}", self.absent, self.copies)
     }
@@ -95,7 +101,8 @@ impl Hosts {
         self.withholding.contains(agent_id)
     }
 
-    /// See [`crate::Services::entries`].
+    /// Adds the records of all absent agents and all copied volumes to `writes`, for
+    /// [`crate::Services::entries`].
     pub fn store_all(&self, writes: &mut Writes) {
         for (agent_id, absence) in &self.absent {
             writes.put(key(ABSENT, agent_id), wire::encode(absence));
@@ -106,7 +113,8 @@ impl Hosts {
     }
 
     /// Records that an agent is absent. Returns false if it was already absent for the same reason.
-    /// Also clears the mark that the agent is registered but withholds a volume.
+    /// Also removes the agent from `withholding`, the set of agents that were registered at the
+    /// last query but have sent no offer since.
     pub fn set_absent(&mut self, agent_id: &AgentId, absence: Absence, step: &mut Writes) -> bool {
         self.withholding.remove(agent_id);
         if self
@@ -165,30 +173,33 @@ impl Hosts {
         copies.any(|copy| is_same_host(copy, agent))
     }
 
-    /// Handles a status from the agent itself. It proves that the agent is alive, so other agents
-    /// that offer its volumes are marked as clones. One that appeared only just now is not marked,
-    /// because the status may have been sent before.
+    /// Handles a status that the agent itself has sent. The status proves that the agent is alive,
+    /// so other agents that offer its volumes are marked as clones. An agent that has only just
+    /// appeared is not marked, because the status may have been sent before it appeared.
     pub fn on_sign_of_life(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
         let is_copy = |duplicate: &Duplicate| duplicate.first_seen + STATUS_DELAY_MAX <= now;
         self.mark_copies(agent_id, is_copy, step);
     }
 
     /// Handles the master's answer that an agent is still registered. Records the agent as present,
-    /// and as withholding its volume until it offers that. Agents at other addresses that have
-    /// offered its volumes for longer than a dead agent stays registered are marked as clones.
+    /// and as withholding its volume until it offers that volume.
+    ///
+    /// Also marks as a clone each agent at another address that has been offering the same volumes
+    /// for longer than a dead agent can stay registered.
     pub fn on_registered(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
         self.set_present(agent_id, step);
         self.withholding.insert(agent_id.clone());
-        // An agent at the same address may be the same host: with long timeouts, its previous id
-        // can stay registered for any length of time.
+        // Only an agent at a different address counts as a clone. One at the same address may be
+        // the same host, because with long timeouts the host's previous id can stay registered for
+        // any length of time.
         let is_copy = |duplicate: &Duplicate| {
             duplicate.has_moved && duplicate.first_seen + DEAD_AGENT_REGISTERED_MAX <= now
         };
         self.mark_copies(agent_id, is_copy, step);
     }
 
-    /// Marks as clones the agents that offer volumes of `home` and for which `is_copy` returns
-    /// true.
+    /// Finds the other agents that offer duplicates of the volumes of the agent `home`, and marks
+    /// them as clones. Only duplicates for which `is_copy` returns true are considered.
     fn mark_copies(
         &mut self,
         home: &AgentId,
@@ -222,7 +233,8 @@ impl Hosts {
         step.put(key(COPIES, volume), wire::encode(copies));
     }
 
-    /// Forgets the clones of a volume, so that one of them may take it over.
+    /// Deletes the record of the cloned agents that have a copy of `volume`, so that one of those
+    /// agents may take the volume over.
     pub fn forget_copies(&mut self, volume: &str, step: &mut Writes) {
         if self.copies.remove(volume).is_some() {
             step.delete(key(COPIES, volume));

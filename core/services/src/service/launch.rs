@@ -43,6 +43,7 @@ impl Service {
     /// An app needs offers if tasks are missing, if it runs on every agent, if it looks for the
     /// volume of an unreachable task, or if a reservation must grow.
     pub(super) fn update_queue(&mut self, active: &Definition, cx: &mut Context<'_>) {
+        // `is_woken` says that offers which were declined before may fit now.
         let is_woken = core::mem::take(&mut self.is_woken);
         let is_every_agent = active.app.every_agent && active.app.instances > 0;
         // The volume of an unreachable task may be offered under another agent id.
@@ -62,7 +63,8 @@ impl Service {
         {
             self.dequeue(cx.shared);
         }
-        // Build the constraint counts now, because read-only queries cannot.
+        // Build and cache the task counts for the constraints now, because read-only queries need
+        // them but cannot modify the cache.
         self.census();
         let is_delayed = !self.delay_left(cx.now).is_zero();
         let can_start = self.can_start(cx.shared);
@@ -103,6 +105,8 @@ impl Service {
     /// whether it launched a task or enlarged a reservation, in which case the app must converge
     /// again.
     pub fn place(&mut self, offers: &[Arc<Offer>], cx: &mut Context<'_>) -> bool {
+        // A rolling update of an every-agent app waits for *vacant* agents, whose old task has no
+        // replacement yet. An offer from such an agent restarts its timeout.
         if !self.vacancies.is_empty() {
             for offer in offers {
                 self.renew_vacancy(&offer.agent_id, cx);
@@ -112,13 +116,15 @@ impl Service {
         if !self.can_start(cx.shared) || !self.delay_left(cx.now).is_zero() {
             return false;
         }
+        // While a rolling update waits for approval, lost tasks start in the previous version.
         let Some(active) = self.refill_version().or(self.active.as_ref()).cloned() else {
             return false;
         };
         let Some(mut queued) = self.queued.take() else {
             return false;
         };
-        // Each launch spends one unit of the step's budget, which shows whether any happened.
+        // Remember the step's budget. Each launch spends one unit of it, so a lower budget
+        // afterwards shows that something was launched.
         let before = *cx.budget;
         let is_enlarged = self.enlarge_reservations(&queued.needs, cx);
         let on_volumes = self.relaunch(&active, &queued.needs, cx);
@@ -153,6 +159,8 @@ impl Service {
 
     /// Launches up to `count` tasks on the agents that `is_allowed` accepts, and reserves new
     /// volumes if the app needs them. Returns how many it launched.
+    ///
+    /// The *census* counts the instances on each agent, for checking placement constraints.
     fn launch_on(
         &mut self,
         is_allowed: &dyn Fn(&Agent) -> bool,
@@ -186,7 +194,8 @@ impl Service {
                 self.launch(task_id, definition, &placement, None, cx);
                 continue;
             }
-            // Use the task's id as the key, so that the key identifies the reservation's app.
+            // Use the task's id as the reservation's key. The id contains the app's name, so the
+            // key shows which app the reservation belongs to.
             let key: Arc<str> = Arc::from(task_id.as_str());
             let principal = cx.shared.config.principal.as_deref();
             if let Some(reserved) =
@@ -201,9 +210,9 @@ impl Service {
     }
 
     /// Returns the counts of tasks per agent (the census) against which constraints are checked
-    /// when a task of an outdated version is launched, as during a held rolling update. That
-    /// version has its own constraints, which count only the outdated tasks. Returns `None` if the
-    /// app's normal census applies.
+    /// when a task of an outdated version is launched, as happens while a rolling update waits for
+    /// approval. That version has its own constraints, which count only the outdated tasks. Returns
+    /// `None` if the app's normal census applies.
     fn census_of_outdated(&self, definition: &Definition) -> Option<Census> {
         if !self.outdates(definition) || definition.app.is_resident() {
             return None;
@@ -228,6 +237,7 @@ impl Service {
             if cx.shared.pool.is_spent() {
                 break;
             }
+            // The census evaluates the app's placement constraints.
             let is_allowed = self
                 .tasks
                 .census()

@@ -111,7 +111,7 @@ impl Service {
             self.start_checks(&task, cx.now, cx.shared);
         }
         if task.unreachable_since.is_some() {
-            // Apps must not wait for offers from an unreachable agent.
+            // Remove the unreachable agent from the pool, so that apps do not wait for its offers.
             cx.shared.pool.forget(&task.agent.id);
         } else if task.kill.is_some() {
             // Kills are not retried while a task is unreachable, so schedule the kill again.
@@ -123,7 +123,7 @@ impl Service {
             self.record_task_started(key, cx);
         }
         // A task that returns after it was replaced may now break a constraint.
-        if before.is_inactive && !task.is_inactive && self.is_contested(&task) {
+        if before.is_inactive && !task.is_inactive && self.breaks_constraint(&task) {
             self.mark_misplaced(cx);
         }
         if task.state() != before.state() || task.ip_addresses != before.ip_addresses {
@@ -157,7 +157,9 @@ impl Service {
         let by_agent_check = was_killed && task.kill.is_none() && status.healthy == Some(false);
         let is_unhealthy = by_agent_check || task.kill == Some(KillCause::Unhealthy);
         if by_agent_check {
-            // For the leader's own checks, this event was emitted with the kill.
+            // Emit the event only for a kill that the agent's health check caused. If one of the
+            // leader's own checks failed, the event was already emitted when the leader killed the
+            // task.
             let reason = why_killed(&task);
             let task = Arc::clone(&task);
             cx.emit(Event::UnhealthyKill { task, reason });
@@ -184,9 +186,9 @@ impl Service {
             self.record_failure(&task, message, cx.now);
         }
         let is_external = matches!(status.state, S::Killed | S::Unknown | S::GoneByOperator);
-        // Back off only if this version is launched again. While a rolling update is held, that
-        // includes outdated tasks.
-        let is_relaunched = !task.is_outdated || self.is_held();
+        // Back off only if this version is launched again. While a rolling update waits for
+        // approval, that includes outdated tasks.
+        let is_relaunched = !task.is_outdated || self.awaits_approval();
         let backs_off = is_unexpected && !is_external && is_relaunched && !task.is_inactive;
         if backs_off || is_unhealthy {
             self.record_crash(&task);
@@ -296,11 +298,13 @@ impl Service {
     /// is reachable, or is never replaced.
     fn next_stage(&self, task: &Task, now: Now) -> Option<(Stage, Duration)> {
         let passed = elapsed(task.unreachable_since?, now);
-        // A kill cannot reach the task. If it returns, it is killed as an unknown task.
+        // An unreachable task that is no longer wanted is forgotten at once, because a kill cannot
+        // reach it. If the task returns, it is killed as an unknown task.
         let is_unwanted = task
             .kill
             .is_some_and(|cause| is_final(cause) || task.is_inactive);
-        // An app that was removed and created again does not wait for its previous volumes.
+        // If the app was removed and created again, the task's volume may no longer belong to it.
+        // The app then does not wait for the unreachable task to return.
         let has_lost_volume = task
             .reservation
             .as_ref()
@@ -370,10 +374,12 @@ impl Service {
             return true;
         };
         let app = &task.definition.app;
-        // The task of an every-agent app has nowhere to move, but stopping it loses nothing.
+        // A task of an every-agent app cannot move to another agent, but it may be stopped anyway,
+        // because that loses no data.
         let can_move = !app.is_resident() && !app.every_agent;
         let loses_nothing = app.every_agent;
-        // A move that a user requested uses the same mark, and must keep it.
+        // A move that a user requested also sets `is_evacuating`, so do not clear that flag while
+        // such a move is in progress.
         let is_due = is_due || self.moves.contains_key(task_id);
         if can_move && task.is_evacuating != is_due {
             self.tasks
@@ -383,8 +389,8 @@ impl Service {
     }
 }
 
-/// Whether this cause makes the task unwanted in any case, so that it can be dropped while it is
-/// unreachable.
+/// Whether a task that is killed for this `cause` is unwanted no matter what happens to it. The
+/// scheduler can then forget the task even while it is unreachable.
 fn is_final(cause: KillCause) -> bool {
     matches!(
         cause,

@@ -73,11 +73,13 @@ pub struct Service {
     /// The action that a deployment waits for, and when it began.
     action: Option<(ActionKind, Time)>,
     tasks: TaskSet,
-    /// How many tasks may be launched now, apart from the backoff.
+    /// How many more tasks the app may launch now, if its launch backoff is ignored.
     missing: usize,
-    /// Set while tasks are missing, and always for an every-agent app.
+    /// The state of the app's wait for offers. It is set while the app has too few tasks, and
+    /// always for an app that runs on every agent.
     queued: Option<Box<Queued>>,
-    /// Whether offers that were declined before may fit now.
+    /// Whether something has changed so that offers which were declined earlier may now fit this
+    /// app's tasks.
     is_woken: bool,
     /// The configurations that never had a ready task, oldest first. Each is identified by its
     /// first version.
@@ -98,12 +100,13 @@ pub struct Service {
     #[serde(rename = "rolling")]
     rollout_tracker: Option<Box<rollout::RolloutTracker>>,
     unapproved: Option<Unapproved>,
-    /// Whether the missing tasks are launched from the approved version.
+    /// Whether the app's missing tasks are being launched from its last approved version, instead
+    /// of the new version that awaits approval.
     is_refilling: bool,
     #[serde(rename = "setback")]
     failed_deployment: Option<Arc<FailedDeployment>>,
     distrusted: Vec<Version>,
-    /// The instances that autoscaling has chosen.
+    /// The number of instances that autoscaling has chosen for the app.
     scaled: Option<u32>,
     /// The load balancers that have reported traffic for the app. All of them must report before it
     /// scales down.
@@ -205,8 +208,8 @@ impl Service {
         self.action = Some((action, now));
     }
 
-    /// Clears the action because another deployment takes over. The vacant agents carry over to
-    /// that deployment.
+    /// Clears the app's deployment action, because another deployment takes over the app. The list
+    /// of vacant agents (those whose task is being replaced) is kept for that deployment.
     pub fn hand_over(&mut self) {
         self.action = None;
         self.rollout_tracker = None;
@@ -214,12 +217,15 @@ impl Service {
 
     /// Ends the action (such as a scale or restart) that a deployment was waiting for, because it
     /// is finished or the deployment was cancelled.
+    ///
+    /// A *resident* app is one with persistent volumes.
     pub fn end_action(&mut self, cx: &mut Context<'_>) {
-        // Resources that were reserved for the rolling update may be left over. A sweep releases
-        // them.
+        // Resources that were reserved for the rolling update may be left over. A sweep (a period
+        // of requesting offers) finds and releases them.
         if self.action() == Some(ActionKind::Restart) && self.is_resident() {
             cx.shared.sweep(cx.now);
         }
+        // Clear the action, and stop waiting for agents whose old task has no replacement yet.
         self.hand_over();
         self.clear_vacancies(cx);
     }
@@ -235,7 +241,8 @@ impl Service {
     ) {
         self.action = action.map(|kind| (kind, cx.now.mono));
         self.rollout_tracker = None;
-        // Before the version changes, record whether the outgoing one has had a ready task.
+        // Before the app switches to the new definition, record whether the previous one has ever
+        // had a ready task.
         self.review_active_config(cx.now, &cx.shared.config);
         if let Some(after) = &definition {
             cx.archive.retain(&self.id, after.version);
@@ -250,7 +257,8 @@ impl Service {
             self.on_new_config(before, cx);
         }
         self.review_approval(cx);
-        // The unreachable strategy and the readiness check may have changed.
+        // Renew the deadlines of unreachable tasks and the readiness of all tasks, because the new
+        // definition may have another unreachable strategy or readiness check.
         let tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
         for task in tasks {
             if task.unreachable_since.is_some() {
@@ -258,6 +266,7 @@ impl Service {
             }
             self.renew_readiness(&task, cx);
         }
+        // Offers that were declined before may fit now.
         self.is_woken = true;
         self.store(cx);
     }
@@ -338,7 +347,7 @@ impl Service {
     /// Whether the task's agent breaks a placement constraint, given the app's other tasks. It is a
     /// cheap test for whether [`Self::mark_misplaced`] must run, which matters when many
     /// unreachable tasks return at once. The counts are the same afterwards.
-    fn is_contested(&mut self, task: &Task) -> bool {
+    fn breaks_constraint(&mut self, task: &Task) -> bool {
         let is_counted = !task.is_outdated && task.reservation.is_none();
         let Some(census) = self.census() else {
             return false;
@@ -346,7 +355,8 @@ impl Service {
         if !is_counted {
             return false;
         }
-        // Take the task out of the counts, ask whether it could be placed there, and put it back.
+        // Temporarily remove the task from the census, to check whether the constraints would allow
+        // placing it on its current agent.
         census.remove_as(&task.agent, task.is_misplaced);
         let is_admitted = census.admits(&task.agent);
         census.add_as(&task.agent, task.is_misplaced);

@@ -13,7 +13,8 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::Time;
 
 const LEASE: Duration = Duration::from_secs(60);
-/// After this time, the replacement may start on any other agent.
+/// How long a task's move waits for its target agent. After this time, the replacement task may
+/// start on any other agent.
 const TARGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,7 +36,8 @@ impl Service {
         let lease = entry.or_insert(Move { target, until });
         lease.until = until;
         self.tasks.modify(task_id, |task| task.is_evacuating = true);
-        // The app has one timer for all its moves, so keep an earlier time.
+        // All moves of the app share one timer, so do not postpone it if it is already set to an
+        // earlier time.
         let timer = Timer::Moves(self.id.clone());
         let next = cx.now.mono + TARGET_TIMEOUT;
         let next = cx.shared.timers.at(&timer).map_or(next, |at| at.min(next));
@@ -68,6 +70,7 @@ impl Service {
         if let Some(next) = self.moves.values().map(end).min() {
             cx.shared.timers.set(Timer::Moves(self.id.clone()), next);
         }
+        // Offers that were declined before may fit now.
         self.is_woken = true;
     }
 

@@ -18,7 +18,7 @@ impl Service {
         let awaits_promotion =
             self.new_ready_count() >= self.canaries() && app.rollout.auto_promote.is_none();
         let awaits_person = self.is_paused() || self.action.is_none() || awaits_promotion;
-        if self.is_held() && awaits_person && !app.every_agent {
+        if self.awaits_approval() && awaits_person && !app.every_agent {
             self.fallback()
         } else {
             None
@@ -29,6 +29,8 @@ impl Service {
     /// needs, as if `definition` had just been activated with `action`. The fields about
     /// deployments and data holds get neutral values, for the caller to fill in. Call this on a
     /// clone: it changes the service without storing anything.
+    ///
+    /// The *census* counts the instances on each agent, for checking placement constraints.
     pub fn into_placement(
         mut self,
         definition: &Arc<Definition>,
@@ -81,6 +83,7 @@ impl Service {
             ending,
             additions: additions.collect(),
             is_changing: false,
+            // No rolling update waits for approval, and no pause limits the number of instances.
             is_held: false,
             paused_at: None,
             why_no_data: None,
@@ -121,7 +124,8 @@ impl Service {
     /// order in which they will be used.
     fn idle_after(&self, ending: &[Arc<Task>]) -> Vec<Reservation> {
         let mut ending: Vec<&Arc<Task>> = ending.iter().collect();
-        // Reservations that a scale-down frees are reused after the others of `ending`.
+        // Sort the tasks that are killed by a scale-down to the end, so that their reservations are
+        // reused after those of the other ending tasks.
         ending.sort_by_key(|task| task.kill == Some(KillCause::Scaled));
         let vacated = ending.into_iter().filter_map(|task| Reservation::of(task));
         let attached = vacated.filter(|reservation| self.agent_of(&reservation.key).is_some());

@@ -49,7 +49,9 @@ pub fn outlines(app: &App, config: &Config) -> Vec<TaskSpec> {
 /// Returns the container `index` of a pod as a standalone app.
 fn member(app: &App, pod: &Pod, index: usize, config: &Config) -> App {
     let mut member = app.member(pod, index);
-    // Agents replace root only for tasks outside a group, so set the replacement user here.
+    // Set the user that is configured to run tasks instead of root. Agents substitute that user
+    // themselves only for tasks outside a task group, so they would not do it for a pod's
+    // containers.
     if let (DefaultUser::InsteadOfRoot(user), None) = (&config.user, member.image()) {
         member.user.get_or_insert_with(|| user.clone());
     }
@@ -211,7 +213,8 @@ impl Service {
             } else {
                 about(index, &status.message)
             },
-            // After a failed health check, the last statuses of all containers are unhealthy.
+            // Copy the container's health only once the whole pod has terminated. After a failed
+            // health check, the final statuses of all its containers are marked unhealthy.
             healthy: if state.is_over() {
                 status.healthy
             } else {
@@ -313,7 +316,7 @@ impl Service {
     /// replacement does not wait for the other containers to stop. Does nothing for an outdated
     /// instance whose version is not launched again.
     fn delay_replacement(&mut self, task: &Task, cx: &mut Context<'_>) {
-        if !task.is_outdated || self.is_held() {
+        if !task.is_outdated || self.awaits_approval() {
             self.back_off(task, cx);
             self.store(cx);
         }
@@ -334,15 +337,17 @@ impl Service {
             return;
         };
         match state {
-            // The master has lost track of the container, so no agent will kill the other ones.
+            // The master has lost track of this container, so no agent will kill the pod instance's
+            // other containers. Kill them from here.
             TaskState::Unknown => {
                 self.kill(id, KillCause::Replaced, cx);
             }
-            // The agent kills the other containers. Start the backoff now, because the replacement
-            // does not wait for them.
+            // When one container fails, the agent kills the pod's other containers. Start the
+            // backoff now, because the pod's replacement does not wait for those containers to
+            // exit.
             TaskState::Failed if task.kill.is_none() => self.delay_replacement(&task, cx),
-            // The other containers keep running. The instance's state is unchanged, so no event has
-            // reported this exit yet.
+            // One container has finished, and the others keep running. That leaves the state of the
+            // pod's instance unchanged, so no event has reported the exit yet. Emit one now.
             TaskState::Finished if task.state() == previous_state => {
                 cx.emit(Event::Status { task, message });
             }

@@ -19,7 +19,8 @@ impl Service {
     /// rollback must not choose it. `version` is its first version.
     pub fn add_config(&mut self, version: Version, cx: &mut Context<'_>) {
         self.unproven.push(version);
-        // Older configurations have dropped out of the app's history.
+        // Track only the newest `versions_max` configurations, because older ones are no longer in
+        // the app's history.
         let limit = cx.shared.config.versions_max.max(1);
         let excess = self.unproven.len().saturating_sub(limit);
         self.unproven.drain(..excess);
@@ -30,8 +31,8 @@ impl Service {
     /// Each is identified by its first version.
     pub fn unproven(&self, now: Now, config: &Config) -> Vec<Version> {
         let mut unproven = self.unproven.clone();
-        // The stored list is updated lazily, so a running task may have proven the active
-        // configuration since.
+        // The stored list is updated lazily. Leave out the active configuration if one of its tasks
+        // has become ready since the last update.
         if let Some(index) = self.unproven_index()
             && self
                 .tasks
@@ -84,8 +85,9 @@ impl Service {
                 .iter()
                 .all(|health| health.first_success.is_some());
         }
-        // Tasks of a first deployment skip the minimum uptime, so check it here. A younger task
-        // also counts, unless tasks are crashing.
+        // Tasks of a first deployment skip the minimum uptime, so check the uptime here. A task
+        // that has run for less than the minimum is accepted too, unless the app's tasks are
+        // crashing.
         elapsed(started_at, now) >= min_uptime(&task.definition.app, config)
             || (!has_crashed && self.delay.is_none())
     }

@@ -12,7 +12,8 @@ use tepui_core::ids::AgentId;
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
 
-/// A failure counts for this long after its launch delay, even if all instances are ready again.
+/// A task failure counts as recent until the launch delay that it caused and then this time have
+/// passed, even if all instances of the app are ready again.
 const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 /// While other tasks fail, a ready task counts as working once it has run for this long.
 const STEADY_AFTER: Duration = Duration::from_secs(10);
@@ -68,7 +69,8 @@ impl Service {
             Some(end) => self.reliability_after(&end, &own, now),
             None => Reliability::Works,
         };
-        // The deployment did not succeed, but the cause may only have been a lack of capacity.
+        // If the deployment failed and no task is ready, report the version as mixed: it has not
+        // been shown to work, but the failure may only have been due to a lack of capacity.
         let is_unproven = has_deployment_failed && !own.iter().any(|task| task.is_ready());
         if reliability == Reliability::Works && is_unproven {
             return Reliability::Mixed;
@@ -97,7 +99,8 @@ impl Service {
         let Some(active) = &self.active else {
             return false;
         };
-        // Outdated tasks remain although no deployment is running, so one was cancelled.
+        // If outdated tasks remain although no deployment is running, a deployment must have been
+        // cancelled.
         let was_cancelled =
             self.action.is_none() && self.tasks.count(|class| class.is_outdated) > 0;
         let was_never_ready = self.unproven.contains(&active.last_config_change_at);
@@ -110,6 +113,9 @@ impl Service {
     /// It `Fails` if no task has been ready for a while, and either none ever was or they keep
     /// crashing. It is `Mixed` if the exit is recent or is the last evidence, and `Works`
     /// otherwise.
+    ///
+    /// A *configuration* is a series of versions that launch the same tasks. It is identified by
+    /// the first of them, `last_config_change_at`.
     fn reliability_after(&self, end: &LastEnd<'_>, own: &[&Arc<Task>], now: Wall) -> Reliability {
         let config = end.config.last_config_change_at;
         let is_steady = |task: &&Arc<Task>| {
@@ -127,9 +133,10 @@ impl Service {
         };
         let is_current = is_soon_after(now) || own.iter().any(is_unproven_retry);
         // The exit is the only evidence about a previous version. It may have been broken, even
-        // though a held rolling update falls back to it.
+        // though a rolling update that waits for approval falls back to it.
         let is_last_sign = own.is_empty() && self.config() != Some(config);
-        // An app may be suspended because it was crashing.
+        // An app that was scaled to 0 soon after a task exited may have been suspended because it
+        // was crashing.
         let was_failing_when_suspended = self
             .active
             .as_ref()
@@ -149,10 +156,12 @@ impl Service {
     /// longer launched.
     fn last_end(&self, is_connected: &dyn Fn(&AgentId) -> bool) -> Option<LastEnd<'_>> {
         let failure = self.last_failure.as_deref();
-        // A task that exits with 0 starts a backoff, but is not stored as a failure.
+        // A task that exits with 0 starts a backoff, but is not stored as a failure. So if the
+        // backoff is newer than the last failure, report the backoff's time as that of the last
+        // exit.
         if let Some((_, at)) = self.delay.map(Delay::stored)
             && failure.is_none_or(|failure| failure.at < at)
-            && !self.is_held()
+            && !self.awaits_approval()
         {
             let config = self.active.as_deref()?;
             return Some(LastEnd { at, config });

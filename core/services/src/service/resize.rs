@@ -19,7 +19,8 @@ use tepui_core::model::TaskState;
 use tepui_core::resources::Scalar;
 use tepui_workload::{Agent, DiskKind, Fit, Needs};
 
-/// Kept volumes are reclaimed only for an app that no offer has fit for this long.
+/// Retained volumes are deleted early to free disk space for an app only after no offer has fit
+/// that app for this long.
 const SHORT_FOR: Duration = Duration::from_secs(30);
 
 /// Which reservations of the active configuration were enlarged, and which lack free resources on
@@ -89,6 +90,8 @@ impl Service {
     /// Returns the reservations that must grow before a rolling update can replace their running
     /// tasks, because the new version needs more resources. Each item has the reservation's key,
     /// its agent, and the additional resources.
+    ///
+    /// A *resident* app is one with persistent volumes.
     pub(super) fn undersized_reservations(&self) -> Vec<(Arc<str>, Arc<Agent>, Needs)> {
         if self.action() != Some(ActionKind::Restart) || !self.is_resident() {
             return Vec::new();
@@ -125,8 +128,8 @@ impl Service {
     ) -> Fit {
         let principal = cx.shared.config.principal.as_deref();
         let fit = cx.shared.pool.fit(cx.now, key, agent_id, needs, principal);
-        // The reservation was resized, for example to relaunch an old version, so an earlier
-        // enlargement no longer holds.
+        // If the reservation is being resized, for example to relaunch an old version, forget that
+        // it was enlarged earlier, because that size no longer applies.
         if matches!(fit, Fit::Changed | Fit::Growing) {
             self.resize.enlarged.remove(key);
         }
@@ -179,7 +182,8 @@ impl Service {
         agent_id: &AgentId,
         cx: &mut Context<'_>,
     ) {
-        // An offer of the reservation without its volume contains what the task does not use.
+        // Continue only if the reservation is offered without its volume. A task is then using the
+        // volume, and the offer contains the reserved resources that this task does not use.
         if cx.shared.pool.offers_volume(key, agent_id) != Some(false) {
             return;
         }
@@ -223,7 +227,8 @@ impl Service {
             return None;
         }
         let whole = spec::needs(self.active.as_ref()?, &cx.shared.config);
-        // Prefer growing an existing reservation on this agent to placing a new instance.
+        // Prefer to use the space for a reservation that the app already has on this agent.
+        // Consider a new instance only if no such reservation needs it.
         let mut candidates = self.undersized_reservations();
         let idle = self.next_idle();
         let unplaced = self.missing - idle.len();
@@ -239,14 +244,14 @@ impl Service {
                 .pool
                 .fits_without(cx.now, own.as_deref(), &agent.id, freed, &needs)
         };
-        // Find how many of the oldest volumes must go.
+        // Find how many of the oldest kept volumes must be deleted for the task to fit.
         let count = (0..=kept.len()).position(|count| fits_without(&kept[..count]))?;
         if count == 0 {
             // The task fits without any deletion.
             return None;
         }
-        // Spare each volume that is not needed after all, because it is on another disk or too
-        // small to matter.
+        // Remove from the list each volume whose deletion turns out to be unnecessary, because it
+        // is on another disk or too small to matter.
         let mut chosen = kept[..count].to_vec();
         for index in (0..count).rev() {
             let key = chosen.remove(index);

@@ -16,10 +16,12 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::time::{Now, Time};
 
-/// A deployment fails after this many crashes, or this many times that its canaries stop being
-/// ready. Tasks that alternate between ready and failing would never miss the deadline.
+/// A deployment fails after this many task crashes, or after its canaries have stopped being ready
+/// this many times. Without this limit, tasks that alternate between ready and failing would never
+/// miss the deployment's deadline.
 const LAPSES_MAX: usize = 3;
-/// A large app may have one crash for this many instances, if that is more than [`LAPSES_MAX`].
+/// A deployment tolerates one crash for every this many instances of the app, if that gives a
+/// higher limit than [`LAPSES_MAX`].
 const INSTANCES_PER_CRASH: usize = 10;
 
 /// The rules that the current deployment applies to one app.
@@ -31,9 +33,10 @@ pub struct RolloutPlan {
     pub is_paused: bool,
     #[serde(rename = "is_return")]
     pub is_rollback: bool,
-    /// The version from which missing tasks are launched while the rolling update is held.
+    /// The version from which missing tasks are launched while the rolling update waits for
+    /// approval.
     pub fallback: Option<Arc<Definition>>,
-    /// The app's instances before the deployment.
+    /// The app's instance count before the deployment began.
     pub instances_before: u32,
 }
 
@@ -46,11 +49,11 @@ pub(super) struct RolloutTracker {
     most_ready: usize,
     /// When the deadline started counting; `None` while the app waits for nothing that can fail.
     stalled_since: Option<Time>,
-    /// See [`Service::deadline_extension`].
+    /// Extra time that is added to the rollout's deadline. See [`Service::deadline_extension`].
     extension: Duration,
     /// Since when all canaries have been ready.
     proven_since: Option<Time>,
-    /// How often the canaries have stopped being ready.
+    /// How many times the canaries have stopped being ready.
     lapses: usize,
     /// How many new tasks have crashed after they were ready.
     crashes: usize,
@@ -95,7 +98,8 @@ impl RolloutTracker {
             // Waiting for a promotion, or for old tasks to stop, is not the new version's fault.
             self.stalled_since = None;
         } else if progress.ready > self.most_ready || self.stalled_since.is_none() {
-            // Progress restarts the deadline.
+            // Restart the time until the deadline, because more tasks are ready than ever before,
+            // or because it was not running.
             self.stalled_since = Some(now);
         }
         self.most_ready = self.most_ready.max(progress.ready);
@@ -135,7 +139,8 @@ impl Service {
         self.rollout_tracker = None;
     }
 
-    /// Starts tracking the current action under `plan`, with fresh deadlines and counters.
+    /// Starts tracking the app's current deployment action under the rules in `plan`, with fresh
+    /// deadlines and counters.
     pub fn set_rollout_plan(&mut self, plan: RolloutPlan) {
         self.rollout_tracker = Some(Box::new(RolloutTracker {
             plan,
@@ -145,7 +150,7 @@ impl Service {
 
     /// If the deployment is paused, returns the number of instances that the app had before it. No
     /// task is launched beyond that number until the deployment is resumed.
-    pub fn paused_at(&self) -> Option<usize> {
+    pub fn instance_limit_while_paused(&self) -> Option<usize> {
         let plan = &self.rollout_tracker.as_ref()?.plan;
         // Autoscaling is not part of the deployment, so a pause does not limit it.
         if plan.is_paused && self.scaled.is_none() {
@@ -190,8 +195,8 @@ impl Service {
             && was_healthy
             && task.passed_readiness_check
             && !task.awaits_min_uptime;
-        // A task that was never ready did not restart the deadline, so the deadline already covers
-        // it.
+        // Count a crash only if the task had been ready. A task that was never ready did not
+        // restart the deployment's deadline, so that deadline already detects its failure.
         if self.action() == Some(ActionKind::Restart)
             && was_ready
             && !task.is_outdated
@@ -229,8 +234,8 @@ impl Service {
         let wanted = self.wanted();
         let now = cx.now.mono;
         let rollout = self.rollout_tracker.as_mut()?;
-        // Stop the clocks: a pause, reconciliation or a wait for data is not the new version's
-        // fault.
+        // Reset the rollout's timers while the deployment is paused, tasks are being reconciled, or
+        // the app waits for its data. Such a delay is not the new version's fault.
         if rollout.plan.is_paused || !cx.shared.is_reconciled || self.data_hold.is_some() {
             rollout.stalled_since = None;
             rollout.proven_since = None;

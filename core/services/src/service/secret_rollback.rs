@@ -20,10 +20,12 @@ use tepui_workload::SecretVersions;
 pub(super) struct SecretState {
     /// The version of each secret with which all instances were last ready.
     worked: BTreeMap<String, u64>,
-    /// The last restart for changed secrets, until tasks are known to work with their values.
+    /// The last restart that changed secrets caused. It is remembered until tasks are known to work
+    /// with the new values.
     restart: Option<SecretRestart>,
     failed: BTreeMap<String, FailedSecret>,
-    /// The version of the last rollback. Later configurations get the current values.
+    /// The app version that the last rollback created. Configurations up to this version use the
+    /// pinned values of their secrets, and later ones use the current values.
     pinned_until: Version,
     /// The configuration that the last rollback replaced, if its tasks have other secret values
     /// than the pinned ones.
@@ -58,6 +60,7 @@ impl SecretState {
     /// no longer have that version.
     fn pin(&self, name: &str, definition: &Definition, known: &SecretVersions) -> Option<u64> {
         let version = self.failed.get(name)?.pinned?;
+        // `pinned_until` is the version of the last rollback.
         let applies = definition.last_config_change_at <= self.pinned_until;
         if applies && known.has_previous(name, version) {
             Some(version)
@@ -119,13 +122,17 @@ impl Service {
     /// Updates the records that a rollback of secrets relies on, each time the app converges.
     /// Forgets the failure of a secret that was since corrected, deleted or removed from the app.
     /// If all instances are ready, records their secret versions as the last ones that worked.
+    ///
+    /// A *pin* makes tasks receive the previous value of a secret whose new value has failed.
     pub(super) fn review_secrets(&mut self, cx: &mut Context<'_>) {
         if self.secrets.is_empty() && self.secret_state == SecretState::default() {
             return;
         }
         let before = self.secret_state.clone();
         let known = &cx.shared.secrets;
-        // The tasks that a restart has not replaced yet may need their pins.
+        // Keep the records of failed secrets while a restart for changed secrets is running: the
+        // tasks that it has not replaced yet may still need the previous values to which those
+        // records pin them.
         let is_retrying = self.action.is_some() && self.is_secret_restart();
         self.secret_state.failed.retain(|name, failed| {
             let is_deleted = known.is_known() && known.get(name).is_none();
@@ -168,6 +175,7 @@ impl Service {
     /// (pins). Call this when a rolling update has replaced all outdated tasks. Does nothing if
     /// that update was a rollback, whose tasks use the pinned values.
     pub fn confirm_secrets(&mut self, cx: &mut Context<'_>) {
+        // `pinned_until` is the version of the last rollback.
         let is_rollback = self.config() <= Some(self.secret_state.pinned_until);
         let confirmed = SecretState {
             worked: self.secrets.clone(),
@@ -226,8 +234,8 @@ impl Service {
         let state = &mut self.secret_state;
         let has_pins = state.failed.values().any(|secret| secret.pinned.is_some());
         if has_pins && config > Some(state.pinned_until) {
-            // The tasks of this configuration got the failed values, so the rollback must replace
-            // them.
+            // Mark the current configuration as rejected. Its tasks received the secret values that
+            // failed, so the rollback must replace those tasks.
             state.rejected = config;
         }
         state.pinned_until = version;

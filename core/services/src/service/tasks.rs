@@ -40,6 +40,9 @@ pub struct Class {
 impl Class {
     /// Classifies a task by its condition, and by whether it must be replaced. The scheduler counts
     /// tasks by class, and chooses by class which ones to kill.
+    ///
+    /// A task is *inactive* if it has been unreachable for so long that it is replaced, and
+    /// *abandoned* if it is outdated and its version was never approved.
     pub fn of(task: &Task) -> Class {
         let condition = match task.state() {
             _ if task.kill.is_some() => Condition::Ending,
@@ -65,15 +68,17 @@ impl Class {
     }
 }
 
-/// Which tasks the constraints are compared with.
+/// Which of an app's tasks are counted when its placement constraints are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Counted {
     /// Only up-to-date tasks, as in Marathon, so that a rolling update may start a new task beside
     /// an old one.
     Current,
-    /// All tasks. For every-agent apps, whose tasks are replaced in place.
+    /// All tasks are counted. This is for apps that run on every agent, because their tasks are
+    /// replaced in place.
     All,
-    /// No tasks. For apps with persistent volumes, whose reservations are counted instead.
+    /// Placement constraints count the app's reservations instead of its tasks. This applies to
+    /// apps with persistent volumes.
     Reservations,
 }
 
@@ -100,7 +105,9 @@ pub struct TaskSet {
     classes: BTreeMap<Class, BTreeSet<(Wall, TaskId)>>,
     counts: Counts,
     unreachable: usize,
-    /// Built when it is first needed, so that a new leader does not compile all constraints.
+    /// The counts of tasks that the app's placement constraints are checked against. They are built
+    /// when first needed, so that a new leader does not have to compile the constraints of all
+    /// apps.
     census: Option<Box<(Census, Counted)>>,
 }
 
@@ -144,7 +151,8 @@ impl TaskSet {
         Some(task)
     }
 
-    /// Changes a task, and returns it as it is afterwards.
+    /// Applies `change` to the task `id`, and returns the changed task. `None` if there is no such
+    /// task.
     pub fn modify(&mut self, id: &TaskId, change: impl FnOnce(&mut Task)) -> Option<Arc<Task>> {
         let mut task = self.remove(id)?;
         change(Arc::make_mut(&mut task));
@@ -221,11 +229,13 @@ impl TaskSet {
     /// Among the classes that `filter` accepts, finds the one whose tasks are killed first, and
     /// returns its tasks with their launch times, oldest first. The condition decides: for example,
     /// starting tasks go before ready ones.
+    ///
+    /// A task is *abandoned* if it is outdated and its version was never approved.
     pub fn least_useful(
         &self,
         filter: impl Fn(Class) -> bool,
     ) -> Option<&BTreeSet<(Wall, TaskId)>> {
-        // Within one condition, abandoned tasks come first, and then outdated ones.
+        // Among tasks in the same condition, abandoned tasks come first, and then outdated ones.
         let classes = self.classes.iter().filter(|(class, _)| filter(**class));
         let first = classes
             .min_by_key(|(class, _)| (class.condition, !class.is_abandoned, !class.is_outdated));

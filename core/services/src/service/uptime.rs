@@ -21,8 +21,8 @@ impl Service {
         if min_uptime(app, config).is_zero() {
             return false;
         }
-        // Tasks have crashed during this deployment, which must not succeed in the moment between
-        // two crashes.
+        // If tasks have crashed during this deployment, require the minimum uptime. Otherwise the
+        // deployment could succeed in the moment between two crashes.
         if let Some((_, began)) = self.action
             && self.was_delayed_since(began)
         {
@@ -32,7 +32,8 @@ impl Service {
         if !app.health_checks.is_empty() && app.rollout == Rollout::default() {
             return false;
         }
-        // Only a task that replaces another one must wait, because a kill depends on it.
+        // A new task must wait for its minimum uptime only if it replaces another task, because the
+        // kill of that other task depends on it.
         let is_replaceable = |c: Class| c.is_instance() && (c.is_outdated || c.must_move);
         self.action() == Some(ActionKind::Restart) || self.tasks.count(is_replaceable) > 0
     }

@@ -268,12 +268,14 @@ impl Service {
         tasks.find(|task| task.reservation.as_ref() == Some(key))
     }
 
-    /// Whether a task of the new version of a held rolling update has already run on the
-    /// reservation `key`. It may have changed the data, so the previous version should not get
-    /// those volumes.
+    /// Whether a task of the new version has already run on the reservation `key`, during a rolling
+    /// update that waits for approval. It may have changed the data, so the previous version should
+    /// not get those volumes.
     fn is_upgraded(&self, key: &str) -> bool {
+        // The version of the last task on this reservation.
         let ran = self.reservations.all[key].ran;
-        // Any version after the fallback counts, such as a canary that was itself replaced.
+        // The reservation counts as upgraded if any version newer than the fallback version has run
+        // on it, such as a canary that was itself replaced later.
         self.fallback()
             .is_some_and(|fallback| ran > fallback.version)
             || self
@@ -293,8 +295,9 @@ impl Service {
     /// prefers the reservations on which it has run.
     pub(super) fn next_idle(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
         let mut idle: Vec<_> = self.reservations.idle().collect();
-        if self.is_held() {
-            // `false` sorts first, so the reservations of the launching version lead.
+        if self.awaits_approval() {
+            // Put first the reservations that belong to the version that is being launched. Their
+            // sort key is `false`, which sorts before `true`.
             let launches_new_version = self.refill_version().is_none();
             idle.sort_by_key(|(key, _)| self.is_upgraded(key) != launches_new_version);
         }
@@ -307,18 +310,20 @@ impl Service {
     /// is needed to attach it again. The caller must record in the same step what becomes of it,
     /// such as that it is kept or deleted. Returns `None` if the app has no such reservation.
     pub fn detach(&mut self, name: &Arc<str>, cx: &mut Context<'_>) -> Option<Detached> {
-        // `occupy` takes it out of the idle set. A reservation with a task keeps counting for the
-        // constraints until that task has stopped.
+        // `occupy` removes the reservation from the idle set. A reservation that has a task keeps
+        // counting towards the constraints until that task has stopped.
         let is_idle = self.reservations.occupy(name);
         let reservation = self.reservations.all.remove(name)?;
         if is_idle && let Some(census) = self.tasks.census_mut() {
             census.remove(&reservation.agent);
         }
+        // Offers that were declined before may fit now.
         self.is_woken = true;
         cx.step.delete(key(RESERVATION, name));
         // Request offers, so that the reservation is seen and handled in its new state.
         cx.shared.sweep(cx.now);
-        // An unreachable task without its volume is given up at once.
+        // If the task on this reservation is unreachable, recompute its deadline. Now that it has
+        // lost its volume, the scheduler gives up on it immediately.
         if let Some(task) = self.task_on(name)
             && task.unreachable_since.is_some()
         {
@@ -376,11 +381,14 @@ impl Service {
         self.store_reservation(key, cx);
         // The constraints count reservations, so have their counts rebuilt.
         self.tasks.drop_census();
+        // Offers that were declined before may fit now.
         self.is_woken = true;
     }
 
     /// Moves a reservation to the new id of its agent. An agent that was removed, for example for
     /// maintenance, registers under a new id and still has its volumes.
+    ///
+    /// The *census* counts the instances on each agent, for checking placement constraints.
     fn move_to_new_agent_id(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) {
         if let Some(task) = self.task_on(key) {
             // The master will soon report the state of a reachable task. An unreachable one is gone
@@ -403,6 +411,7 @@ impl Service {
             census.add(agent);
         }
         self.store_reservation(key, cx);
+        // Offers that were declined before may fit now.
         self.is_woken = true;
     }
 
@@ -429,7 +438,7 @@ impl Service {
         }
     }
 
-    /// Records that a reservation exists.
+    /// Marks the reservation `key` as confirmed to exist on its agent, and stores that change.
     fn confirm(&mut self, key: &str, cx: &mut Context<'_>) {
         if let Some(reservation) = self.reservations.all.get_mut(key)
             && !reservation.is_confirmed
@@ -478,6 +487,7 @@ impl Service {
             // The reservation was detached from the app. Request offers, so that it can be shrunk
             // or deleted now that the task has stopped.
             cx.shared.sweep(cx.now);
+            // The placement constraints no longer count this instance on its agent.
             if self.is_resident()
                 && let Some(census) = self.tasks.census_mut()
             {
@@ -485,7 +495,8 @@ impl Service {
             }
             return;
         };
-        // A reservation that a scale-down has freed is reused after all other idle ones.
+        // Record whether a scale-down killed the task. If so, its reservation is reused only after
+        // all other idle reservations.
         reservation.is_stopped = task.kill == Some(KillCause::Scaled);
         reservation.stopped_at = cx.now.wall;
         self.reservations
@@ -505,11 +516,13 @@ impl Service {
         if reservation.is_confirmed {
             return false;
         }
-        // A reservation from a backup may have been used since, on an agent that is now absent.
+        // A reservation that was restored from a backup may have been used after that backup. If
+        // its agent is absent now, no offer can show the reservation, so do not give it up.
         let is_hidden =
             self.is_unverified(key) && cx.shared.pool.agent(&reservation.agent.id).is_none();
         if !cx.shared.is_reconciled || is_hidden {
-            // No offer could have shown the reservation, so keep waiting.
+            // The reservation could not have appeared in an offer yet, so keep waiting for its
+            // confirmation.
             self.await_confirmation(key, cx.now, cx.shared);
             return false;
         }

@@ -13,7 +13,8 @@ use core::time::Duration;
 use tepui_core::time::Now;
 use tepui_workload::Demand;
 
-/// A launch counts as a retry until the longest backoff plus this time after a failure.
+/// A launch counts as a retry of a failed task if it happens within the app's maximum backoff plus
+/// this time after the failure.
 const RETRY_WITHIN: Duration = Duration::from_secs(60);
 
 fn tasks(count: usize) -> String {
@@ -26,6 +27,8 @@ fn tasks(count: usize) -> String {
 impl Service {
     /// Describes the tasks that wait to be launched, and why they wait. Examines the offers of at
     /// most `agents_max` agents. Returns `None` if no task is waiting.
+    ///
+    /// The *census* evaluates the app's placement constraints against its existing instances.
     pub fn queue_entry(&self, now: Now, shared: &Shared, agents_max: usize) -> Option<QueueEntry> {
         let pool = &shared.pool;
         let queued = self.queued.as_ref()?;
@@ -117,7 +120,8 @@ impl Service {
         let active = self.active.as_ref()?;
         let is_pending = |c: Class| (Condition::Staging..Condition::Ready).contains(&c.condition);
         let (staged_at, _) = self.tasks.least_useful(is_pending)?.last()?;
-        // This returns `None` if the task was launched before the failure.
+        // If the pending task was launched before the failure, it is not a retry. The difference is
+        // then negative, so the function returns `None`.
         let waited = Duration::from_millis(u64::try_from(staged_at.0 - failure.at.0).ok()?);
         let is_retry = failure.version >= active.last_config_change_at
             && waited <= active.app.backoff.max.saturating_add(RETRY_WITHIN);

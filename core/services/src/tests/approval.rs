@@ -1,4 +1,4 @@
-//! A forced change must not roll out a version that was not approved.
+//! Tests that a forced change does not roll out a version that was never approved.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Scaling by load.
+//! Tests how apps are scaled automatically according to their load.
 
 use super::*;
 
@@ -16,7 +16,8 @@ fn scaling(min: u32) -> App {
     }
 }
 
-/// Reports a rate every two seconds, and returns the instances afterwards.
+/// Acts as a load balancer that reports `rate` requests per second for `/web`, every two seconds
+/// for `seconds` seconds. Returns the app's number of instances afterwards.
 fn load(bench: &mut Bench, rate: Option<u64>, seconds: u32) -> u32 {
     for _ in 0..seconds / 2 {
         bench.wait(2 * SECOND);
@@ -157,7 +158,7 @@ fn by_cpu(min: u32) -> App {
 fn instances_that_found_no_room_are_given_up_when_the_load_falls() {
     let mut bench = Bench::new();
     bench.deploy(&by_cpu(1));
-    // No offer comes after the first task.
+    // The test sends no more offers after the first task, so the additional instances cannot start.
     for (milli, instances) in [(9_000, 5), (100, 1)] {
         for _ in 0..10 {
             let uses = vec![(bench.task_ids("/web")[0].clone(), milli)];

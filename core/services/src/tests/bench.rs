@@ -1,4 +1,4 @@
-//! A scheduler with its store, its clock and some agents.
+//! The test bench: a scheduler with its store, its clock and some agents.
 
 use super::*;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,9 +18,11 @@ use tepui_core::time::{Now, Time, Wall};
 pub struct Bench {
     pub services: Services,
     pub entries: Entries,
+    /// The regenerated and the stored entries that [`Self::check_export`] compared last.
+    last_exported: [Entries; 2],
     pub now: Now,
     pub agents: usize,
-    /// The index of the first agent that sends offers.
+    /// The index of the first agent whose resources the test offers to the scheduler.
     pub first_agent: usize,
     /// The reserved resources that are added to the next offer of each agent.
     pub reserved: BTreeMap<AgentId, Resources>,
@@ -32,7 +34,7 @@ pub struct Bench {
     /// The role of the next offers, if it is not the scheduler's.
     pub role: Option<Role>,
     pub signalled: BTreeSet<TaskId>,
-    /// The message of the next statuses.
+    /// The message text that the bench puts into the task statuses that it sends from now on.
     pub message: &'static str,
     pub probes: Vec<Probe>,
     pub events: Vec<Event>,
@@ -74,6 +76,7 @@ impl Bench {
         let mut bench = Bench {
             services: restore(&config, now, 0, &Entries::new()),
             entries: Entries::new(),
+            last_exported: Default::default(),
             now,
             agents: 3,
             first_agent: 0,
@@ -102,7 +105,8 @@ impl Bench {
         self.event(&MasterEvent::Reconciled);
     }
 
-    /// A new leader has subscribed, and has not received the states of its tasks yet.
+    /// Replaces the scheduler with a new leader, restored from the stored entries. Afterwards the
+    /// new leader is subscribed, but has not received the states of its tasks yet.
     pub fn elect(&mut self) {
         self.term += 1;
         self.services = restore(&self.config, self.now, self.term, &self.entries);
@@ -151,7 +155,7 @@ impl Bench {
 
     /// Checks that regenerating the entries from the state gives the same export as the stored
     /// entries.
-    fn check_export(&self) {
+    fn check_export(&mut self) {
         // Skip the check in tests with many tasks, where it is slow, and in the test that deletes
         // the stored definitions.
         let is_definition = |key: &String| key.starts_with(keys::DEFINITION);
@@ -168,7 +172,12 @@ impl Bench {
             });
             Vec::from_iter(entries.into_keys())
         };
-        assert_eq!(exported(&self.services.entries()), exported(&self.entries));
+        // Waiting for days takes thousands of steps, and the same entries give the same exports.
+        let both = [self.services.entries(), self.entries.clone()];
+        if both != self.last_exported {
+            assert_eq!(exported(&both[0]), exported(&both[1]));
+            self.last_exported = both;
+        }
     }
 
     fn apply(&mut self, operation: OfferOperation) {
@@ -236,7 +245,8 @@ impl Bench {
         panic!("the deadline does not advance");
     }
 
-    /// Every agent offers capacity for many tasks. Agents are in the racks 0, 1, 2, 0 and so on.
+    /// Sends the scheduler an offer from every agent, with capacity for many tasks, and returns the
+    /// tasks that it launches. The agents are in the racks 0, 1, 2, 0 and so on.
     pub fn offer(&mut self) -> Vec<Arc<TaskInfo>> {
         let role = self.role.clone().unwrap_or(self.config.role.clone());
         let free = "cpus:100;mem:100000;disk:1000;ports:[31000-32000]"
@@ -343,7 +353,8 @@ impl Bench {
         }
     }
 
-    /// Launches what is missing, and reports it as running.
+    /// Sends an offer so that the scheduler launches its missing tasks, and reports these tasks as
+    /// running. Returns their ids.
     pub fn start(&mut self) -> Vec<TaskId> {
         let ids: Vec<_> = self.offer().iter().map(|t| t.task_id.clone()).collect();
         ids.iter()
@@ -351,7 +362,8 @@ impl Bench {
         ids
     }
 
-    /// Waits for the drain, and reports the tasks that have received a signal as killed.
+    /// Advances the time by a second so that draining can finish, and then reports each task that
+    /// was signalled as killed. Returns the number of those tasks.
     pub fn reap(&mut self) -> usize {
         self.wait(SECOND);
         let ids = core::mem::take(&mut self.signalled);
@@ -371,7 +383,8 @@ impl Bench {
         }
     }
 
-    /// Starts and stops tasks until nothing changes any more. All checks pass.
+    /// Starts and stops tasks as the scheduler requests, until it requests nothing more. Meanwhile,
+    /// answers all of its health and readiness probes with status 200.
     pub fn settle(&mut self) {
         for _ in 0..100 {
             let started = self.start().len();

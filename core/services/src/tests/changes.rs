@@ -1,4 +1,4 @@
-//! Changes of apps, and their versions.
+//! Tests changes to apps, and the versions that these changes create.
 
 use super::*;
 use tepui_workload::Port;

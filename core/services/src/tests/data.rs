@@ -1,4 +1,5 @@
-//! Resized and kept volumes.
+//! Tests resizing the instances of apps with volumes, and retaining volumes that are no longer
+//! attached to an app.
 
 use super::hosts::{DAY, Host, agent_id, sized};
 use super::*;
@@ -41,8 +42,8 @@ fn no_task_is_killed_for_a_size_that_its_agent_has_no_room_for() {
             .why("/db")
             .contains("another 901 MiB of memory on host")
     );
-    // The additional resources are reserved, and are released again if the rolling update is undone
-    // before its next offer.
+    // A larger version makes the scheduler reserve additional resources. It must release them again
+    // if the rolling update is undone before the next offer arrives.
     let larger = put(&sized("/db", 900, 200));
     host.bench.try_change(larger, true).expect("forced");
     host.run(1);
@@ -78,7 +79,8 @@ fn a_return_leaves_a_grown_volume_as_it_is() {
     host.run(30);
     assert_eq!((host.reserved(), host.used()), ([1, 100, 300], volume));
     assert_eq!(host.bench.count("/db", Task::is_ready), 1);
-    // The agent has 200 MiB left, and the next attempt needs no more than that.
+    // The agent has 200 MiB of disk left. Growing the reservation from 300 to 450 MiB must succeed,
+    // because it needs only the difference.
     host.change(put(&sized("/db", 100, 450)));
     assert_eq!(host.reserved(), [1, 100, 450]);
 }

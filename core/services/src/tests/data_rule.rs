@@ -217,7 +217,9 @@ fn a_removed_app_that_waits_for_its_step_makes_no_new_volume() {
     assert_eq!((host.bench.launched.len(), host.on_disk(0).len()), (2, 1));
 }
 
-/// Whether a team that may change these apps gets the space of a kept volume of `/bank/db`.
+/// Deletes the app `/bank/db`, whose volume the scheduler then retains. Returns whether the
+/// scheduler gives that volume's disk space to a new app of a team that may change the apps
+/// matching `apps`.
 fn is_reclaimed(reclaim: Reclaim, apps: &str) -> bool {
     let config = Config {
         reclaim,
@@ -240,7 +242,8 @@ fn is_reclaimed(reclaim: Reclaim, apps: &str) -> bool {
     };
     host.bench.request(request).expect("valid");
     host.run(2);
-    // An administrator who scales the app does not lend it their permissions.
+    // Scale the app as an administrator. That must not give the app the administrator's permission
+    // to wipe volumes.
     greedy.instances = 1;
     host.change(put(&greedy));
     host.bench.fail_over();
@@ -326,7 +329,7 @@ fn a_clone_that_has_joined_after_mark_gone_does_not_succeed_the_returned_origina
 fn an_app_that_is_created_again_does_not_wait_for_the_host_of_its_former_volume() {
     let mut host = Host::with(&db());
     host.add("other");
-    // The restart starts with a kill that the host no longer receives.
+    // The restart begins by killing the task, but the host is lost before it receives that kill.
     host.bench.change(Change::Restart(path("/db")));
     host.bench
         .try_change(Change::DeleteApp(path("/db")), true)

@@ -1,4 +1,4 @@
-//! Kills wait for load balancers.
+//! Tests that the scheduler waits for load balancers to remove a task before it kills the task.
 
 use super::*;
 use tepui_core::ids::TaskId;

@@ -1,4 +1,4 @@
-//! Groups and dependencies.
+//! Tests groups of apps, and dependencies between apps and groups.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Health checks and readiness checks.
+//! Tests the health checks and readiness checks of apps.
 
 use super::*;
 

@@ -24,7 +24,8 @@ pub struct Host {
     /// The machines that run agents. The first one has the host name `host`.
     pub machines: Vec<Machine>,
     pub framework_id: &'static str,
-    /// The states of agent ids that no machine has any more.
+    /// The agent ids that no machine uses any more, each with the task state that is reported for
+    /// it.
     retired: Vec<(AgentId, TaskState)>,
     running: BTreeSet<TaskId>,
 }
@@ -76,7 +77,8 @@ impl Host {
         agent_id
     }
 
-    /// The agent of a machine leaves, and the master reports its tasks in this state.
+    /// Simulates the loss of the agent on the machine `index`, and reports each of its tasks to the
+    /// scheduler with the state `state`.
     pub fn lose(&mut self, index: usize, state: TaskState) {
         self.machines[index].away = Some(state);
         let agent_id = self.machines[index].agent_id.clone();
@@ -88,7 +90,7 @@ impl Host {
         }
     }
 
-    /// A machine that was lost returns under a new agent id.
+    /// Simulates that the lost machine at `index` returns to the cluster under a new agent id.
     pub fn rejoin(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         let state = machine.away.take().expect("it is away");
@@ -97,7 +99,8 @@ impl Host {
         self.retired.push((old_id, state));
     }
 
-    /// Answers a reconciliation: reports the running tasks, and that the other ones are gone.
+    /// Simulates the answer to a reconciliation: reports the tasks on this host as running, and the
+    /// other tasks that the scheduler still tracks as gone.
     pub fn reconcile(&mut self) {
         for task in self.bench.launched.clone() {
             if self.running.contains(&task.task_id) {
@@ -217,7 +220,7 @@ impl Host {
             .collect()
     }
 
-    /// The id of the volume of the last task.
+    /// The id of the volume that the most recently launched task uses.
     pub fn used(&self) -> String {
         let volumes = self.bench.launched.last().expect("any").resources.volumes();
         let volume = volumes.iter().find_map(|item| item.kind.volume());
@@ -242,7 +245,8 @@ impl Host {
         key
     }
 
-    /// Attaches a volume in place of those that its app has.
+    /// Attaches the volume `key` to its app, replacing the volumes that are currently attached to
+    /// that app.
     pub fn take_back(&mut self, key: &Arc<str>) {
         let mut replace = self.keys(VolumeState::Attached);
         replace.retain(|own| PathId::of_volume(own) == PathId::of_volume(key));

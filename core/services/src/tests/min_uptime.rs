@@ -1,4 +1,5 @@
-//! Replacements without health checks must run for a while before they count.
+//! Tests that a replacement task without health checks must run for a minimum time before a
+//! deployment counts it.
 
 use super::*;
 

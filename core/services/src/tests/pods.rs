@@ -1,4 +1,4 @@
-//! Pods.
+//! Tests how the scheduler handles pods.
 
 use super::*;
 use alloc::boxed::Box;

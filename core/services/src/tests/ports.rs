@@ -1,4 +1,4 @@
-//! Service ports of apps that return to an earlier version.
+//! Tests which service ports an app gets when it is restored to an earlier version.
 
 use super::*;
 
@@ -17,7 +17,8 @@ fn a_restored_app_does_not_take_the_port_of_another_one() {
     bench.change(Change::Rollback(removal.id.clone()));
     bench.settle();
     assert_eq!(port(&bench, "/shop/one"), 10_001);
-    // The new port stays, even if the earlier one is free again.
+    // The app keeps its new service port when its group is reverted, even though its original port
+    // is free again.
     bench.change(Change::DeleteApp(path("/two")));
     let revert = bench.change(Change::RevertGroup(path("/shop"), version));
     assert_eq!((port(&bench, "/shop/one"), revert.steps.len()), (10_001, 0));

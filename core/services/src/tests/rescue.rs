@@ -1,4 +1,5 @@
-//! The scheduler starts from a backup, and the agents have newer volumes.
+//! Tests a scheduler that starts from a backup while the agents have volumes that are newer than
+//! the backup.
 
 use super::hosts::{DAY, Host, sized};
 use super::*;

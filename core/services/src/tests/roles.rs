@@ -1,4 +1,4 @@
-//! The roles of top-level groups.
+//! Tests the roles of top-level groups.
 
 use super::*;
 use tepui_core::message::scheduler::Call;

@@ -1,4 +1,4 @@
-//! Deadlines, rollbacks, canaries and pauses.
+//! Tests the deadlines, rollbacks, canaries and pauses of rolling updates.
 
 use super::*;
 use tepui_core::ids::TaskId;
@@ -17,7 +17,8 @@ fn guarded(canaries: u32) -> App {
     }
 }
 
-/// Returns a ready app, and the deployment of its second version.
+/// Deploys `web` on a new test bench, and then starts to deploy a second version with another
+/// command. Returns the bench and the id of that second deployment.
 fn upgrading(web: &App) -> (Bench, DeploymentId) {
     let mut bench = Bench::new();
     bench.deploy(web);

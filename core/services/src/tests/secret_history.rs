@@ -1,4 +1,4 @@
-//! The masters' history of secrets, on which rollbacks rely.
+//! Tests the masters' history of secret values, on which rollbacks rely.
 
 use super::*;
 use tepui_core::access::{self, Access, Bytes, SECRET_BYTES_MAX, SECRETS_BYTES_MAX, Sealed};

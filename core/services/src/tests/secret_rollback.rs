@@ -1,4 +1,5 @@
-//! A changed secret that breaks an app, and the warnings after failed deployments.
+//! Tests what happens when a changed secret breaks an app, and which warnings follow failed
+//! deployments.
 
 use super::*;
 use tepui_core::access::SECRET_VERSION_LABEL;
@@ -96,7 +97,7 @@ fn without_a_history_the_message_names_the_secret_and_claims_no_recovery() {
     miss_deadline(&mut bench);
     let why = bench.why("/web");
     assert!(why.contains("db: the secret was not reverted"), "{why}");
-    assert!(!why.contains("has returned"), "{why}");
+    assert!(!why.contains("was rolled back"), "{why}");
     assert_eq!(next_pin(&mut bench), None);
 }
 
@@ -142,7 +143,7 @@ fn the_good_definition_ends_the_warning_about_a_rollback() {
     let mut bench = ready(&web());
     bench.change(put(&with_cmd(&web(), "two")));
     miss_deadline(&mut bench);
-    assert!(bench.why("/web").contains("has returned"));
+    assert!(bench.why("/web").contains("was rolled back"));
     assert!(bench.change(put(&web())).steps.is_empty());
     bench.fail_over();
     assert_eq!(bench.why("/web"), "");

@@ -1,4 +1,4 @@
-//! The stored form of apps, tasks and deployments.
+//! Tests the format in which apps, tasks and deployments are stored.
 
 use super::*;
 use crate::keys::{CALLBACKS, DEPLOYMENT};

@@ -1,4 +1,4 @@
-//! The life of tasks.
+//! Tests the life cycle of an app's tasks.
 
 use super::*;
 use tepui_core::ids::{FrameworkId, OfferId, TaskId};

@@ -1,4 +1,4 @@
-//! Rolling updates and tasks that take too long.
+//! Tests what happens when rolling updates or tasks take too long.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Replacing tasks by the upgrade strategy.
+//! Tests that rolling updates replace tasks according to the app's upgrade strategy.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Each validation error has the path of its field.
+//! Tests that each validation error names the path of the invalid field.
 
 use super::*;
 use tepui_core::resources::{Role, Scalar};

@@ -96,7 +96,8 @@ fn a_volume_follows_the_new_id_of_its_agent() {
             }
         }
         assert_eq!(bench.launched[1].agent_id, new_id);
-        // The new id is stored with the reservation, which the invariants compare with its task.
+        // Fail over to check that the new agent id was stored with the reservation. The invariants
+        // compare the reservation with its task.
         bench.fail_over();
         assert_eq!(bench.count("/db", |_| true), 1);
         assert_eq!((volumes(&bench), destroyed(&bench)), (1, 0));

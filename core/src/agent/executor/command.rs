@@ -23,20 +23,20 @@ pub use resume::ResumedTask;
 use status::{ended_with, killed_with};
 use watch::Watched;
 
-/// How long an executor runs.
+/// Which tasks an executor runs, and when it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
     /// Runs one command task, and exits when the task has ended.
     Single,
     /// Runs groups of tasks, and exits when all tasks have ended, as Mesos' default executor does.
     Groups,
-    /// Runs tasks until it is shut down.
+    /// The executor runs any number of tasks, and exits only when it is told to shut down.
     Shared,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The task's process was requested.
+    /// The executor has asked its driver to start the task's process, which is not running yet.
     Starting,
     /// The task's process runs.
     Running,
@@ -56,9 +56,11 @@ struct Task {
     /// Whether the task was killed only because another task of its group ended.
     ends_with_group: bool,
     last_update: Option<UpdateId>,
-    /// Boxed, because most tasks are not monitored, and a simulated cluster has a million tasks.
+    /// The monitoring state of the task, if it is monitored. It is boxed to save memory, because
+    /// most tasks are not monitored, and a simulated cluster has a million tasks.
     watched: Option<Box<Watched>>,
-    /// The limit that the task's container exceeded.
+    /// Set if the task's container exceeded a resource limit. It describes that limit as the reason
+    /// for the task's termination.
     termination: Option<Termination>,
     /// The last state of the task that the agent had received before this executor was resumed.
     reported: TaskState,
@@ -70,11 +72,12 @@ enum Timer {
     Force(TaskId),
     /// The next check of a task.
     Check(TaskId, CheckKind),
-    /// The task's maximum completion time.
+    /// Fires when the task has run for its maximum completion time, which limits how long it may
+    /// take to finish.
     Completion(TaskId),
     /// The time limit for the shutdown of all tasks.
     Shutdown,
-    /// The time limit for the acknowledgement of the last updates.
+    /// Limits how long the executor waits for its last status updates to be acknowledged.
     Linger,
 }
 
@@ -97,7 +100,8 @@ pub struct CommandExecutor {
     /// Whether a task was ever launched.
     used: bool,
     /// Whether a task was killed because of failed health checks. If so, the terminal updates of
-    /// all tasks report it, as in Mesos: the other tasks end for the same reason (MESOS-8543).
+    /// all tasks of this executor report the failed checks, as in Mesos, because the other tasks
+    /// are stopped for the same reason (MESOS-8543).
     unhealthy: bool,
     shutting_down: bool,
     over: bool,

@@ -15,7 +15,7 @@ pub struct Config {
     pub reconnect_backoff_max: Duration,
     /// After this time without its agent, an executor kills its tasks and exits (MESOS-632).
     pub recovery_timeout: Duration,
-    /// Wait before unacknowledged updates are sent again.
+    /// How long the executor waits before it resends unacknowledged updates.
     pub update_retry: Duration,
     /// Time between SIGTERM and SIGKILL for tasks without a grace period of their own.
     pub kill_grace: Duration,

@@ -22,9 +22,9 @@ const RETRIED_MAX: usize = 64;
 pub struct Identity {
     /// The executor's framework.
     pub framework_id: FrameworkId,
-    /// The executor.
+    /// The executor's id.
     pub executor_id: ExecutorId,
-    /// Identifies this run.
+    /// Identifies this run of the executor.
     pub container_id: ContainerId,
 }
 
@@ -49,7 +49,7 @@ enum Timer {
     /// The time limit for subscribing to the agent, at the start or after the connection broke.
     /// When it expires, the executor gives up.
     Recovery,
-    /// The retry of unacknowledged updates.
+    /// The time to resend the status updates that have not been acknowledged.
     Retry,
 }
 
@@ -231,7 +231,7 @@ impl ExecutorDriver {
             Link::Connecting(ours) | Link::Subscribing(ours) if ours == peer => {
                 self.reconnect(now);
             }
-            // The input belongs to a previous connection.
+            // Ignore the loss of a previous connection, which the driver no longer uses.
             Link::Connecting(_) | Link::Subscribing(_) | Link::Subscribed(_) => {}
             Link::Idle | Link::GivenUp => {}
         }

@@ -16,7 +16,7 @@ pub enum Input {
     Tick,
     /// The connection to the agent is open.
     Connected {
-        /// The connection.
+        /// Identifies the newly opened connection to the agent.
         peer: Peer,
     },
     /// The connection broke, or could not be opened.
@@ -26,14 +26,14 @@ pub enum Input {
     },
     /// An event from the agent.
     FromAgent {
-        /// The connection.
+        /// The connection on which the event arrived.
         peer: Peer,
-        /// The event.
+        /// The event that the agent sent to the executor.
         event: executor::Event,
     },
     /// A task's process was started.
     ProcessStarted {
-        /// The task.
+        /// The task whose process was started.
         task_id: TaskId,
         /// The process's id.
         pid: u32,
@@ -44,12 +44,12 @@ pub enum Input {
         task_id: TaskId,
         /// Exit code, or 128 + signal; `None` if it is unknown or the process was never started.
         status: Option<i32>,
-        /// Details for operators.
+        /// Details about how the process exited, written for operators.
         message: String,
     },
     /// A task's container exceeded a limit, or its launch was interrupted. Its exit follows.
     Limited {
-        /// The task.
+        /// The task whose container exceeded the limit, or whose launch was interrupted.
         task_id: TaskId,
         /// The reason to report in the task's terminal update.
         termination: Termination,
@@ -58,12 +58,12 @@ pub enum Input {
     Watch {
         /// The task.
         task_id: TaskId,
-        /// The checks and time limit.
+        /// The checks to run on the task, and the task's time limit.
         watch: Watch,
     },
     /// A check has completed.
     Checked {
-        /// The task.
+        /// The task that was checked.
         task_id: TaskId,
         /// The kind of the check.
         kind: CheckKind,
@@ -93,7 +93,7 @@ pub enum Effect {
     },
     /// Send a message to the agent.
     ToAgent {
-        /// The connection.
+        /// The connection to the agent on which the message is sent.
         peer: Peer,
         /// The message.
         message: executor::ToAgent,
@@ -106,12 +106,12 @@ pub enum Effect {
     /// Cancel the start of a task's process, if it still waits for something, such as files. The
     /// driver then reports `ProcessStarted` or `ProcessExited`, as it does without a cancellation.
     Cancel {
-        /// The task.
+        /// The task whose start is cancelled.
         task_id: TaskId,
     },
     /// Signal a task's whole process group: SIGKILL if `force` is set, otherwise SIGTERM.
     Signal {
-        /// The task.
+        /// The task whose process group is signalled.
         task_id: TaskId,
         /// Whether to send SIGKILL.
         force: bool,
@@ -119,7 +119,7 @@ pub enum Effect {
     /// Run a task's check. The driver answers with `Checked`, at the latest after the check's own
     /// timeout.
     Check {
-        /// The task.
+        /// The task to check.
         task_id: TaskId,
         /// The kind of the check.
         kind: CheckKind,

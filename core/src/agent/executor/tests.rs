@@ -333,7 +333,8 @@ fn unacknowledged_updates_are_said_again_after_a_reconnection() {
     bench.event(subscribed(false));
     bench.acknowledge(&waiting[0]);
     bench.breaks();
-    // Updates that are made while the executor is disconnected wait as well.
+    // An update that the executor generates while it is disconnected is not sent either, until the
+    // executor subscribes again.
     assert_eq!(bench.exited("t", Some(0)), []);
     let Call::Subscribe {
         unacknowledged_tasks,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The start of the message in the update for a failed health check. The cause follows.
 pub const HEALTH_CHECK_FAILED: &str = "Health check failed: ";
 
-/// The kind of a check.
+/// Whether a check of a task is a health check or a general check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CheckKind {
     /// Whether the task is healthy. It is killed after too many failures in a row.
@@ -19,7 +19,7 @@ pub enum CheckKind {
 /// When a task's health is checked, and how failures count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthPolicy {
-    /// Wait before the first check.
+    /// How long the executor waits before it runs the first health check.
     pub delay: Duration,
     /// Time from the end of one check to the start of the next.
     pub interval: Duration,
@@ -29,10 +29,11 @@ pub struct HealthPolicy {
     pub failures_max: u32,
 }
 
-/// When a task is checked.
+/// The schedule of a task's check, and the result that is reported until the first check has
+/// completed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckPolicy {
-    /// Wait before the first check.
+    /// How long to wait before running the first check.
     pub delay: Duration,
     /// Time from the end of one check to the start of the next.
     pub interval: Duration,
@@ -44,10 +45,11 @@ pub struct CheckPolicy {
 /// How a task is monitored. `None` disables that kind of monitoring.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {
-    /// The health checks.
+    /// The settings of the task's health check.
     pub health: Option<HealthPolicy>,
-    /// The general check.
+    /// The policy of the task's general check, which is separate from its health check.
     pub check: Option<CheckPolicy>,
-    /// The maximum completion time.
+    /// The longest time for which the task may run. If it runs longer, the executor kills it and
+    /// reports it as failed.
     pub completion: Option<Duration>,
 }

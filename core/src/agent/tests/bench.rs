@@ -205,7 +205,8 @@ impl Bench {
         })
     }
 
-    /// The effects of one input, without writes and notices.
+    /// Passes `input` to the agent, and returns the resulting effects, except for writes and
+    /// notices.
     pub fn input(&mut self, input: Input) -> Vec<Effect> {
         let mut said = Vec::new();
         if let Input::Disconnected { peer } | Input::Connected { peer } = &input {
@@ -286,7 +287,8 @@ impl Bench {
         panic!("no attempt in {said:?}");
     }
 
-    /// Lets the agent connect to a leader with this ballot, which registers it.
+    /// Connects the agent to a simulated leader whose ballot has this `round`, and lets that leader
+    /// accept the agent's registration.
     pub fn register(&mut self, round: u64) -> Peer {
         let (peer, said) = self.connect();
         let message = match &said[..] {
@@ -366,7 +368,8 @@ impl Bench {
         self.input(Input::FromExecutor { peer, message })
     }
 
-    /// An executor subscribes on a new connection.
+    /// Simulates an executor that subscribes on a new connection. Returns the connection and the
+    /// agent's effects.
     pub fn subscribe(&mut self, executor: &str) -> (Peer, Vec<Effect>) {
         self.resubscribe(executor, &[], &[])
     }
@@ -463,7 +466,7 @@ pub fn launches(said: &[Effect]) -> usize {
         .count()
 }
 
-/// The containers to be destroyed.
+/// The ids of the containers that the `Destroy` effects in `said` name.
 pub fn destroyed(said: &[Effect]) -> Vec<ContainerId> {
     said.iter()
         .filter_map(|effect| match effect {

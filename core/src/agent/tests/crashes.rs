@@ -1,5 +1,5 @@
-//! The agent under random work, with crashes after any write: no acknowledged update is lost, no
-//! task runs twice, every task has exactly one terminal update.
+//! Tests the agent under a random workload, with crashes after any write. No acknowledged update
+//! may be lost, no task may run twice, and every task must have exactly one terminal update.
 
 use super::bench::*;
 use super::world::World;

@@ -1,4 +1,5 @@
-//! Reservations and volumes on the agent: applied once, persisted, and reported until acknowledged.
+//! Tests that the agent applies each operation on reservations and volumes only once, persists it,
+//! and reports its outcome until that is acknowledged.
 
 use super::bench::*;
 use crate::agent::{Effect, Fatal, Input, LostMaster, Notice, OPERATIONS_MAX, Probe, Recovered};

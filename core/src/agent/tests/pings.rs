@@ -1,4 +1,4 @@
-//! Answers to pings while the disk is slow.
+//! Tests how the agent answers the leader's pings while its disk is slow.
 
 use super::bench::*;
 use crate::agent::Effect;

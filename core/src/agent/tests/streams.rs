@@ -10,14 +10,16 @@ use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// The executor sends an update. Ids come from a small set, so that some repeat.
+    /// The executor sends a status update. Update ids are chosen from a small set, so that some
+    /// updates are duplicates.
     Say(usize, u8),
     /// The oldest unacknowledged update arrives at the scheduler, and its acknowledgement arrives
     /// at the agent.
     Deliver,
     /// The oldest unacknowledged update arrives at the scheduler, but its acknowledgement is lost.
     DeliverUnacknowledged,
-    /// An acknowledgement with another id arrives.
+    /// The agent receives an acknowledgement whose id is not that of the oldest unacknowledged
+    /// update.
     Unknown(u8),
     /// The agent restarts: the stream is encoded and decoded.
     Restart,

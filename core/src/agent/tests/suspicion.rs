@@ -1,4 +1,4 @@
-//! A master that stops sending while its connection stays open.
+//! Tests how an agent reacts to a master that stops sending while its connection stays open.
 
 use super::bench::*;
 use crate::agent::{Effect, LostMaster, Notice};

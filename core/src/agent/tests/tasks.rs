@@ -100,7 +100,8 @@ fn a_task_killed_before_its_executor_registers_never_runs() {
     assert_eq!(states(&said), [TaskState::Killed]);
     assert_eq!(destroyed(&said), core::slice::from_ref(&container));
     assert!(bench.has_probe(Probe::KilledBeforeLaunch));
-    // The executor subscribed before its container was destroyed.
+    // The executor subscribes after the kill, before its container has exited. It must be shut down
+    // without receiving the task.
     let (_, said) = bench.subscribe("t");
     assert!(!launched(&said, "t"));
     assert_eq!(events(&said)[1], Event::Shutdown);
@@ -116,7 +117,8 @@ fn a_task_killed_before_its_launch_is_durable_never_runs() {
     let container = bench.container("t");
     bench.kill(peer, "t");
     let said = bench.persist_all();
-    // The container is requested and then destroyed; its executor gets no task.
+    // The agent requests the container's launch, and then destroys the container because the task
+    // was killed. The executor never receives the task.
     assert_eq!(launches(&said), 1);
     assert_eq!(destroyed(&said), core::slice::from_ref(&container));
     assert_eq!(states(&said), [TaskState::Killed]);

@@ -29,7 +29,8 @@ pub(super) enum Lane {
     ToMaster(Peer),
     /// From an executor to the agent, over one connection.
     FromExecutor(ContainerId, u64),
-    /// To an executor, from its driver and its agent.
+    /// The inputs to the executor in this container, both from the executor's driver and from its
+    /// agent.
     Executor(ContainerId),
     /// The host's reports to the agent about a container.
     Host(ContainerId),
@@ -52,7 +53,8 @@ pub(super) struct Container {
 /// The master's view of a task.
 #[derive(Default)]
 pub struct MasterView {
-    /// Updates without repetitions, in the order of their first arrival.
+    /// The task's status updates, in the order in which they first reached the master. Repeated
+    /// updates are left out.
     pub updates: Vec<Arc<TaskStatus>>,
 }
 
@@ -72,21 +74,21 @@ pub struct World {
     pub(super) pending: VecDeque<(WriteSequence, Write)>,
     pub(super) lanes: BTreeMap<Lane, VecDeque<Item>>,
     pub(super) containers: BTreeMap<ContainerId, Container>,
-    /// All containers that were ever launched. `named` below has the task of each update id. Both
-    /// detect ids that are used twice.
+    /// All containers that were ever launched. The next field, `named`, maps each update id to its
+    /// task. The test uses both fields to detect ids that are used twice.
     pub(super) launched: BTreeSet<ContainerId>,
     pub(super) named: BTreeMap<UpdateId, TaskId>,
     pub(super) peers: u64,
     pub(super) boots: u32,
     pub(super) link: Option<Peer>,
     pub(super) round: u64,
-    /// Whether acknowledgements are lost.
+    /// Whether the test drops acknowledgements, to simulate their loss.
     pub lossy: bool,
     pub tasks: BTreeMap<TaskId, MasterView>,
     pub torn_down: bool,
     pub starts: BTreeMap<TaskId, u32>,
-    /// The updates that the agent has acknowledged to executors. `said` below has all updates that
-    /// executors sent, in order.
+    /// The updates that the agent has acknowledged to executors. In contrast, the field `said` has
+    /// all updates that executors have sent, in order.
     pub acknowledged: BTreeSet<(TaskId, UpdateId)>,
     pub said: BTreeMap<TaskId, Vec<(UpdateId, TaskState)>>,
     pub probes: BTreeSet<Probe>,
@@ -384,7 +386,8 @@ impl World {
         }
     }
 
-    /// The master sends tasks, but only while the agent is registered with it.
+    /// Simulates the master sending `tasks` to the agent. Does nothing if the agent is not
+    /// registered with that master, or the framework was torn down.
     pub fn run(&mut self, tasks: Vec<Arc<TaskInfo>>, group: bool) {
         if self.torn_down || self.agent.registered_with() != Some(ballot(self.round)) {
             return;
@@ -480,7 +483,8 @@ impl World {
     }
 }
 
-/// As in the real driver, every process of the same agent starts with the same random stream.
+/// Creates the agent's random number generator. As in the real driver, each restart of the same
+/// agent begins with the same random numbers.
 fn rng() -> Rng {
     Rng::from_seed(2, "agent")
 }

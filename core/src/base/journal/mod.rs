@@ -97,7 +97,8 @@ pub fn seal(buffer: &mut [u8], start: usize, file: u64, number: u64, durable: u6
     end
 }
 
-/// The size of the payload, the fill and the end mark.
+/// The size of a record's body: a payload of `length` bytes, the padding for alignment, and the
+/// one-byte end mark.
 fn body_bytes(length: u32) -> usize {
     (length as usize + 1).next_multiple_of(ALIGN_BYTES)
 }

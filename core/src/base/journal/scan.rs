@@ -1,4 +1,4 @@
-//! Reads a journal back, and finds out how it ends.
+//! Reads the records of a journal, and determines what follows the last valid one.
 
 use super::{
     ALIGN_BYTES, END_MARK, HEADER_BYTES, MAGIC, SECTOR_BYTES, body_bytes, checksum, long, mask,
@@ -18,9 +18,10 @@ pub struct Record {
 /// How a journal ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
-    /// Zeros follow the last record.
+    /// The journal is intact: only zeros follow its last record.
     Clean,
-    /// The bytes after the last record were never written completely. They may be cut off.
+    /// The bytes after the last record are from a write that never completed, so it is safe to
+    /// truncate them.
     Torn,
     /// The bytes after the last record were complete once, and are damaged. They must never be cut
     /// off.
@@ -47,12 +48,12 @@ pub struct Scan {
     pub behind: Behind,
 }
 
-/// The records after the first corrupt one.
+/// The valid records that were found in the journal after its first corrupt record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Behind {
     /// Sequences of valid records. Each sequence follows a damaged region.
     pub runs: Vec<Vec<Record>>,
-    /// The offset just after the last valid record.
+    /// The offset in the journal file just after the last valid record.
     pub end: usize,
     /// The number of the last valid record.
     pub number: u64,
@@ -60,7 +61,8 @@ pub struct Behind {
     pub tail: Tail,
 }
 
-/// Reads a journal. `file` is the number with which its records were appended.
+/// Reads the records of a journal file from `bytes`. `file` must be the same file number that was
+/// used when the records were appended.
 #[must_use]
 pub fn scan(bytes: &[u8], file: u64) -> Scan {
     let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count();
@@ -156,7 +158,8 @@ fn valid_body<'a>(bytes: &'a [u8], at: usize, file: u64, header: &Header) -> Opt
     valid.then_some(body)
 }
 
-/// Finds out why no valid record `number` starts at `end`.
+/// Classifies the tail of the journal: determines why no valid record with sequence number `number`
+/// starts at offset `end`.
 fn judge(bytes: &[u8], end: usize, used: usize, file: u64, number: u64) -> Tail {
     if used <= end {
         return Tail::Clean;

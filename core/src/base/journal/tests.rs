@@ -5,8 +5,8 @@ use proptest::prelude::*;
 
 const FILE: u64 = 0x7e91;
 
-/// Records of the given lengths in a file of zeros. The records of each batch state that all
-/// earlier batches are durable.
+/// Builds a journal file with records of the lengths in `batches`, in space that is otherwise
+/// filled with zeros. The records of each batch state that all earlier batches are durable.
 fn journal(batches: &[Vec<usize>], spare: usize) -> (Vec<u8>, Vec<usize>, Vec<Vec<u8>>) {
     let mut bytes = Vec::new();
     let mut starts = Vec::new();
@@ -17,7 +17,8 @@ fn journal(batches: &[Vec<usize>], spare: usize) -> (Vec<u8>, Vec<usize>, Vec<Ve
         for length in batch {
             number += 1;
             starts.push(bytes.len());
-            // Mostly zeros, which must not be taken for sectors that were never written.
+            // Use a payload that is mostly zeros, to test that the journal does not mistake it for
+            // sectors that were never written.
             let mut payload = vec![0; *length];
             if let Some(first) = payload.first_mut() {
                 *first = number as u8;
@@ -141,7 +142,8 @@ fn a_cut_tail_is_written_over() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
 
-    /// After any damage, reading does not panic, and returns only a prefix of what was written.
+    /// However the journal is damaged, reading it does not panic, and returns only a prefix of what
+    /// was written.
     #[test]
     fn whatever_happens_only_a_prefix_is_served(
         lengths in prop::collection::vec(prop::collection::vec(0_usize..700, 1..4), 1..5),

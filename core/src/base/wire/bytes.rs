@@ -11,7 +11,7 @@ use serde::ser::Serializer;
 
 /// A type that can be built from bytes.
 pub trait FromBytes: AsRef<[u8]> {
-    /// Copies the bytes.
+    /// Creates a value from a copy of `bytes`.
     fn from_slice(bytes: &[u8]) -> Self;
 }
 
@@ -37,18 +37,18 @@ impl FromBytes for Box<[u8]> {
     }
 }
 
-/// For `#[serde(with = "crate::wire::bytes")]`.
+/// Serializes a field as a byte string. Use it with `#[serde(with = "crate::wire::bytes")]`.
 ///
 /// # Errors
-/// Those of the serializer.
+/// If the serializer fails.
 pub fn serialize<T: FromBytes, S: Serializer>(bytes: &T, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes.as_ref())
 }
 
-/// For `#[serde(with = "crate::wire::bytes")]`.
+/// Deserializes a byte string, for fields with `#[serde(with = "crate::wire::bytes")]`.
 ///
 /// # Errors
-/// Those of the deserializer.
+/// If the deserializer fails.
 pub fn deserialize<'de, T: FromBytes, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {

@@ -20,7 +20,8 @@ pub(super) struct Decoder<'de> {
     memory: usize,
 }
 
-/// The bytes of memory that the elements of lists and maps may take, however short the input is.
+/// The base memory allowance, in bytes, for the elements of decoded lists and maps. It applies even
+/// to the shortest input.
 const MEMORY_LEAST: usize = 64 << 20;
 
 /// The additional bytes of memory that elements of lists and maps may take for each byte of the
@@ -36,7 +37,7 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    /// The bytes after the value.
+    /// The input bytes that have not been decoded yet.
     pub(super) fn rest(&self) -> &'de [u8] {
         self.rest
     }
@@ -349,7 +350,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     }
 }
 
-/// The fields of a struct.
+/// Gives serde the fields of a struct, by decoding them one after another.
 struct Fields<'a, 'de>(&'a mut Decoder<'de>);
 
 impl<'de> SeqAccess<'de> for Fields<'_, 'de> {
@@ -372,7 +373,7 @@ impl<'de> SeqAccess<'de> for Fields<'_, 'de> {
     }
 }
 
-/// A known number of elements.
+/// Decodes a sequence whose number of elements is known in advance.
 struct Items<'a, 'de> {
     decoder: &'a mut Decoder<'de>,
     left: usize,
@@ -419,7 +420,7 @@ impl<'de> MapAccess<'de> for Items<'_, 'de> {
     }
 }
 
-/// One variant of the enum `name`.
+/// The decoder's state while it reads the variant with this `index` of the enum `name`.
 struct Variant<'a, 'de> {
     decoder: &'a mut Decoder<'de>,
     name: &'static str,

@@ -45,7 +45,8 @@ impl Sink for Vec<u8> {
     }
 }
 
-/// Shifts the bytes after `start`, because their `length` does not fit into the reserved byte.
+/// Writes `length` at `start` when its encoding needs more than the one byte that was reserved
+/// there. The bytes after `start` are shifted to create the space.
 fn insert_length(bytes: &mut Vec<u8>, start: usize, length: usize) {
     let (varint, count) = varint(length as u64);
     let body = start + 1;
@@ -78,7 +79,8 @@ impl Sink for Counter {
     }
 }
 
-/// Seven bits in each byte, the lowest first. All bytes but the last have their highest bit set.
+/// Encodes `value` as a varint, and returns the buffer and the number of bytes used. Each byte
+/// holds seven bits, the lowest first. All bytes but the last have their highest bit set.
 pub(super) fn varint(mut value: u64) -> ([u8; VARINT_BYTES_MAX], usize) {
     let mut bytes = [0; VARINT_BYTES_MAX];
     let mut count = 0;
@@ -105,7 +107,8 @@ impl<S: Sink> Encoder<S> {
         }
     }
 
-    /// Uses the zigzag encoding, in which small negative numbers are short, too.
+    /// Writes a signed integer in the zigzag encoding, so that negative numbers near zero take as
+    /// few bytes as small positive ones.
     #[inline]
     fn signed(&mut self, value: i64) {
         self.number(((value << 1) ^ (value >> 63)) as u64);
@@ -319,7 +322,7 @@ pub(super) struct Fields<'a, S> {
     start: usize,
 }
 
-/// The elements of a list or map.
+/// The encoder's state while it writes the elements of a list or map.
 pub(super) struct Items<'a, S> {
     encoder: &'a mut Encoder<S>,
     /// The minimum length that the output must have after the last element, since each element must

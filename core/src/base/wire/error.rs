@@ -8,7 +8,7 @@ use thiserror::Error;
 /// Why bytes could not be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
-    /// Fewer bytes than an envelope's header.
+    /// The input is shorter than the header of an envelope.
     #[error("{0} bytes are too few for an envelope: the sender or the file was cut short")]
     Short(usize),
     /// Written by a build that is too old for this one.
@@ -29,7 +29,7 @@ pub enum DecodeError {
     Newer {
         /// The type that was expected.
         expected: &'static str,
-        /// The version in the envelope.
+        /// The version of the wire format that the data was written with.
         found: u16,
         /// The field or variant that this build does not support.
         part: String,

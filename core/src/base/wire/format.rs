@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 /// Selects the release whose schema a node uses: the current release, or an earlier one in upgrade
 /// tests.
 ///
-/// A node with an earlier format writes only the fields of that release, and drops all others when
-/// it reads. Records that are opaque to the core, such as those of a scheduler's own logic, are not
-/// changed.
+/// A node with an earlier format writes only the fields of that release, and drops all other fields
+/// when it reads. Records that are opaque to the core, such as those of a scheduler's own logic,
+/// are not changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Format(Option<Arc<Former>>);
 

@@ -22,7 +22,8 @@ pub(super) const PINNED: [&str; 5] = [
     include_str!("former.txt"),
 ];
 
-/// The type in the pinned schema whose entries are the types of whole envelopes.
+/// The name of the enum in the pinned schema that lists the top-level types, each of which is
+/// encoded as a whole envelope.
 const ALL: &str = "enum everything";
 
 const FITS: &str = "the pinned schema was written by a test";
@@ -30,7 +31,7 @@ const FITS: &str = "the pinned schema was written by a test";
 /// How a value is encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Shape {
-    /// This many bytes.
+    /// A value that always takes this fixed number of bytes.
     Fixed(usize),
     /// A varint.
     Number,
@@ -40,18 +41,20 @@ enum Shape {
     /// A varint count, followed by that many elements. Each element consists of these shapes.
     List(Vec<Shape>),
     Tuple(Vec<Shape>),
-    /// The index of one of these shapes, and a value of that shape.
+    /// An enum value. It is encoded as an index into this list of shapes, followed by a value of
+    /// the shape at that index.
     OneOf(Vec<Shape>),
     /// The type with this index.
     Named(usize),
 }
 
-/// A struct, a variant with named fields, or an enum.
+/// The description of one type in an earlier release's schema: a struct, an enum variant with named
+/// fields, or an enum.
 #[derive(Debug, PartialEq, Eq)]
 struct Type {
     name: &'static str,
     is_struct: bool,
-    /// The fields or variants.
+    /// The encoding of each field if the type is a struct, or of each variant if it is an enum.
     entries: Vec<Shape>,
 }
 
@@ -147,7 +150,7 @@ impl Former {
         }
     }
 
-    /// Copies one value.
+    /// Copies one encoded value of the given `shape` from `from` to `out`.
     fn copy(
         &self,
         shape: &Shape,

@@ -62,7 +62,8 @@ pub const OLDEST: u16 = 2;
 /// type that is sent or stored.
 const PLAIN: &str = "plain data can always be encoded";
 
-/// Appends the envelope of `value` to `buffer`.
+/// Encodes `value` and appends it to `buffer`, preceded by the version of the wire format. The
+/// version and the encoded value together are called an envelope.
 pub fn encode_into<T: Serialize + ?Sized>(value: &T, buffer: &mut Vec<u8>) {
     buffer.extend_from_slice(&VERSION.to_le_bytes());
     let mut encoder = Encoder(core::mem::take(buffer));

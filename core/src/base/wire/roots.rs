@@ -1,5 +1,5 @@
-//! The types of whole envelopes, which nodes send or store. Types that occur only within these are
-//! not listed.
+//! Lists the top-level types that nodes send as messages or store on disk, with their names in the
+//! wire schema. Types that occur only inside these are not listed.
 
 use crate::frameworks::{batch, execute, service};
 use crate::message::{agent as agents, executor, hello, replicated, scheduler as schedulers};

@@ -45,7 +45,7 @@ enum Tomorrow {
     Added,
 }
 
-/// Encodes `value` as a later build would.
+/// Encodes `value`, and marks it with the next wire version, as if a newer build had written it.
 fn from_tomorrow(value: &Tomorrow) -> Vec<u8> {
     let mut bytes = encode(value);
     bytes[..2].copy_from_slice(&(VERSION + 1).to_le_bytes());

@@ -81,7 +81,7 @@ pub struct WorkDirReport {
 pub struct Reregistration {
     /// The agent's description, which includes its id.
     pub info: Arc<AgentInfo>,
-    /// The run of the agent's process that sends this.
+    /// Identifies which start of the agent's process sent this report.
     pub run: AgentRun,
     /// A random number that the agent chose before its first registration. Agents of other clusters
     /// may have the same ids, but not the same nonce.
@@ -99,12 +99,12 @@ pub struct Reregistration {
     pub kept: Resources,
     /// Operations whose outcome is not acknowledged yet.
     pub operations: Vec<Arc<OperationReport>>,
-    /// Absent before version 7 of the wire format.
+    /// The agent's report about its work directory. Absent before version 7 of the wire format.
     #[serde(default)]
     pub work_dir: Option<WorkDirReport>,
 }
 
-/// From the agent to a master.
+/// A message from an agent to a master.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToMaster {
     /// A new agent asks to be admitted.
@@ -120,7 +120,7 @@ pub enum ToMaster {
         /// Dynamic reservations and persistent volumes that the agent kept when it lost an earlier
         /// id.
         kept: Resources,
-        /// Absent before version 7 of the wire format.
+        /// The agent's report on its work directory. Absent before version 7 of the wire format.
         #[serde(default)]
         work_dir: Option<WorkDirReport>,
     },
@@ -144,7 +144,7 @@ pub enum ToMaster {
     ExecutorExited {
         /// The executor's framework.
         framework_id: FrameworkId,
-        /// The executor.
+        /// The executor that exited.
         executor_id: ExecutorId,
         /// The executor's exit code, or 128 plus the signal that ended it; -1 if unknown.
         status: i32,
@@ -177,7 +177,7 @@ pub enum ToAgent {
         /// The leading master, if known.
         leader: Option<MasterInfo>,
     },
-    /// The agent is admitted, and this is stored durably.
+    /// The master has admitted the agent, and has stored the admission durably.
     Registered {
         /// The agent's new id. A duplicate registration receives the same id again.
         agent_id: AgentId,
@@ -195,7 +195,7 @@ pub enum ToAgent {
         ballot: Ballot,
         /// If no ping arrives for this long, the agent looks for the leading master again.
         ping_timeout: Duration,
-        /// Identifies the cluster, for agents that have not stored it yet.
+        /// The cluster's id. It is sent for agents that have not stored it yet.
         cluster: u64,
         /// Tasks that the master has recorded on this agent but that the agent did not report. The
         /// agent answers with status updates. The agent decides whether they are lost, because a
@@ -221,7 +221,7 @@ pub enum ToAgent {
     Kill {
         /// The task's framework.
         framework_id: FrameworkId,
-        /// The task.
+        /// The task to kill.
         task_id: TaskId,
         /// Overrides the task's own grace period.
         grace: Option<Duration>,
@@ -230,13 +230,13 @@ pub enum ToAgent {
     ShutdownExecutor {
         /// The executor's framework.
         framework_id: FrameworkId,
-        /// The executor.
+        /// The executor to shut down.
         executor_id: ExecutorId,
     },
     /// Shuts down all executors of a framework and discards its pending updates, since the
     /// framework was torn down.
     ShutdownFramework {
-        /// The framework.
+        /// The framework to shut down.
         framework_id: FrameworkId,
     },
     /// The framework's description changed, or its scheduler failed over.
@@ -244,13 +244,13 @@ pub enum ToAgent {
         /// The new description.
         framework: Arc<FrameworkInfo>,
     },
-    /// The scheduler received this status update.
+    /// Tells the agent that the scheduler has acknowledged this status update.
     Acknowledge {
         /// The task's framework.
         framework_id: FrameworkId,
-        /// The task.
+        /// The task whose status update is acknowledged.
         task_id: TaskId,
-        /// The update.
+        /// The id of the status update that the scheduler has acknowledged.
         update_id: UpdateId,
     },
     /// An opaque message from a scheduler to its executor.
@@ -265,7 +265,7 @@ pub enum ToAgent {
     },
     /// Kills all tasks and stops the agent, because the agent was removed permanently.
     Shutdown {
-        /// The reason.
+        /// A message that says why the agent is shut down.
         message: String,
     },
     /// Kills all tasks, because the agent is being drained. Sent again whenever the agent
@@ -282,10 +282,10 @@ pub enum ToAgent {
         operation_id: Option<OperationId>,
         /// The framework that requested the operation; `None` for an operator's operation.
         framework_id: Option<FrameworkId>,
-        /// The requested operation.
+        /// The operation that the agent must apply to its resources.
         operation: Arc<ResourceOperation>,
     },
-    /// The outcome of an operation was received.
+    /// The master confirms that it has received the outcome of an operation.
     AcknowledgeOperation {
         /// The operation.
         uuid: OperationUuid,
@@ -297,7 +297,8 @@ pub enum ToAgent {
     Alive {
         /// The longest time until the next such message.
         interval: Duration,
-        /// All masters.
+        /// The current list of all masters in the cluster, which the agent can ask if the leader
+        /// becomes unresponsive.
         masters: Arc<[MasterInfo]>,
     },
     /// The master rejects the agent.

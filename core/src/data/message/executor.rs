@@ -52,7 +52,7 @@ pub enum Call {
 pub enum Event {
     /// The first event of every stream.
     Subscribed {
-        /// The executor itself.
+        /// The description of the executor that has subscribed.
         executor: Arc<ExecutorInfo>,
         /// The executor's framework.
         framework: Arc<FrameworkInfo>,
@@ -63,7 +63,7 @@ pub enum Event {
     },
     /// Launches a task.
     Launch {
-        /// The task.
+        /// The task to launch.
         task: Arc<TaskInfo>,
     },
     /// Launches a task group. If one of its tasks fails or is killed, the executor kills the
@@ -74,7 +74,7 @@ pub enum Event {
     },
     /// Kills a task.
     Kill {
-        /// The task.
+        /// The task to kill.
         task_id: TaskId,
         /// Overrides the task's own grace period.
         grace: Option<Duration>,
@@ -82,14 +82,14 @@ pub enum Event {
     /// The agent has stored this update durably, or does not need it. The executor must not send it
     /// again.
     Acknowledged {
-        /// The task.
+        /// The task that the acknowledged update is about.
         task_id: TaskId,
-        /// The update.
+        /// The id of the status update that is acknowledged.
         update_id: UpdateId,
     },
     /// An opaque message from the scheduler.
     Message {
-        /// The payload.
+        /// The contents of the scheduler's message to the executor.
         #[serde(with = "crate::wire::bytes")]
         data: Arc<[u8]>,
     },
@@ -97,7 +97,7 @@ pub enum Event {
     Shutdown,
     /// The subscription is rejected.
     Error {
-        /// The reason.
+        /// Why the executor's subscription is rejected.
         message: String,
     },
     /// Shows that the agent is alive.

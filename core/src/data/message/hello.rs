@@ -20,7 +20,7 @@ pub struct Hello {
     pub credential: String,
 }
 
-/// Omits the credential.
+/// Formats the hello without its credential.
 impl fmt::Debug for Hello {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Hello")
@@ -47,10 +47,10 @@ impl From<Kind> for Hello {
 pub enum Kind {
     /// Another master.
     Master(MasterId),
-    /// An agent, to a master.
+    /// An agent that connects to a master.
     Agent,
-    /// A scheduler, to a master.
+    /// A scheduler that connects to a master.
     Scheduler,
-    /// An executor, to its agent.
+    /// The connection was opened by an executor to its agent.
     Executor,
 }

@@ -49,7 +49,7 @@ pub struct QuotaConfig {
 /// A new weight for a role.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WeightConfig {
-    /// The role.
+    /// The role whose weight is set.
     pub role: String,
     /// The role's share relative to that of a role of weight 1.
     pub weight: f64,
@@ -70,9 +70,10 @@ pub enum Request {
     /// The older form of [`Request::UpdateQuota`]: guarantee and limit are equal, and the role must
     /// not have a quota yet.
     SetQuota {
-        /// The role.
+        /// The role whose quota is set.
         role: String,
-        /// The guarantee, which is also the limit.
+        /// The resource amounts that the role is guaranteed. The same amounts are also the role's
+        /// limit.
         guarantee: Vec<Amount>,
         /// Set the quota even if the cluster has less than is guaranteed.
         force: bool,
@@ -80,12 +81,12 @@ pub enum Request {
     /// Removes a role's quota. This is the older form of [`Request::UpdateQuota`] with an empty
     /// quota.
     RemoveQuota {
-        /// The role.
+        /// The role whose quota is removed.
         role: String,
         /// The path of the HTTP request, which error messages name.
         path: Option<String>,
     },
-    /// Sets weights, all of them or none.
+    /// Sets the weights of several roles atomically: either all weights are applied, or none is.
     UpdateWeights {
         /// The new weights.
         weights: Vec<WeightConfig>,
@@ -97,22 +98,22 @@ pub enum Request {
     },
     /// Takes scheduled machines down. Their agents are shut down and can no longer register.
     StartMaintenance {
-        /// The machines.
+        /// The machines to take down.
         machines: Vec<MachineId>,
     },
     /// Brings machines up again and removes them from the schedule.
     StopMaintenance {
-        /// The machines.
+        /// The machines whose maintenance is over.
         machines: Vec<MachineId>,
     },
     /// Marks an agent as permanently gone.
     MarkAgentGone {
-        /// The agent.
+        /// The agent to mark as permanently gone.
         agent_id: AgentId,
     },
     /// Kills all tasks on an agent and stops offering its resources.
     DrainAgent {
-        /// The agent.
+        /// The agent to drain.
         agent_id: AgentId,
         /// How to drain the agent.
         config: DrainConfig,
@@ -124,7 +125,7 @@ pub enum Request {
     },
     /// Resumes offers of a drained or deactivated agent.
     ReactivateAgent {
-        /// The agent.
+        /// The agent whose resources are to be offered again.
         agent_id: AgentId,
     },
     /// Removes a framework permanently, with all its tasks.
@@ -134,7 +135,7 @@ pub enum Request {
     },
     /// Changes an agent's reservations or volumes, as a framework can do with an offer.
     Operate {
-        /// The agent.
+        /// The agent whose reservations or volumes are to be changed.
         agent_id: AgentId,
         /// The operation.
         operation: ResourceOperation,
@@ -142,9 +143,9 @@ pub enum Request {
     /// Kills a task. The answer does not wait until it has ended. If the task's agent is
     /// disconnected, the kill is sent when it returns.
     KillTask {
-        /// The framework.
+        /// The framework of the task to kill.
         framework_id: FrameworkId,
-        /// The task.
+        /// The task to kill.
         task_id: TaskId,
         /// How long the task may take to exit. `None` uses the task's own grace period.
         grace: Option<Duration>,
@@ -159,9 +160,10 @@ pub enum Request {
     },
     /// Removes a framework's filters, so that it is offered again what it declined.
     ForgetFilters {
-        /// The framework.
+        /// The framework whose offer filters are removed.
         framework_id: FrameworkId,
-        /// The role. `None`: all roles of the framework.
+        /// The role whose filters are removed. `None` removes the filters of all the framework's
+        /// roles.
         role: Option<Role>,
     },
     /// Deletes the stored state of a replicated scheduler, and frees its name. Its instances must

@@ -10,10 +10,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The longest name of a replicated scheduler.
+/// The maximum length of a replicated scheduler's name, in bytes.
 pub const NAME_BYTES_MAX: usize = 255;
 
-/// The longest address that an instance may advertise.
+/// The maximum length of the address that an instance of a replicated scheduler may advertise.
 pub const ADDRESS_BYTES_MAX: usize = 1 << 10;
 
 /// The maximum length of an entry's key. All masters must use the same limit.
@@ -38,7 +38,8 @@ pub const TRANSACTION_BYTES_MAX: u64 = 128 << 20;
 /// The maximum number of writes in one [`Transaction`]. All masters must use the same limit.
 pub const WRITES_MAX: u64 = 1 << 20;
 
-/// The largest [`Part`]. It fits into the smallest batch that the registry allows.
+/// The maximum size of a [`Part`], in bytes. A part of this size still fits into the smallest batch
+/// that the registry allows.
 pub const PART_BYTES_MAX: usize = 256 << 10;
 
 /// The maximum number of parts that the leading instance may have sent and that the masters have
@@ -76,14 +77,14 @@ pub struct Part {
     pub term: u64,
     /// The part's sequence number within the term, starting at 1. A repeated part has no effect.
     pub number: u64,
-    /// At most [`PART_BYTES_MAX`] bytes.
+    /// This part's piece of the encoded transaction, at most [`PART_BYTES_MAX`] bytes.
     #[serde(with = "crate::wire::bytes")]
     pub bytes: Arc<[u8]>,
     /// Whether this part completes the transaction, which then takes effect.
     pub is_last: bool,
 }
 
-/// From an instance to the leading master.
+/// A message from an instance of a replicated scheduler to the leading master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToMaster {
     /// The first message of a connection. The instance is a candidate as long as it is connected.
@@ -92,7 +93,7 @@ pub enum ToMaster {
         name: String,
         /// A random number that identifies the process.
         instance: u64,
-        /// The address at which other instances and clients reach this instance.
+        /// The address at which clients and the scheduler's other replicas reach this replica.
         address: String,
         /// If the instance was the scheduler's leader on its previous connection: its term, which
         /// it asks to continue.
@@ -101,7 +102,8 @@ pub enum ToMaster {
         #[serde(default)]
         version: u16,
     },
-    /// Shows that the instance is alive, and requests a [`ToInstance::Pong`].
+    /// Tells the master that this scheduler instance is alive, and asks it to answer with a
+    /// [`ToInstance::Pong`].
     Ping {
         /// The ping's number, which the answer echoes.
         number: u64,
@@ -111,7 +113,7 @@ pub enum ToMaster {
         /// The last key that the leader has received.
         after: Option<String>,
     },
-    /// The leader stores a part.
+    /// The leading scheduler instance asks the master to store one part of a write.
     Write(Part),
 }
 
@@ -128,13 +130,14 @@ pub enum ToInstance {
     /// The instance leads, either in a new term or in the term that it asked to continue. The
     /// masters have stored the term and the framework's id durably.
     Lead {
-        /// The master's ballot.
+        /// The ballot with which the sending master was elected.
         ballot: Ballot,
-        /// The term.
+        /// The term in which this scheduler instance leads.
         term: u64,
         /// The id under which the instance must subscribe.
         framework_id: FrameworkId,
-        /// The number of the last stored part of this term.
+        /// The sequence number of the last part of the scheduler's writes that the masters have
+        /// stored in this term.
         stored: u64,
     },
     /// The answer to a ping. For the leading instance, it also confirms that the instance was still
@@ -152,14 +155,16 @@ pub enum ToInstance {
     },
     /// Stored entries, in ascending order of their keys.
     Entries {
-        /// The entries.
+        /// The key and the value of each entry.
         entries: Vec<(String, Value)>,
         /// Whether no entries follow.
         is_last: bool,
     },
-    /// Parts are durable.
+    /// The master has durably stored the parts of transactions that the scheduler sent, up to the
+    /// number `through`.
     Stored {
-        /// The number of the last durable part.
+        /// The number of the last part of the scheduler's writes that the masters have stored
+        /// durably.
         through: u64,
         /// The [cost] of all entries of this scheduler.
         bytes: u64,

@@ -20,7 +20,7 @@ use strum::EnumDiscriminants;
 /// the number of effects per input is limited.
 pub const CALL_ENTRIES_MAX: usize = 1 << 19;
 
-/// From a scheduler to the master.
+/// A call from a scheduler to the master.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, EnumDiscriminants)]
 #[strum_discriminants(
     name(CallKind),
@@ -49,24 +49,24 @@ pub enum Call {
     },
     /// Declines offers.
     Decline {
-        /// The offers.
+        /// The offers to decline.
         offer_ids: Vec<OfferId>,
         /// How long the declined resources are not offered to the framework again.
         filters: Filters,
     },
     /// Removes the filters of these roles and resumes offers. An empty list stands for all roles.
     Revive {
-        /// The roles.
+        /// The roles for which offers are resumed.
         roles: Vec<Role>,
     },
     /// Stops offers in these roles. An empty list stands for all roles.
     Suppress {
-        /// The roles.
+        /// The roles for which offers stop. An empty list means all of the framework's roles.
         roles: Vec<Role>,
     },
     /// Kills a task.
     Kill {
-        /// The task.
+        /// The task to kill.
         task_id: TaskId,
         /// The task's agent, if the scheduler provides it.
         agent_id: Option<AgentId>,
@@ -75,7 +75,7 @@ pub enum Call {
     },
     /// Shuts down an executor.
     Shutdown {
-        /// The executor.
+        /// The executor to shut down.
         executor_id: ExecutorId,
         /// The executor's agent.
         agent_id: AgentId,
@@ -84,9 +84,9 @@ pub enum Call {
     Acknowledge {
         /// The agent that runs the task.
         agent_id: AgentId,
-        /// The task.
+        /// The task whose status update is acknowledged.
         task_id: TaskId,
-        /// The update.
+        /// The id of the status update that is acknowledged.
         update_id: UpdateId,
     },
     /// Requests the state of these tasks. An empty list stands for all tasks (implicit
@@ -101,7 +101,7 @@ pub enum Call {
         agent_id: AgentId,
         /// The executor that receives the message.
         executor_id: ExecutorId,
-        /// The payload.
+        /// The bytes of the message that the scheduler sends to the executor.
         #[serde(with = "crate::wire::bytes")]
         data: Arc<[u8]>,
     },
@@ -114,14 +114,14 @@ pub enum Call {
     },
     /// The framework will leave the agents of these inverse offers in time.
     AcceptInverseOffers {
-        /// The offers.
+        /// The ids of the inverse offers that the framework accepts.
         offer_ids: Vec<OfferId>,
         /// How long the inverse offers are not sent again.
         filters: Filters,
     },
     /// The framework will not leave the agents of these inverse offers.
     DeclineInverseOffers {
-        /// The offers.
+        /// The ids of the inverse offers to decline.
         offer_ids: Vec<OfferId>,
         /// How long the inverse offers are not sent again.
         filters: Filters,
@@ -130,9 +130,9 @@ pub enum Call {
     AcknowledgeOperationStatus {
         /// The operation's agent.
         agent_id: AgentId,
-        /// The operation.
+        /// The operation whose status update is acknowledged.
         operation_id: OperationId,
-        /// The update.
+        /// The id of the status update that is acknowledged.
         update_id: UpdateId,
     },
     /// Requests the state of these operations. An empty list stands for all operations.
@@ -173,7 +173,7 @@ impl Call {
     }
 }
 
-/// From the master to a scheduler.
+/// An event that the master sends to a scheduler.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// The first event of every stream.
@@ -192,12 +192,12 @@ pub enum Event {
     Offers(Vec<Arc<Offer>>),
     /// This offer is no longer valid.
     Rescind {
-        /// The offer.
+        /// The id of the offer that the master rescinds.
         offer_id: OfferId,
     },
     /// A status update of a task. The scheduler must acknowledge it if it carries an update id.
     Update {
-        /// The status.
+        /// The task's new status.
         status: Arc<TaskStatus>,
     },
     /// An opaque message from an executor.
@@ -212,16 +212,16 @@ pub enum Event {
     },
     /// An agent was lost or, if `executor_id` is set, only that executor.
     Failure {
-        /// The agent.
+        /// The agent that was lost, or on which the lost executor ran.
         agent_id: AgentId,
-        /// The executor.
+        /// The executor that was lost, or `None` if the whole agent was lost.
         executor_id: Option<ExecutorId>,
         /// The executor's exit code, or 128 plus the signal that ended it; -1 if unknown.
         status: Option<i32>,
     },
     /// The subscription ends, because of a failover, a teardown or a rejection.
     Error {
-        /// The reason.
+        /// Why the subscription was closed or rejected.
         message: String,
     },
     /// Shows that the master is alive.
@@ -230,23 +230,24 @@ pub enum Event {
     InverseOffers(Vec<Arc<InverseOffer>>),
     /// This inverse offer is no longer valid.
     RescindInverseOffer {
-        /// The offer.
+        /// The inverse offer that is rescinded.
         offer_id: OfferId,
     },
     /// A status update of an operation. The scheduler must acknowledge it if it carries an update
     /// id.
     UpdateOperationStatus {
-        /// The status.
+        /// The operation's new status.
         status: Arc<OperationStatus>,
     },
     /// A status update for a task with an invalid id, which was never launched. It carries the id
     /// as the scheduler wrote it. The master generates the update, which needs no acknowledgement.
     Malformed {
-        /// The task and the reason.
+        /// The rejected task, with the explanation of why it is invalid.
         task: MalformedTask,
-        /// `Error`, or the state that reports an invalid offer.
+        /// The task state to report: `Error`, or the state that indicates that the launch used an
+        /// invalid offer.
         state: TaskState,
-        /// The reason code.
+        /// The reason code that the status update reports to the scheduler.
         reason: Reason,
     },
 }
@@ -265,7 +266,7 @@ pub struct ToMaster {
     pub id: CallId,
     /// The calling framework. `None` only in the first subscription.
     pub framework_id: Option<FrameworkId>,
-    /// The call.
+    /// The call that the scheduler sends to the master.
     pub call: Call,
 }
 
@@ -287,7 +288,7 @@ pub enum ToScheduler {
     Alive {
         /// The longest time until the next such message.
         interval: Duration,
-        /// All masters.
+        /// The list of all masters of the cluster.
         masters: Arc<[MasterInfo]>,
     },
     /// A message to an instance of a replicated scheduler. Other schedulers never receive it.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// An agent's failure domain, for frameworks that spread their tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Domain {
-    /// The region. Regions are far apart.
+    /// The name of the agent's region. Different regions are geographically far apart.
     pub region: String,
     /// The zone within the region. Machines in one zone may fail together.
     pub zone: String,

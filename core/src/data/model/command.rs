@@ -35,7 +35,7 @@ impl CommandInfo {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// A command line for the shell.
+    /// Creates a command that runs `line` in a shell.
     #[must_use]
     pub fn shell(line: &str) -> CommandInfo {
         CommandInfo {

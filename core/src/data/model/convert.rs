@@ -58,33 +58,34 @@ pub enum OperationError {
     /// The operation names more or fewer than one volume to resize.
     #[error("only one volume can be resized at a time, not {0}")]
     Several(usize),
-    /// Shared volumes keep their size.
+    /// The operation tries to resize a shared volume, which is not allowed.
     #[error("shared persistent volume {0} cannot be resized")]
     Shared(String),
     /// The change in size is zero, or removes the whole volume.
     #[error("volume {volume} cannot be resized by {by}")]
     Size {
-        /// The volume.
+        /// The volume that could not be resized, as text for the error message.
         volume: String,
-        /// The requested change in size.
+        /// The amount by which the volume was to grow or shrink.
         by: String,
     },
     /// The volume lies on a device that is allocated only as a whole, or the added disk space
     /// differs in kind from the volume's.
     #[error("{addition} is not the same kind of disk space as volume {volume}")]
     Incompatible {
-        /// The volume.
+        /// The volume that the operation tried to resize.
         volume: String,
         /// The disk space to be added or freed.
         addition: String,
     },
-    /// The resource's `allocation_info` names a different role from the offer's.
+    /// The resource's `allocation_info` names a role other than the one to which the offer was
+    /// made.
     #[error("{0} is marked as allocated to role '{1}'")]
     Marked(String, Role),
-    /// See [`KindError`].
+    /// A resource's kind is invalid: see [`KindError`].
     #[error(transparent)]
     Kind(#[from] KindError),
-    /// See [`ResourcesError`].
+    /// The resources do not form a valid collection. See [`ResourcesError`].
     #[error(transparent)]
     Sum(#[from] ResourcesError),
 }
@@ -118,7 +119,7 @@ pub fn check_resources(resources: &Resources) -> Result<(), OperationError> {
 }
 
 impl ResourceOperation {
-    /// Mesos' name, such as `RESERVE`.
+    /// The operation's name in Mesos, such as `RESERVE`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.into()
@@ -318,7 +319,8 @@ fn check_source(source: &Resources, target: &Resources) -> Result<(), OperationE
     Ok(())
 }
 
-/// The single volume to resize, with its size.
+/// Returns the only resource in `volume`, which is the volume to resize, together with its size.
+/// Fails unless there is exactly one resource, and it is a volume that is not shared.
 fn only_volume(volume: &Resources) -> Result<(&Resource, Scalar), OperationError> {
     let mut items = volume.iter();
     let (Some(item), None) = (items.next(), items.next()) else {

@@ -22,7 +22,7 @@ pub enum DrainState {
 /// The drain of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainInfo {
-    /// The progress.
+    /// Whether the drain is still in progress or is complete.
     pub state: DrainState,
     /// How the agent is drained.
     pub config: DrainConfig,

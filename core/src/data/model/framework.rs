@@ -11,19 +11,20 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::struct_excessive_bools)]
 pub struct Capabilities {
-    /// Receives UNREACHABLE, DROPPED, GONE etc. instead of LOST.
+    /// Whether the framework receives specific task states, such as `TASK_UNREACHABLE`,
+    /// `TASK_DROPPED` and `TASK_GONE`, instead of `TASK_LOST`.
     pub partition_aware: bool,
     /// May subscribe to several roles.
     pub multi_role: bool,
-    /// Accepts offers of agents that have GPUs.
+    /// Whether the framework accepts offers from agents that have GPUs.
     pub gpu_resources: bool,
-    /// Supports the KILLING state.
+    /// Whether the framework supports the task state `TASK_KILLING`.
     pub task_killing_state: bool,
     /// Accepts revocable resources.
     pub revocable_resources: bool,
     /// Supports refined reservations.
     pub reservation_refinement: bool,
-    /// Accepts shared volumes.
+    /// Whether the framework accepts offers of shared persistent volumes.
     pub shared_resources: bool,
     /// Accepts offers of agents in other regions.
     pub region_aware: bool,
@@ -36,7 +37,7 @@ pub struct FrameworkInfo {
     pub id: Option<FrameworkId>,
     /// The user that runs the framework's tasks, unless a task names another.
     pub user: String,
-    /// For display only.
+    /// The framework's name, which is used only for display.
     pub name: String,
     /// The roles in which the framework receives offers: one, or any number with
     /// [`Capabilities::multi_role`].

@@ -101,7 +101,7 @@ pub enum InverseOfferAnswer {
     Declined,
 }
 
-/// The answer of one framework for one agent.
+/// One framework's answer to an inverse offer, which asks it to leave an agent for maintenance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InverseOfferStatus {
     /// The framework that answered.

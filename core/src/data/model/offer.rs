@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// An offer: what one agent had free for one role of one framework.
+/// An offer of the resources that were free on one agent, made to one framework for one of its
+/// roles.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Offer {
     /// The offer's id, which is never reused.
@@ -41,7 +42,7 @@ pub struct InverseOffer {
     pub id: OfferId,
     /// The framework that receives the inverse offer.
     pub framework_id: FrameworkId,
-    /// The agent to leave.
+    /// The agent that the framework is asked to vacate.
     pub agent_id: AgentId,
     /// The agent's host name.
     pub hostname: String,
@@ -61,7 +62,7 @@ pub struct MalformedTask {
     pub task_id: String,
     /// The id of the task's agent, as the scheduler wrote it.
     pub agent_id: String,
-    /// A description of the problem.
+    /// Why the task's description is invalid.
     pub why: String,
 }
 
@@ -73,7 +74,8 @@ impl MalformedTask {
     }
 }
 
-/// What a framework does with accepted offers.
+/// An operation that a framework performs on the resources of the offers that it accepts, such as
+/// launching tasks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum OfferOperation {
     /// Launches tasks, each with its own resources.
@@ -90,14 +92,15 @@ pub enum OfferOperation {
     Resources {
         /// The framework's id for the operation. Without an id, no status updates are sent.
         id: Option<OperationId>,
-        /// The operation.
+        /// The change to apply to the offered resources, such as a reservation or the creation of a
+        /// volume.
         operation: ResourceOperation,
     },
     /// Tasks that cannot be launched because their descriptions are invalid.
     Malformed {
         /// The tasks. If one member of a group is malformed, all members are listed.
         tasks: Vec<MalformedTask>,
-        /// Whether the tasks form a group.
+        /// Whether the scheduler tried to launch these tasks as a task group.
         group: bool,
     },
     /// Like [`OfferOperation::Resources`], but with invalid resources.
@@ -126,12 +129,14 @@ impl OfferOperation {
 /// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filters {
-    /// The duration. Mesos' default is 5 s; the master limits it to 365 days.
+    /// How long the resources are not offered to the framework again. Mesos' default is 5 s; the
+    /// master limits it to 365 days.
     pub refuse: Duration,
 }
 
 impl Filters {
-    /// Mesos' default.
+    /// Mesos' default filter: declined resources are not offered to the framework again for 5
+    /// seconds.
     pub const DEFAULT: Filters = Filters {
         refuse: Duration::from_secs(5),
     };

@@ -44,7 +44,7 @@ pub enum ResourceOperation {
     /// Shrinks a volume.
     #[strum(to_string = "SHRINK_VOLUME")]
     Shrink {
-        /// The volume before the operation; exactly one.
+        /// The volume as it is before the operation. This must contain exactly one volume.
         volume: Resources,
         /// By how much the volume shrinks.
         subtract: Scalar,
@@ -67,7 +67,7 @@ pub enum OperationState {
     Error,
     /// The operation did not reach the agent, or the agent rejected it.
     Dropped,
-    /// The agent is unreachable.
+    /// The agent that the operation applies to is unreachable.
     Unreachable,
     /// An operator marked the agent as permanently gone.
     GoneByOperator,
@@ -108,9 +108,9 @@ pub struct OperationStatus {
     pub operation_id: Option<OperationId>,
     /// The operation's state.
     pub state: OperationState,
-    /// For display only.
+    /// A message about the operation's status, which is only for display.
     pub message: String,
-    /// The resources after a finished operation.
+    /// The resources that the operation produced, once it has finished.
     pub converted: Resources,
     /// Identifies the update for its acknowledgement; `None` if no acknowledgement is needed.
     pub update_id: Option<UpdateId>,

@@ -9,9 +9,9 @@ use strum::{IntoStaticStr, VariantArray};
 /// The component that created a status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
-    /// The master.
+    /// The master generated the status.
     Master,
-    /// The agent.
+    /// The agent generated the status.
     Agent,
     /// The executor.
     Executor,
@@ -123,7 +123,7 @@ impl Reason {
 /// Why an agent ended a container, for the terminal updates of its tasks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Termination {
-    /// The reason.
+    /// The reason code that the tasks' terminal updates report.
     pub reason: Reason,
     /// A message for operators.
     pub message: String,
@@ -158,7 +158,7 @@ impl Termination {
 /// A status of a task.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TaskStatus {
-    /// The task.
+    /// The id of the task that this status describes.
     pub task_id: TaskId,
     /// The task's state.
     pub state: TaskState,
@@ -166,7 +166,7 @@ pub struct TaskStatus {
     pub source: Source,
     /// The reason for the state.
     pub reason: Option<Reason>,
-    /// For display only.
+    /// A human-readable explanation of the status. It is for display only.
     pub message: String,
     /// The agent that runs the task.
     pub agent_id: Option<AgentId>,
@@ -197,7 +197,7 @@ pub struct TaskStatus {
 pub struct StatusUpdate {
     /// The task's framework.
     pub framework_id: FrameworkId,
-    /// The status.
+    /// The task's status.
     pub status: Arc<TaskStatus>,
     /// The task's latest state on the agent. It may be newer than `status`, which is the oldest
     /// unacknowledged one.

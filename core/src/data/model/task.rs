@@ -21,7 +21,7 @@ pub struct Label {
 /// A program that runs a framework's tasks on an agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ExecutorInfo {
-    /// Unique within one framework and agent.
+    /// The executor's id. It is unique among one framework's executors on one agent.
     pub executor_id: ExecutorId,
     /// The executor's framework.
     pub framework_id: FrameworkId,
@@ -29,7 +29,7 @@ pub struct ExecutorInfo {
     pub command: CommandInfo,
     /// The resources of the executor itself, without its tasks.
     pub resources: Resources,
-    /// For display only.
+    /// The executor's name, which is used only for display.
     pub name: String,
     /// Opaque data for the executor.
     #[serde(with = "crate::wire::bytes")]
@@ -47,7 +47,7 @@ pub struct ExecutorInfo {
 pub struct TaskInfo {
     /// Chosen by the framework and unique within it.
     pub task_id: TaskId,
-    /// For display only.
+    /// The task's name, which is used only for display.
     pub name: String,
     /// The agent that runs the task, as named in the offer.
     pub agent_id: AgentId,
@@ -92,7 +92,7 @@ pub enum TaskState {
     Staging,
     /// The task's executor is starting it.
     Starting,
-    /// Running.
+    /// The task has started and is running.
     Running,
     /// The task's executor is killing it.
     Killing,
@@ -104,7 +104,7 @@ pub enum TaskState {
     Killed,
     /// The task's description is invalid.
     Error,
-    /// Lost, for frameworks that are not partition-aware.
+    /// The task was lost. This state is for frameworks that are not partition-aware.
     Lost,
     /// Never started, because the launch did not reach the agent or failed there.
     Dropped,

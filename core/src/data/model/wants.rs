@@ -15,7 +15,8 @@ const PATTERN_BYTES_MAX: usize = 64 << 10;
 /// A framework's conditions by role. Roles without an entry have no conditions.
 pub type Wants = BTreeMap<Role, OfferConditions>;
 
-/// A framework's conditions in one role.
+/// The conditions that an offer must meet for one role of a framework: which agents are acceptable,
+/// and the minimum size.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "Wanted")]
 pub struct OfferConditions {
@@ -39,7 +40,7 @@ pub struct AgentRule {
 /// A property that a rule can test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Property {
-    /// The first attribute of this name.
+    /// The value of the agent's first attribute with this name.
     Attribute(String),
     /// The agent's host name.
     Hostname,
@@ -49,8 +50,8 @@ pub enum Property {
     Zone,
 }
 
-/// A condition for a property. An attribute whose value is a number or ranges satisfies every
-/// condition except [`Test::Missing`].
+/// A condition that an agent's property must satisfy. If the property is an attribute whose value
+/// is a number or a list of ranges, it satisfies every condition except [`Test::Missing`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Test {
     /// The property exists.

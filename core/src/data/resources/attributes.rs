@@ -20,7 +20,7 @@ pub enum AttributeValue {
     Scalar(Scalar),
     /// Ranges of whole numbers.
     Ranges(Ranges),
-    /// Anything else.
+    /// Any value that is neither a number nor ranges.
     Text(Arc<str>),
 }
 
@@ -55,7 +55,7 @@ impl Attributes {
         Ok(Attributes(list?))
     }
 
-    /// Iterates in the operator's order.
+    /// Iterates over the attributes in the order in which the operator listed them.
     pub fn iter(&self) -> core::slice::Iter<'_, Attribute> {
         self.0.iter()
     }

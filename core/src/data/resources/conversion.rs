@@ -11,7 +11,7 @@ use thiserror::Error;
 pub struct Conversion {
     /// The resources before the conversion.
     pub consumed: Resources,
-    /// The resources that replace them.
+    /// The resources that the conversion produces, in place of those that it consumes.
     pub converted: Resources,
     /// Whether the conversion fails if copies of the consumed resources remain. A shared volume
     /// must not be destroyed while other clients hold copies of it.
@@ -24,7 +24,7 @@ pub enum ConversionError {
     /// Some of the resources to convert are missing.
     #[error("{have} does not contain {want}")]
     Missing {
-        /// The existing resources.
+        /// The resources that were available for the conversion, as text.
         have: String,
         /// The resources to convert.
         want: String,
@@ -32,13 +32,14 @@ pub enum ConversionError {
     /// Other clients still hold copies of a shared volume.
     #[error("{0} cannot be destroyed while there are further copies of it")]
     Copies(String),
-    /// See [`ResourcesError`].
+    /// Adding or subtracting the resources failed: see [`ResourcesError`].
     #[error(transparent)]
     Sum(#[from] ResourcesError),
 }
 
 impl Conversion {
-    /// A conversion that allows copies of the consumed resources to remain.
+    /// Creates a conversion of `consumed` into `converted`. It may be applied even if other copies
+    /// of a consumed shared resource remain.
     #[must_use]
     pub const fn new(consumed: Resources, converted: Resources) -> Conversion {
         Conversion {

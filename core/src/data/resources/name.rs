@@ -3,7 +3,8 @@
 use alloc::string::{String, ToString};
 use thiserror::Error;
 
-/// The longest name, in bytes.
+/// The maximum length, in bytes, of the name of a resource or an attribute, or of a member of a
+/// set.
 pub const NAME_BYTES_MAX: usize = 255;
 
 /// Why a name is invalid.

@@ -22,14 +22,14 @@ pub struct ParseError {
     pub offset: usize,
     /// The invalid item, which is the text between two semicolons.
     pub item: String,
-    /// The reason.
+    /// Why the item is invalid.
     pub why: ParseProblem,
 }
 
 /// Why one item is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ParseProblem {
-    /// The colon is missing.
+    /// The colon between the resource's name and its value is missing.
     #[error("expected NAME:VALUE, such as cpus:4")]
     Colon,
     /// The role in parentheses is malformed.
@@ -44,22 +44,23 @@ pub enum ParseProblem {
     /// One name is used with values of different types.
     #[error("'{0}' is a {1} here but was a {2} before: a resource can have only one type")]
     Type(String, &'static str, &'static str),
-    /// See [`RoleError`].
+    /// The role name is invalid. See [`RoleError`].
     #[error(transparent)]
     Role(#[from] RoleError),
-    /// See [`ScalarError`].
+    /// A scalar value is invalid; [`ScalarError`] says why.
     #[error(transparent)]
     Scalar(#[from] ScalarError),
     /// See [`RangesError`].
     #[error(transparent)]
     Ranges(#[from] RangesError),
-    /// See [`SetError`].
+    /// A set value is invalid. [`SetError`] says why.
     #[error(transparent)]
     Set(#[from] SetError),
     /// See [`KindError`].
     #[error(transparent)]
     Kind(#[from] KindError),
-    /// See [`ResourcesError`].
+    /// The resource could not be added to the collection of parsed resources; see
+    /// [`ResourcesError`].
     #[error(transparent)]
     Sum(#[from] ResourcesError),
 }
@@ -167,7 +168,7 @@ fn parse_ranges(inside: &str) -> Result<Ranges, ParseProblem> {
         let (begin, end) = text.split_once('-').ok_or_else(bad)?;
         let number = |text: &str| {
             let text = text.trim();
-            // `parse` alone would accept a plus sign.
+            // Accept only digits, because `parse` alone would also accept a leading plus sign.
             if !text.bytes().all(|b| b.is_ascii_digit()) {
                 return Err(bad());
             }

@@ -15,7 +15,8 @@ fn scalar() -> impl Strategy<Value = Value> {
     milli.prop_map(|milli| Value::Scalar(Scalar::from_milli(milli).unwrap()))
 }
 
-/// Numbers from a small set, so that neighbours, overlaps and gaps are common.
+/// Generates ranges from a small set of numbers, so that adjacent ranges, overlaps and gaps are
+/// common.
 fn ranges() -> impl Strategy<Value = Value> {
     prop::collection::btree_set(0..24_u64, 0..12).prop_map(|numbers| {
         let single = |n| Range { begin: n, end: n };

@@ -8,13 +8,14 @@ use serde::{Deserialize, Serialize};
 
 /// How many resources have a column of their own in [`Quantities`].
 pub const DENSE: usize = 4;
-/// The names of these resources, in the order of the columns.
+/// The names of the resources that have their own column in `Quantities`, in the order of the
+/// columns.
 pub const DENSE_NAMES: [&str; DENSE] = ["cpus", "mem", "disk", "gpus"];
 /// The column of `cpus`.
 pub const CPUS: usize = 0;
-/// The column of `mem`.
+/// The index of `mem` in the array that stores the amounts of the four usual resources.
 pub const MEM: usize = 1;
-/// The column of `disk`.
+/// The index of `disk` in the array of the four usual resources.
 pub const DISK: usize = 2;
 /// The column of `gpus`.
 pub const GPUS: usize = 3;
@@ -64,13 +65,14 @@ impl Quantities {
         }
     }
 
-    /// The amounts of all other names, sorted by name, without zeros.
+    /// The amounts of the resources that have no column of their own, sorted by name. Zero amounts
+    /// are omitted.
     #[must_use]
     pub fn rest(&self) -> &[(Arc<str>, i64)] {
         &self.rest
     }
 
-    /// Thousandths of `name`.
+    /// The amount of the resource `name`, in thousandths of its unit; 0 if it is absent.
     #[must_use]
     pub fn milli(&self, name: &str) -> i64 {
         match DENSE_NAMES.iter().position(|dense| *dense == name) {
@@ -89,7 +91,8 @@ impl Quantities {
         self.dense == [0; DENSE] && self.rest.is_empty()
     }
 
-    /// The names and thousandths of all amounts that are not zero.
+    /// Iterates over the amounts that are not zero, as pairs of the resource's name and its amount
+    /// in thousandths.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i64)> {
         let dense = DENSE_NAMES.into_iter().zip(self.dense);
         let rest = self.rest.iter().map(|(name, milli)| (&**name, *milli));

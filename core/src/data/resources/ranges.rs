@@ -9,10 +9,10 @@ use thiserror::Error;
 /// ports form five hundred ranges.
 pub const RANGES_MAX: usize = 16_384;
 
-/// From `begin` to `end`, both included.
+/// The range of integers from `begin` to `end`, inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Range {
-    /// The first number.
+    /// The first number in the range.
     pub begin: u64,
     /// The last number, not below `begin`.
     pub end: u64,
@@ -24,18 +24,18 @@ pub enum RangesError {
     /// A range that ends before it begins.
     #[error("range {begin}-{end} ends before it begins")]
     Reversed {
-        /// The bound as it was given.
+        /// The start of the invalid range, which is greater than its end.
         begin: u64,
-        /// The bound as it was given.
+        /// The end of the range as it was given, which is less than `begin`.
         end: u64,
     },
     /// Two ranges contain the same number.
     #[error("ranges {0} and {1} overlap")]
     Overlap(Range, Range),
-    /// More than [`RANGES_MAX`].
+    /// There are more than [`RANGES_MAX`] separate ranges.
     #[error("{0} separate ranges are too many: at most {RANGES_MAX}")]
     Many(usize),
-    /// A range to subtract is not fully contained.
+    /// A subtraction failed, because the ranges do not contain all numbers of this range.
     #[error("{0} is not available")]
     Missing(Range),
 }
@@ -115,8 +115,9 @@ impl Ranges {
         self.first_missing(other).is_none()
     }
 
-    /// Walks both sorted lists in parallel. Each range of `other` must lie within a single range of
-    /// `self`, because adjacent ranges are joined.
+    /// Returns the first range of `other` that `self` does not fully contain. Walks both sorted
+    /// lists in parallel. A contained range must lie within a single range of `self`, because
+    /// adjacent ranges are always joined.
     fn first_missing(&self, other: &Ranges) -> Option<Range> {
         let mut ours = self.0.iter().peekable();
         other.0.iter().copied().find(|theirs| {
@@ -146,10 +147,10 @@ impl Ranges {
         Ranges(common)
     }
 
-    /// The numbers of both.
+    /// Returns the union of both sets of ranges.
     ///
     /// # Errors
-    /// When they overlap, since each number exists only once.
+    /// If they overlap, since each number exists only once.
     pub fn checked_add(&self, other: &Ranges) -> Result<Ranges, RangesError> {
         let mut all = Vec::with_capacity(self.0.len() + other.0.len());
         // Usually a single port is added. Inserting it at its sorted position avoids a full sort.

@@ -17,13 +17,13 @@ pub const RESERVATIONS_MAX: usize = 16;
 /// How a reservation was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ReservationType {
-    /// By the agent's command line flags.
+    /// The reservation was configured with the agent's command line flags.
     Static,
-    /// By a framework or operator at run time.
+    /// A framework or an operator created the reservation at run time.
     Dynamic,
 }
 
-/// One level of a reservation.
+/// One entry in a resource's stack of reservations, which reserves the resource for one role.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Reservation {
     /// Whether the reservation is static or dynamic.
@@ -69,7 +69,7 @@ pub struct Disk {
 /// not repeat the principal that created it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Volume {
-    /// Chosen by the framework.
+    /// The volume's id, which the framework chooses.
     pub id: Arc<str>,
     /// The principal that created the volume.
     pub principal: Option<Arc<str>>,
@@ -132,7 +132,7 @@ pub struct DiskSource {
 /// Types of disk devices, which determine how they are allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum DiskSourceKind {
-    /// A directory; can be allocated in parts.
+    /// A directory whose disk space can be allocated in parts.
     Path,
     /// A mounted file system; allocated only as a whole.
     Mount,
@@ -163,7 +163,7 @@ pub struct ResourceKind {
     pub shared: bool,
 }
 
-/// Why a kind is invalid.
+/// Why a `ResourceKind` (a resource's name, reservations and other properties) is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KindError {
     /// See [`NameError`].
@@ -175,12 +175,13 @@ pub enum KindError {
     /// There are more than [`RESERVATIONS_MAX`] reservations.
     #[error("{0} refinements of a reservation are too many: at most {RESERVATIONS_MAX}")]
     Deep(usize),
-    /// A refinement is static, or not for a strict sub-role.
+    /// A reservation that refines another one is invalid: it is static, or its role is not a strict
+    /// sub-role of the outer reservation's role.
     #[error("a reservation for '{inner}' cannot refine one for '{outer}'")]
     Refinement {
-        /// The role of the refined reservation.
+        /// The role of the existing reservation that the new reservation tries to refine.
         outer: Role,
-        /// The role of the refinement.
+        /// The role of the inner reservation, which is meant to refine the reservation for `outer`.
         inner: Role,
     },
     /// The resource is allocated to a role for which it is not reserved.
@@ -336,7 +337,7 @@ impl fmt::Display for ResourceKind {
 /// An amount of one kind of resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
-    /// The kind.
+    /// Which kind of resource this is an amount of.
     pub kind: ResourceKind,
     /// The amount, ranges or set.
     pub value: Value,

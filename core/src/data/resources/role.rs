@@ -47,7 +47,7 @@ impl Serialize for Role {
 }
 
 impl Role {
-    /// Validates `text`.
+    /// Creates a role from its name, after validating the name.
     ///
     /// # Errors
     /// When the text is neither `*` nor a valid path.
@@ -64,7 +64,7 @@ impl Role {
         Role(Arc::from("*"))
     }
 
-    /// Whether this is `*`.
+    /// Whether this is the default role `*`.
     #[must_use]
     pub fn is_any(&self) -> bool {
         &*self.0 == "*"

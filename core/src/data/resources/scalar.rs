@@ -114,7 +114,8 @@ impl Scalar {
         self.0
     }
 
-    /// The amount in units, for JSON and for display.
+    /// The amount as a floating-point number of whole units rather than thousandths, for JSON and
+    /// for display.
     #[must_use]
     pub fn to_f64(self) -> f64 {
         self.0 as f64 / 1000.0

@@ -20,7 +20,7 @@ pub enum SetError {
     /// A member occurs twice.
     #[error("the set contains '{0}' twice")]
     Twice(String),
-    /// More than [`SET_ITEMS_MAX`].
+    /// The set has more than [`SET_ITEMS_MAX`] members.
     #[error("{0} members are too many: at most {SET_ITEMS_MAX}")]
     Many(usize),
     /// A member to remove is missing.
@@ -45,7 +45,8 @@ impl Set {
         Set::join(items)
     }
 
-    /// Like [`Self::new`] but without the limit, since sums may have more members than a request.
+    /// Like [`Self::new`], but does not limit the number of members, because the sum of several
+    /// sets may be larger than a set in a request may be.
     fn join(mut items: Vec<Arc<str>>) -> Result<Set, SetError> {
         items.sort_unstable();
         for item in &items {
@@ -86,7 +87,7 @@ impl Set {
         Set(common.cloned().collect())
     }
 
-    /// The members of both sets.
+    /// Returns the union of two sets that have no member in common.
     ///
     /// # Errors
     /// When a member is in both sets.

@@ -21,26 +21,26 @@ const LOOKED_AT_FIRST: usize = 6;
 /// Why resources were rejected. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ResourcesError {
-    /// A kind is invalid.
+    /// The kind of a resource (its name, reservations and other properties) is invalid.
     #[error("resource '{resource}': {why}")]
     Kind {
-        /// The kind in text form.
+        /// The invalid kind of resource, formatted as text.
         resource: String,
-        /// The reason.
+        /// Why the resource kind is invalid.
         why: KindError,
     },
     /// Two values of one kind cannot be added or subtracted.
     #[error("resource '{resource}': {why}")]
     Value {
-        /// The kind in text form.
+        /// The kind of resource whose values could not be combined, formatted as text.
         resource: String,
-        /// The reason.
+        /// Why the value is invalid.
         why: ValueError,
     },
     /// There is no such resource.
     #[error("resource '{0}' is not available")]
     Missing(String),
-    /// The volume or device exists already.
+    /// The named volume or device would be in the collection twice.
     #[error("resource '{0}' exists already, and there can be only one")]
     Twice(String),
     /// The number of copies is invalid: a resource that is not shared has exactly one.
@@ -59,7 +59,7 @@ pub enum ResourcesError {
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "Vec<Resource>")]
 pub struct Resources(
-    /// `None` when empty, which avoids an allocation.
+    /// The list of resources. An empty list is stored as `None`, which avoids an allocation.
     Option<Arc<Vec<Resource>>>,
 );
 
@@ -128,7 +128,7 @@ impl Resources {
         self.0.is_none()
     }
 
-    /// The number of kinds.
+    /// The number of distinct kinds of resources in the collection.
     #[must_use]
     pub fn len(&self) -> usize {
         self.items().len()
@@ -164,7 +164,8 @@ impl Resources {
         let name = || item.kind.to_string();
         let place = self.position(&item.kind);
         if place.is_err() {
-            // A kind that is in the collection already was validated when it was added.
+            // Validate only a kind of resource that is new to the collection. Existing kinds were
+            // validated when they were added.
             let kind = item.kind.validate();
             kind.map_err(|why| ResourcesError::Kind {
                 resource: name(),
@@ -255,13 +256,13 @@ impl Resources {
         Ok(())
     }
 
-    /// Whether all of `other` is contained.
+    /// Whether these resources include all resources of `other`.
     #[must_use]
     pub fn contains(&self, other: &Resources) -> bool {
         self.is_shared_with(other) || other.iter().all(|item| self.contains_item(item))
     }
 
-    /// Whether all of `item` is contained.
+    /// Whether this collection contains the whole amount of the resource `item`.
     #[must_use]
     pub fn contains_item(&self, item: &Resource) -> bool {
         self.find(&item.kind).is_some_and(|ours| {
@@ -297,7 +298,7 @@ impl Resources {
         taken
     }
 
-    /// The sum.
+    /// Returns the sum of these resources and `other`.
     ///
     /// # Errors
     /// When a sum is too large, ranges overlap, or a volume would exist twice.

@@ -7,7 +7,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// An amount, whole numbers, or names.
+/// The value of a resource: an amount, ranges of whole numbers, or a set of names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Value {
     /// An amount, such as the number of CPUs.
@@ -30,7 +30,7 @@ pub enum ValueError {
     /// The amount to subtract is larger than the existing one.
     #[error("{have} available, {want} wanted")]
     Short {
-        /// The existing amount.
+        /// The amount that is available to subtract from.
         have: Scalar,
         /// The amount to subtract.
         want: Scalar,
@@ -97,10 +97,10 @@ impl Value {
         }
     }
 
-    /// The sum.
+    /// Returns the sum of this value and `other`.
     ///
     /// # Errors
-    /// When the types differ, the sum is too large, or a member is in both.
+    /// When the types differ, the sum is too large, or both values contain the same member.
     pub fn checked_add(&self, other: &Value) -> Result<Value, ValueError> {
         Ok(match (self, other) {
             (Value::Scalar(ours), Value::Scalar(theirs)) => {

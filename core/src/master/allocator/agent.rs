@@ -47,7 +47,7 @@ pub(super) struct Agent {
 
 const _: () = assert!(size_of::<Agent>() <= 184);
 
-/// The bookkeeping of an agent that an allocation cycle does not read.
+/// The part of the allocator's data about an agent that an allocation cycle does not need to read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Ledger {
     pub(super) id: AgentId,
@@ -152,7 +152,7 @@ impl Agent {
         (taken, quantities)
     }
 
-    /// Adds `more` to what a client holds.
+    /// Adds `more` to the resources that `client` holds on this agent.
     pub(super) fn hold(&mut self, client: u32, generation: u32, more: &Quantities) {
         if more.is_zero() {
             return;
@@ -172,13 +172,14 @@ impl Agent {
         holders.position(|holder| (holder.client, holder.generation) == (client, generation))
     }
 
-    /// Whether a client holds at least `less`.
+    /// Whether at least the amounts in `less` are allocated to `client` on this agent.
     pub(super) fn holds(&self, client: u32, generation: u32, less: &Quantities) -> bool {
         let at = self.holder(client, generation);
         less.is_zero() || at.is_some_and(|at| self.holders[at].held.contains(less))
     }
 
-    /// Subtracts `less` from what a client holds. The client must hold that much.
+    /// Subtracts `less` from the amounts that are allocated to `client` on this agent. At least
+    /// that much must be allocated to it.
     pub(super) fn release(&mut self, client: u32, generation: u32, less: &Quantities) {
         if less.is_zero() {
             return;

@@ -1,4 +1,4 @@
-//! Operations on agents.
+//! The allocator's methods for managing its agents.
 
 use super::agent::Agent;
 use super::recover::unmarked;
@@ -187,7 +187,8 @@ impl Allocator {
         Ok(())
     }
 
-    /// Records that a framework holds `held` of an agent in `role`, and counts it towards shares.
+    /// Records that `framework` holds the amounts `held` in `role` on the agent in `slot`, and adds
+    /// them to the usage from which fair shares are computed.
     pub(super) fn charge(
         &mut self,
         slot: u32,

@@ -5,7 +5,7 @@ use super::quotas::Quotas;
 use super::terms::Waived;
 use crate::resources::{Quantities, Resources};
 
-/// The stage of a cycle.
+/// Which of the two stages of an allocation cycle is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// The first stage: only roles with unmet guarantees receive resources.
@@ -14,11 +14,12 @@ pub(super) enum Stage {
     Everyone,
 }
 
-/// How much of an agent's free unreserved scalars quotas allow for a client.
+/// The amounts of an agent's free, unreserved scalar resources that may be offered to a client
+/// without violating quotas.
 #[derive(Clone, Debug)]
 pub(super) struct Allowance {
     pub(super) amounts: Quantities,
-    /// Whether `amounts` is less than the agent has free.
+    /// Whether quotas have reduced `amounts` below what the agent has free.
     pub(super) cut: bool,
 }
 

@@ -110,7 +110,8 @@ impl Bits {
     }
 }
 
-/// Compares the members only: the vectors may differ in length.
+/// Compares only which bits are set, because equal sets may be stored in vectors of different
+/// lengths.
 impl PartialEq for Bits {
     fn eq(&self, other: &Bits) -> bool {
         self.iter().eq(other.iter())

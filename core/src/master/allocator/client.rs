@@ -11,7 +11,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A framework.
+/// The allocator's record of a framework.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Framework {
     pub(super) id: FrameworkId,
@@ -68,7 +68,8 @@ pub(super) struct Conditional {
 }
 
 impl Client {
-    /// Whether the agent in this slot is not offered to the client.
+    /// Whether the client has excluded the agent in this slot, so that the agent's resources are
+    /// not offered to it.
     pub(super) fn wants_nothing_of(&self, slot: u32) -> bool {
         self.conditions.excluded.has(slot)
     }

@@ -119,7 +119,8 @@ impl Allocator {
         }
     }
 
-    /// Removes a removed agent from all conditions, since its slot will be reused.
+    /// Deletes the agent in `slot` from every client's set of excluded agents. Call this when the
+    /// agent is removed, because another agent will reuse its slot.
     pub(super) fn forget_excluded(&mut self, slot: u32) {
         let excluding = self
             .conditional

@@ -30,7 +30,8 @@ impl Allocator {
         Ok(())
     }
 
-    /// Converts resources that a client holds, and updates its share.
+    /// Applies `conversions` to resources that are allocated to `framework` in `role`, and updates
+    /// the framework's share.
     fn convert_held(
         &mut self,
         slot: u32,
@@ -71,7 +72,8 @@ impl Allocator {
 }
 
 impl Agent {
-    /// Converts allocated resources.
+    /// Applies `conversions` to resources of this agent that are currently allocated to a
+    /// framework, and updates the agent's total and free resources.
     fn convert_allocated(&mut self, conversions: &[Conversion]) -> Result<(), AllocatorError> {
         let total = self.ledger.total.apply(conversions)?;
         let mut shared = self.ledger.shared.clone();
@@ -89,7 +91,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Converts free resources.
+    /// Applies `conversions` to the agent's free resources and to its total.
     fn convert_free(&mut self, conversions: &[Conversion]) -> Result<(), AllocatorError> {
         let total = self.ledger.total.apply(conversions)?;
         let free = self.free.apply(conversions)?;
@@ -105,7 +107,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Stores the result of a conversion.
+    /// Stores the agent's resources as they are after a conversion, such as a reservation or the
+    /// creation of a volume.
     fn settle(&mut self, total: Resources, free: Resources, shared: Resources) {
         let quantities = total.quantities();
         assert_eq!(

@@ -1,4 +1,5 @@
-//! One allocation cycle.
+//! Runs one allocation cycle, which decides which frameworks are offered the agents' free
+//! resources.
 
 use super::bits::Bits;
 use super::hierarchical::{Candidate, Choice};
@@ -9,7 +10,8 @@ use crate::rng::mix;
 use crate::time::Time;
 use alloc::vec::Vec;
 
-/// The low bits of a sort key hold an agent's slot or index, the high bits are random.
+/// The number of low bits in a sort key that hold an agent's slot or index. The remaining high bits
+/// are random.
 const SLOT_BITS: u32 = 24;
 
 /// The number of combinations of properties that a framework may reject in a resource: revocable or
@@ -45,8 +47,8 @@ impl Allocator {
     pub fn allocate(&mut self, now: Time, out: &mut Vec<Allocation>) {
         self.expire(now);
         self.tree.refresh();
-        // Draw exactly one number per cycle, so that later random numbers do not depend on how much
-        // there was to allocate.
+        // Generate exactly one random number per cycle, so that later random numbers do not depend
+        // on how much there was to allocate.
         let seed = self.rng.next_u64();
         if self.quota.is_on() {
             self.allocate_within_quota(seed, out);
@@ -107,8 +109,9 @@ impl Allocator {
         }
     }
 
-    /// Collects the agents to allocate. This pass copies what it needs in memory order, which is
-    /// fast; the decisions follow in random order and read only the copies.
+    /// Collects the agents whose resources this cycle may allocate. This pass visits them in memory
+    /// order, which is fast, and copies the data that is needed. The allocation decisions then
+    /// visit them in random order, and read only the copies.
     fn gather(&mut self, candidates: &mut Vec<Candidate>) {
         let everyone = !self.woken.is_empty();
         let slots = if everyone {
@@ -193,9 +196,10 @@ impl Allocator {
     /// Allocates the free resources of one agent with reservations or filters. Several clients may
     /// each receive a part of them.
     fn serve(&mut self, slot: u32, out: &mut Vec<Allocation>) {
-        // Bound the number of iterations. Each allocation takes either everything that is reserved
-        // for some role, or everything of some kind that only certain frameworks accept (revocable,
-        // shared, refined).
+        // Limit the iterations to the number of parts that the agent's resources can have. Each
+        // allocation takes a whole part: either everything that is reserved for one role, or
+        // everything of one kind that only certain frameworks accept (revocable, shared or
+        // refined).
         let agent = self.agents.at(slot);
         let kinds = if agent.traits.items { KINDS } else { 1 };
         let parts = (agent.reserved.len() + 1) * kinds;
@@ -224,8 +228,8 @@ impl Allocator {
         }
     }
 
-    /// Allocates to a client all free resources of an agent that it may have and accepts. Returns
-    /// their amounts.
+    /// Allocates to a client those free resources of an agent that the client may use and is
+    /// willing to accept. Returns the allocated amounts.
     fn give(&mut self, slot: u32, client: u32, out: &mut Vec<Allocation>) -> Quantities {
         assert!(
             self.active.has(client),
@@ -269,7 +273,8 @@ impl Allocator {
         chosen
     }
 
-    /// Collects the clients that may have, and accept, some of an agent's free resources.
+    /// Fills `eligible` with the clients that may be offered some of the free resources of the
+    /// agent in `slot`, and that accept such an offer.
     pub(super) fn collect_eligible(&mut self, slot: u32, eligible: &mut Bits) {
         eligible.clear();
         if self.agents.at(slot).traits.items {

@@ -18,12 +18,12 @@ pub struct Figures {
 /// Statistics of one role.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RoleFigures {
-    /// The role.
+    /// The role that these statistics describe.
     pub role: Role,
     /// The role's weighted dominant share.
     pub share: f64,
-    /// The number of agents on which a framework has a filter in this role, summed over its
-    /// frameworks.
+    /// The number of offer filters in this role, counted once for each pair of a framework and an
+    /// agent.
     pub filters: u64,
     /// What the role and its descendants hold, offered or in use.
     pub held: Quantities,

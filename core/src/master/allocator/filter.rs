@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of groups on one agent. At this limit, the group that expires first is
-/// dropped, which costs one offer that will be declined again.
+/// The maximum number of filter groups on one agent. At this limit, the group that expires first is
+/// dropped. That only causes one extra offer, which will be declined again.
 pub(super) const GROUPS_MAX: usize = 128;
 
 /// Clients that declined the same resources until the same time.

@@ -1,4 +1,4 @@
-//! Operations on frameworks and their roles.
+//! The allocator's methods for managing frameworks and the roles that they subscribe to.
 
 use super::accepts::Accepts;
 use super::bits::Bits;
@@ -109,8 +109,8 @@ impl Allocator {
         Ok(())
     }
 
-    /// Removes a framework. What it still holds no longer counts towards any share, and may still
-    /// be recovered under its index.
+    /// Removes a framework. Resources that are still allocated to it no longer count towards any
+    /// share. The caller may still return them to the allocator later, using the framework's index.
     ///
     /// # Errors
     /// When the framework is unknown.
@@ -305,7 +305,8 @@ impl Allocator {
         }
     }
 
-    /// Removes a client, with its filters and all that it still holds.
+    /// Removes an allocator client (one framework in one role), with its offer filters and all that
+    /// it still holds.
     fn drop_client(&mut self, client: u32) {
         assert!(
             !self.active.has(client),

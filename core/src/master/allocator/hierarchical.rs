@@ -68,7 +68,7 @@ pub(super) struct Candidate {
     pub(super) choice: Choice,
 }
 
-/// How a candidate is allocated.
+/// How the resources of a candidate agent are allocated in a cycle.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Choice {
     /// The agent has no reservations, filters or special resources, and no client has conditions
@@ -78,8 +78,8 @@ pub(super) enum Choice {
         columns: [i64; DENSE],
         client: Option<u32>,
     },
-    /// The eligible clients must be determined for this agent. Its resources are allocated before
-    /// the cycle continues with the next agent.
+    /// The allocator must work out which clients are eligible for this agent. It allocates the
+    /// agent's resources before it continues with the next agent.
     Complex,
 }
 

@@ -95,7 +95,7 @@ pub struct Options {
     /// An offer must contain at least one of these amounts, so that frameworks do not receive
     /// offers that are too small to use.
     pub min_allocatable: Vec<Quantities>,
-    /// The order in which agents are allocated.
+    /// The order in which the allocator goes through the agents when it offers their resources.
     pub agent_order: AgentOrder,
 }
 
@@ -116,7 +116,8 @@ impl Default for Options {
     }
 }
 
-/// What one agent has free for one framework in one role: the content of an offer.
+/// The resources of one agent that the allocator assigns to one framework in one role. They become
+/// the content of an offer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Allocation {
     /// The framework that receives the offer.
@@ -132,7 +133,7 @@ pub struct Allocation {
 /// Why an operation was rejected. The allocator is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum AllocatorError {
-    /// The agent was removed.
+    /// The allocator has no such agent, because the agent was removed.
     #[error("the agent is not known to the allocator (any more)")]
     UnknownAgent,
     /// The framework was removed.
@@ -154,10 +155,10 @@ pub enum AllocatorError {
     /// The role is not a top-level role, or the quota guarantees more than its limits allow.
     #[error("role {0} cannot have this quota")]
     Quota(Role),
-    /// A weight of zero.
+    /// The requested weight is zero, which is not allowed.
     #[error("a weight of {0} is not allowed: it must be more than 0")]
     Weight(Scalar),
-    /// See [`ResourcesError`].
+    /// An operation on resources failed. [`ResourcesError`] says why.
     #[error(transparent)]
     Resources(#[from] ResourcesError),
     /// See [`ConversionError`].

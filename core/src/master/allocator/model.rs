@@ -246,8 +246,9 @@ impl Model {
         guarantees.saturating_sub(&self.consumed(role))
     }
 
-    /// The part of `free` that quotas allow for `role`. `None` in the first stage if it does not
-    /// contribute to the role's unmet guarantees.
+    /// Returns the part of `free` that quotas allow to be offered to `role`. In the first stage of
+    /// allocation, which satisfies guarantees, returns `None` if these resources would not help to
+    /// meet the role's guarantees.
     fn within_quota(
         &self,
         free: &Resources,
@@ -362,7 +363,8 @@ impl Model {
         }
     }
 
-    /// The order in which agents are allocated now.
+    /// Returns the agents in the order in which an allocation cycle would now offer their
+    /// resources.
     fn order(&self, seed: u64) -> Vec<AgentIndex> {
         let mut order: Vec<AgentIndex> = self.agents.keys().copied().collect();
         let by = self.options.agent_order;
@@ -437,7 +439,8 @@ impl Model {
         self.forget_counts();
     }
 
-    /// Removes filters and conditions in roles that their framework has left.
+    /// For each role that a framework has left, removes the framework's filters and offer
+    /// conditions in that role.
     pub(super) fn forget_left_roles(&mut self) {
         for known in self.frameworks.values_mut() {
             let roles = &known.roles;

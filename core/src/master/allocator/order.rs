@@ -22,7 +22,8 @@ use thiserror::Error;
 /// The maximum number of classes of typical tasks. Ranking an agent takes time for each class.
 pub const CLASSES_MAX: usize = 16;
 
-/// The order of agents: that of a placement policy, or random (the default).
+/// The order in which the allocator offers agents: as ranked by a placement policy, or random (the
+/// default).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct AgentOrder(Policy);
@@ -136,12 +137,14 @@ fn tie(id: &AgentId) -> u64 {
     mix(hash)
 }
 
-/// Cached places. An entry is valid until its agent's free resources or the typical tasks change.
+/// Caches the value by which each agent is sorted in the allocation order. An entry is valid until
+/// its agent's free resources or the typical tasks change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename = "AllocationIndices")]
 pub(super) struct PlaceCache {
     pub(super) typical: Measure,
-    /// Increases with each change of `typical`.
+    /// A counter that increases whenever the typical tasks in `typical` change. Cache entries with
+    /// an older version are invalid.
     pub(super) version: u32,
     /// The value of [`Mix::changes`] when `typical` was last updated.
     pub(super) seen: u64,

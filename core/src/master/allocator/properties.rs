@@ -46,7 +46,8 @@ struct Pair {
     agents: Arena<AgentId, ()>,
     frameworks: Arena<FrameworkId, ()>,
     named: u32,
-    /// Agents have resources from the first `totals` entries of [`TOTALS`] only.
+    /// Limits the resources that generated agents can have to the first `totals` entries of
+    /// [`TOTALS`].
     totals: usize,
 }
 
@@ -82,7 +83,8 @@ impl Pair {
         all.nth(choice.checked_rem(all.len())?).copied()
     }
 
-    /// Returns `None`, and changes nothing, if there is no agent or framework for the action.
+    /// Applies `action` to both the real allocator and the model. Returns `None`, and changes
+    /// nothing, if the action needs an agent or framework and none exists.
     fn run(&mut self, action: &Action) -> Option<()> {
         match *action {
             Action::AddAgent { total, ref claims } => self.add_agent(total, claims),

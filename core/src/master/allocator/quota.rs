@@ -87,8 +87,8 @@ impl Allocator {
         self.urgent = true;
     }
 
-    /// Updates the sums that quotas are compared with, after an agent's free resources have
-    /// changed.
+    /// Recounts the free resources of the agent in `slot`, and updates the cluster-wide sums that
+    /// quota checks use. Call this after the agent's free resources have changed.
     pub(super) fn recount(&mut self, slot: u32) {
         if !self.quota.is_on() {
             return;
@@ -100,7 +100,8 @@ impl Allocator {
         self.quota.moved = true;
     }
 
-    /// Subtracts a removed agent from the sums that quotas are compared with.
+    /// Subtracts the resources of a removed agent from the cluster-wide sums that are used to
+    /// enforce quotas.
     pub(super) fn uncount(&mut self, slot: u32, counted: Option<&Counted>) {
         self.quota.swap(counted, None);
         self.quota.held_back.unset(slot);
@@ -114,7 +115,8 @@ impl Allocator {
         }
     }
 
-    /// Updates consumption and unmet guarantees of the role of `bound`.
+    /// Recomputes the consumption and the unmet guarantees of the role whose quota entry has the
+    /// index `bound`. Does nothing for `UNBOUND`.
     pub(super) fn refresh_bound(&mut self, bound: u32) {
         if bound == UNBOUND {
             return;

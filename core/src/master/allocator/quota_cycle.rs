@@ -25,7 +25,8 @@ pub(super) struct Fitting {
     bounded: Quantities,
 }
 
-/// The allocations of this cycle: for each agent slot and client, the index in the result.
+/// Maps each pair of agent slot and client to the index of its allocation in the current cycle's
+/// result.
 type AllocationIndex = BTreeMap<(u32, u32), usize>;
 
 impl Allocator {
@@ -79,8 +80,9 @@ impl Allocator {
     ) {
         let mut eligible = core::mem::take(&mut self.eligible);
         let mut held_back = false;
-        // Bound the number of iterations. For one kind of resources, each allocation exhausts one
-        // of the agent's resources, one amount of a quota, or one reservation.
+        // Compute an upper bound for the number of allocations on this agent. For each kind of
+        // resources, every allocation uses up one of the agent's resources, one amount of a quota,
+        // or one reservation, so there can only be this many.
         let agent = self.agents.at(slot);
         let kinds = if agent.traits.items { KINDS } else { 1 };
         let rounds = 2 + agent.free.len() * (1 + self.quota.bounds.len()) * kinds;
@@ -189,7 +191,8 @@ impl Allocator {
             bounded,
         } = fitting;
         if places.contains_key(&(slot, client)) {
-            // The client received the shared volumes with its first part in this cycle.
+            // Leave out the shared volumes: the client already received them with its first
+            // allocation on this agent in this cycle.
             resources = resources.exclusive();
         }
         let quantities = resources.exclusive().quantities();
@@ -265,8 +268,8 @@ fn shuffled(seed: u64, slots: &[u32]) -> Vec<u32> {
     order
 }
 
-/// The part of `free` that `role` may have within `amounts`. Adds the amounts that count towards
-/// quotas to `bounded`.
+/// Returns the part of `free` that may be allocated to `role` without exceeding `amounts`. Also
+/// adds to `bounded` those amounts of the result that count towards quotas.
 pub(super) fn cut(
     free: &Resources,
     role: &Role,
@@ -285,7 +288,9 @@ pub(super) fn cut(
     Resources::new(parts).expect("subsets of valid resources can be added")
 }
 
-/// At most `left` of a scalar, or `None`. Mount and block disks are not divided.
+/// Reduces the scalar resource `item` to at most `left` thousandths. Returns `None` if that is not
+/// possible: the resource is not a scalar, or it would have to be divided and cannot be, like mount
+/// and block disks.
 fn shrunk(item: &Resource, left: i64) -> Option<Resource> {
     let Value::Scalar(scalar) = item.value else {
         return None;

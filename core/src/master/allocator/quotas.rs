@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Marks a client to whose role no quota applies.
+/// The value that marks a client if no quota applies to its role.
 pub(super) const UNBOUND: u32 = u32::MAX;
 
 /// A role with a quota.
@@ -17,15 +17,15 @@ pub(super) const UNBOUND: u32 = u32::MAX;
 pub(super) struct Bound {
     pub(super) role: Role,
     pub(super) quota: Quota,
-    /// Clients in the role or below it.
+    /// The allocator's clients (frameworks) in this role or in one of its sub-roles.
     pub(super) clients: Bits,
-    /// The role's consumption when it was last computed.
+    /// The amount of resources that the role was consuming when this value was last computed.
     pub(super) consumed: Quantities,
     /// The part of the role's guarantees that was unmet when `consumed` was last computed.
     pub(super) unmet: Quantities,
 }
 
-/// All quotas, and the sums over agents that they are compared with.
+/// The quotas of all roles, and the cluster-wide sums of resources that are needed to enforce them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Quotas {
     pub(super) bounds: Vec<Bound>,
@@ -46,16 +46,19 @@ pub(super) struct Quotas {
     /// The surplus (see [`Quotas::surplus`]) and each role's consumption at the end of the last
     /// cycle.
     settled: (Quantities, Vec<Quantities>),
-    /// Whether the surplus or consumption may have changed since the last cycle.
+    /// Whether the cluster's surplus, or any role's consumption, may have changed since the last
+    /// allocation cycle.
     pub(super) moved: bool,
     /// Allocations that violated a quota. They would be a bug, which the invariants report.
     pub(super) breach: Breach,
 }
 
-/// The last allocations that violated a quota.
+/// Descriptions of the most recent allocations that violated a quota: one for limits, and one for
+/// guarantees.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Breach {
-    /// A role received more than its limit.
+    /// Describes the last allocation in which a role received more than its quota limit, if there
+    /// was one.
     pub(super) limit: Option<String>,
     /// A role received resources that were needed for the unmet guarantees of other roles.
     pub(super) guarantee: Option<String>,
@@ -97,7 +100,8 @@ impl Quotas {
         }
     }
 
-    /// Stores the current consumption of the role of `bound`, and what its guarantees lack.
+    /// Updates the quota with the index `bound`: stores how much its role currently consumes, and
+    /// recomputes how much of its guarantees is still unmet.
     pub(super) fn update_bound(&mut self, bound: usize, consumed: Quantities) {
         let entry = &mut self.bounds[bound];
         let unmet = entry.quota.guarantees.saturating_sub(&consumed);

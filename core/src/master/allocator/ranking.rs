@@ -1,13 +1,14 @@
-//! The places of agents in the order of a placement policy. A place is computed again after the
-//! agent's free resources or the typical tasks have changed.
+//! Ranks agents according to a placement policy. An agent's place in the ranking is recomputed
+//! after its free resources or the cluster's typical tasks have changed.
 
 use super::Allocator;
 use super::order::{AgentOrder, CLASSES_MAX, CachedPlace, Place, measure};
 use crate::placement::{Class, Mix};
 use alloc::vec::Vec;
 
-/// The classes of typical tasks are updated when 1/16 of the tasks were added or removed. Each
-/// update requires recomputing every agent's place.
+/// The classes of typical tasks are recomputed only once the number of added or removed tasks
+/// reaches 1/16 of all tasks. This is done rarely, because every agent's position in the order of
+/// offers must then be recomputed too.
 const STALE_SHARE: u64 = 16;
 
 impl Allocator {
@@ -22,7 +23,7 @@ impl Allocator {
         }
     }
 
-    /// Sets the classes of typical tasks, for orders that depend on them.
+    /// Sets the classes of typical tasks, which some agent orders use to rank agents.
     pub fn set_typical(&mut self, classes: &[Class]) {
         assert!(
             classes.len() <= CLASSES_MAX,
@@ -46,7 +47,8 @@ impl Allocator {
         self.options.agent_order
     }
 
-    /// An agent's place in the order, based on what it has free now.
+    /// An agent's position in the order in which agents are offered, based on its currently free
+    /// resources.
     pub(super) fn place(&mut self, slot: u32) -> Place {
         let agent = self.agents.at(slot);
         let free = agent.free_quantities.dense();
@@ -77,7 +79,7 @@ impl Allocator {
         }
     }
 
-    /// Sorts agents by their current places.
+    /// Sorts the agents in `slots` by their current positions in the allocation order.
     pub(super) fn in_order(&mut self, slots: &[u32]) -> Vec<u32> {
         let mut ordered: Vec<(Place, u32)> = Vec::with_capacity(slots.len());
         for slot in slots {

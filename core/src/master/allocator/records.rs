@@ -1,11 +1,13 @@
-//! What the allocator stores about agents and frameworks, by the caller's index.
+//! The table in which the allocator stores its records of agents and frameworks. Records are looked
+//! up by the index that the allocator's caller assigned.
 
 use crate::master::arena::Index;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Values by [`Index`]. The allocator itself works with slots, which take less memory. It checks an
-/// index only when the caller passes one.
+/// A table of values keyed by [`Index`]. Internally, the allocator refers to entries by their slot
+/// numbers, which take less memory than an index. An index is validated only when a caller of the
+/// allocator passes one in.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Records<Id, T> {
     entries: Vec<Option<(Index<Id>, T)>>,

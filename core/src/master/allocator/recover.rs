@@ -1,4 +1,5 @@
-//! Recovery of resources, and the filters that declines set.
+//! Returns offered or used resources to the allocator, and sets a filter when a framework declines
+//! an offer.
 
 use super::agent::NOBODY;
 use super::{AgentIndex, Allocator, AllocatorError, FrameworkIndex, filter};
@@ -46,7 +47,8 @@ impl Allocator {
         Ok(())
     }
 
-    /// Releases resources of a client, or of the removed clients if `client` is `None`.
+    /// Releases resources that `client` holds on the agent in `slot`. If `client` is `None`, the
+    /// resources belong to clients that were already removed.
     fn release(
         &mut self,
         slot: u32,
@@ -74,7 +76,8 @@ impl Allocator {
         Ok(())
     }
 
-    /// Sets the filter of a decline.
+    /// Adds an offer filter after a framework has declined `resources`, so that they are not
+    /// offered to `client` again for the duration `refuse`.
     fn refuse(
         &mut self,
         now: Time,

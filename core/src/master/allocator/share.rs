@@ -51,7 +51,7 @@ pub(super) struct Share {
 }
 
 impl Share {
-    /// The share of a client or role without resources.
+    /// The share of a client or role to which no resources are allocated.
     pub(super) const fn nothing(weight: Scalar) -> Share {
         Share {
             estimate: 0.0,
@@ -119,7 +119,7 @@ impl Share {
         self.cross_multiply(other)
     }
 
-    /// Cross multiplication in 192 bits.
+    /// Compares two shares by cross-multiplying their fractions, with 192-bit products.
     #[inline(never)]
     fn cross_multiply(&self, other: &Share) -> Ordering {
         let ours = product(self.amount, other.total, other.weight);
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(half.compare(&share("cpus:4.001")), Ordering::Less);
     }
 
-    /// Numbers of all magnitudes, with many nearly equal ones.
+    /// Generates amounts of all magnitudes, many of which are nearly equal to each other.
     fn amount() -> impl Strategy<Value = i64> {
         prop_oneof![
             1..=9_i64,

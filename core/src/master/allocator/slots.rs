@@ -44,7 +44,8 @@ impl<T> Slots<T> {
         entry.1.take().expect("only occupied slots are removed")
     }
 
-    /// Whether `slot` is occupied under `generation`.
+    /// Whether `slot` contains a value and its generation equals `generation`. A slot's generation
+    /// changes each time its value is removed.
     pub(super) fn is_live(&self, slot: u32, generation: u32) -> bool {
         let entry = self.entries.get(slot as usize);
         entry.is_some_and(|entry| entry.0 == generation && entry.1.is_some())

@@ -12,13 +12,15 @@ use super::explain::Wanted;
 use crate::resources::{Quantities, Resource, Resources, Role};
 use crate::time::Time;
 
-/// The checks to skip in an explanation. Allocation skips none.
+/// The conditions for an offer that the allocator ignores while it explains why a framework gets no
+/// offer. A real allocation ignores none of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent conditions")]
 pub(super) struct Waived {
     /// Ignore the framework's excluded agents.
     pub(super) exclusion: bool,
-    /// Ignore the framework's own minimum, and apply the general one.
+    /// Ignore the framework's own minimum for the resources in an offer, and apply the general
+    /// minimum instead.
     pub(super) minimum: bool,
     /// Ignore the ports in [`Terms::wanted`].
     pub(super) ports: bool,
@@ -34,7 +36,8 @@ pub(super) struct Waived {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Terms<'a> {
     pub(super) slot: u32,
-    /// `None` for a framework that the allocator has no record of in this role.
+    /// The index of the client, that is, of the framework in this role. `None` if the allocator has
+    /// no record of the framework in this role.
     pub(super) client: Option<u32>,
     pub(super) role: &'a Role,
     pub(super) accepts: Accepts,
@@ -48,7 +51,7 @@ pub(super) struct Terms<'a> {
     pub(super) next_cycle: Option<Time>,
 }
 
-/// The first check that failed.
+/// Why an agent's resources cannot be offered to a framework: the first check that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failed {
     /// The agent has GPUs, and the framework does not accept such agents.
@@ -71,7 +74,8 @@ impl Terms<'_> {
 }
 
 impl Allocator {
-    /// The terms that apply now.
+    /// Returns the conditions under which the free resources of the agent in `slot` can currently
+    /// be offered to `client`, with none of them waived.
     pub(super) fn terms(&self, slot: u32, client: u32) -> Terms<'_> {
         let entry = self.clients.at(client);
         Terms {
@@ -92,7 +96,8 @@ impl Allocator {
         self.check(&self.terms(slot, client)).is_ok()
     }
 
-    /// Checks everything except quotas.
+    /// Checks every condition for offering the agent to the client of `terms`, except quotas. The
+    /// error names the first condition that fails.
     pub(super) fn check(&self, terms: &Terms<'_>) -> Result<(), Failed> {
         let accepts = terms.accepts;
         let traits = self.agents.at(terms.slot).traits;
@@ -109,7 +114,8 @@ impl Allocator {
         self.check_content(terms, terms.free, |item| terms.includes(item))
     }
 
-    /// Checks whether the `offered` part of `resources` is enough, and not filtered.
+    /// Checks that the part of `resources` which `offered` selects is large enough to be offered,
+    /// and that none of the framework's offer filters blocks it.
     pub(super) fn check_content(
         &self,
         terms: &Terms<'_>,

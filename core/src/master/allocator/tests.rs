@@ -1,4 +1,4 @@
-//! Examples of the allocator's rules.
+//! Tests the allocator's rules with hand-written examples.
 
 use super::*;
 use crate::invariant::{Cost, check};

@@ -27,11 +27,11 @@ const RESUME_UNREACHED_WITHIN: Duration = Duration::from_millis(120);
 /// instance could replace it.
 const ALONE_FACTOR: u32 = 10;
 
-/// The state of the leadership.
+/// Whether a replicated scheduler has a leading replica, as this master sees it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Seat {
-    /// This master was just elected, and waits for the instance that the registry records as the
-    /// scheduler's leader.
+    /// This master was just elected. It reserves the scheduler's leadership for the instance that
+    /// the registry records as its leader, and waits for that instance to connect.
     Reserved { since: Time, lasts: Duration },
     /// No connected instance leads. The instance that the registry records as the leader may
     /// continue its term if it joins before another is elected.
@@ -42,18 +42,21 @@ enum Seat {
     Taken { peer: Peer, access: Access },
 }
 
-/// The instances of one scheduler, and which of them leads.
+/// The leader election of one replicated scheduler: its connected instances, and which of them
+/// leads.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Election {
     name: String,
     members: Members,
     seat: Seat,
-    /// The address of the leading instance that was last announced to the standby instances.
+    /// The address of the scheduler's leading replica, as it was last announced to the standby
+    /// replicas.
     announced: Option<String>,
 }
 
 impl Election {
-    /// Call this when the first instance joins.
+    /// Creates the election state for the replicated scheduler `name`. Call this when its first
+    /// instance joins.
     pub(super) fn new(name: &str, cx: &Context<'_>) -> Election {
         let record = cx.registry().schedulers().get(name);
         let since = cx.now().mono;
@@ -234,7 +237,8 @@ impl Election {
             (Seat::Taken { peer, access }, Some(record)) if access.term() == part.term => {
                 (*peer, record)
             }
-            // The instance that sent this write is no longer connected, or its term is over.
+            // Ignore the result: the scheduler instance that sent this write has disconnected, or
+            // its term is over.
             _ => return,
         };
         if let Err(why) = result {
@@ -258,7 +262,8 @@ impl Election {
                 self.install(peer, "is elected for", cx);
             }
             Ok(()) => self.review(cx),
-            // The registry would reject another candidate too. The next tick tries again.
+            // Dismiss the candidate without electing another one now, because the registry would
+            // reject that one too. The next tick tries again.
             Err(why) => self.dismiss(peer, &format!("its election failed: {why}"), cx),
         }
     }
@@ -324,7 +329,8 @@ impl Election {
         cx.store(&self.name, SchedulerChange::Elect(term));
     }
 
-    /// Makes the instance on `peer` the leader. The registry must record it.
+    /// Makes the scheduler instance connected on `peer` the leader, and notifies it. The registry
+    /// must already have stored its term.
     fn install(&mut self, peer: Peer, verb: &str, cx: &mut Context<'_>) {
         let record = self
             .record(cx.registry())

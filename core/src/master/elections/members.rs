@@ -1,4 +1,5 @@
-//! The connected instances of one replicated scheduler, and the time since each one's last message.
+//! Tracks the connected instances of one replicated scheduler, and the time since each instance
+//! last sent a message.
 
 use crate::ids::Peer;
 use alloc::collections::BTreeMap;
@@ -8,14 +9,15 @@ use serde::{Deserialize, Serialize};
 /// How many instances of one scheduler may be connected.
 pub(super) const MEMBERS_MAX: usize = 64;
 
-/// A connected instance.
+/// An instance of a replicated scheduler that is connected to this master.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Member {
     instance: u64,
     address: String,
-    /// Its version of the wire format.
+    /// The version of the wire format that this scheduler instance uses.
     version: u16,
-    /// The number of intervals that have ended since its last message.
+    /// The number of ping intervals that have passed since this scheduler instance last sent a
+    /// message.
     silent: u32,
 }
 
@@ -42,7 +44,7 @@ impl Member {
     }
 }
 
-/// Instances by their connections.
+/// The connected instances of one replicated scheduler, keyed by their connection.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Members(BTreeMap<Peer, Member>);
 
@@ -81,8 +83,8 @@ impl Members {
     /// instance that has stepped down has the newest connection, so it is elected only if there is
     /// no other.
     pub(super) fn candidate(&self) -> Option<(Peer, &Member)> {
-        // Treat one interval without a message like none, because an interval may pass between two
-        // pings of a healthy instance.
+        // Rank an instance that has sent nothing for one interval the same as one that has just
+        // sent a message, because a full interval may pass between two pings of a healthy instance.
         self.iter()
             .min_by_key(|(_, member)| member.silent.saturating_sub(1))
     }
@@ -101,7 +103,7 @@ impl Members {
         }
     }
 
-    /// Counts one more interval without a message for each instance.
+    /// Adds one to each scheduler instance's count of intervals in which it sent no message.
     pub(super) fn count_silence(&mut self) {
         for member in self.0.values_mut() {
             member.silent += 1;

@@ -129,7 +129,8 @@ impl Elections {
         elections.chain(self.count_at).min()
     }
 
-    /// Checks that every connection that leads belongs to the instance that the registry records.
+    /// Checks that, in every scheduler's election, the leading connection belongs to the scheduler
+    /// replica that the registry records as the leader.
     pub(super) fn matches(&self, registry: &registry::Registry) -> Result<(), String> {
         let mut elections = self.by_name.values();
         elections.try_for_each(|election| election.matches(registry))

@@ -1,4 +1,5 @@
-//! Reads and writes of a scheduler's entries by its leading instance.
+//! Handles the requests with which the leading instance of a replicated scheduler reads and writes
+//! the entries that the masters store for it.
 
 use crate::message::replicated::{PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, Part, ToInstance, cost};
 use crate::registry::SchedulerRecord;
@@ -8,14 +9,16 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 use serde::{Deserialize, Serialize};
 
-/// The response to a fetch ends with the first entry that brings it to this size.
+/// The size of one response when a scheduler fetches its stored entries. Entries are added until
+/// the response reaches this size, so the last entry may exceed it.
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// A leading instance sends nothing while it restores its state. So its timeout is extended by one
-/// interval for every this many bytes of state.
+/// A scheduler's leading replica sends nothing while it restores its state. So its timeout is
+/// extended in proportion to the size of the state: by one interval per this many bytes.
 const RESTORED_BYTES_PER_INTERVAL: u64 = 2 << 20;
 
-/// What the master tracks for the connection of a leading instance.
+/// The state that the master tracks for the connection of a replicated scheduler's leading
+/// instance.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Access {
     term: u64,
@@ -37,7 +40,8 @@ impl Access {
         self.term
     }
 
-    /// How many additional intervals the leader gets to restore its state.
+    /// For how many additional intervals the elected scheduler instance may be unresponsive without
+    /// being dismissed, so that it has time to restore its state. Zero once the state is restored.
     pub(super) const fn intervals_to_restore(&self) -> u32 {
         self.intervals_to_restore
     }

@@ -23,17 +23,20 @@ const POSTPONED_BY: Duration = ATTEMPT.saturating_mul(2);
 /// has taken over by then, evidently none can.
 const POSTPONED_MAX: Duration = Duration::from_secs(60);
 
-/// A follower that takes over does so within this time after the leader's answer.
+/// How soon a follower takes over the leadership, if it does so at all, after the leader has
+/// answered its request for a hand-over.
 const TAKES_OVER_WITHIN: Duration = Duration::from_millis(100);
 
 /// What the leader stores about its followers' warnings and requests, which report stranded agents.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Warned {
-    /// When the last warning arrived.
+    /// When the last warning about stranded agents arrived from a follower.
     at: Option<Time>,
-    /// The agents that have sent their registration to this leader, while it received warnings.
+    /// The agents that sent their registration to this leader while the leader was receiving
+    /// warnings from its followers.
     registrations: Registrations,
-    /// When the current series of warnings first and last postponed marking agents unreachable.
+    /// The first and the last time at which the current series of warnings caused the leader to
+    /// postpone marking agents as unreachable.
     postponed: Option<(Time, Time)>,
     /// The last request for a hand-over that this leader answered: its sender, its number of
     /// stranded agents, and when it arrived.
@@ -41,8 +44,9 @@ pub(super) struct Warned {
 }
 
 impl MasterNode {
-    /// Call this for each message of an agent. Registrations are recorded only while followers send
-    /// warnings, so only on a leader.
+    /// Call this for each message from an agent. It records the agent's registration only if a
+    /// follower has recently warned that it redirected agents to this master, which happens only on
+    /// the leader.
     pub(in crate::master) fn on_registration(&mut self, now: Time, message: &agent::ToMaster) {
         let warned = &mut self.handover.warned;
         if warned.at.is_some_and(|at| now.since(at) < POSTPONED_BY) {
@@ -60,7 +64,8 @@ impl MasterNode {
         let warned = &mut self.handover.warned;
         warned.at = Some(now);
         warned.registrations.forget(now, kept);
-        // No follower takes over for so few agents, not even as a trial.
+        // Postpone nothing if only a small share of the agents was redirected. No follower would
+        // take over the leadership for so few agents, not even as a trial.
         if (redirected as usize).saturating_mul(TRIAL_SHARE) < serving.leading.agents_answering() {
             return;
         }
@@ -75,12 +80,15 @@ impl MasterNode {
         serving.leading.postpone_unreachable(until);
     }
 
-    /// A follower requests the leadership. `attempt` contains its count of stranded agents.
+    /// Handles a follower's request to take over the leadership. The low 32 bits of `attempt` are
+    /// the follower's count of stranded agents, which reach the follower but not this leader.
     pub(super) fn on_request(&mut self, from: MasterId, attempt: u64, out: &mut Out<'_>) {
         let stranded = attempt as u32;
         let warned = &mut self.handover.warned;
-        // Agents that this leader refuses, or is too busy to answer, are redirected repeatedly too.
-        // Another leader would not help them, and without an answer no follower takes over.
+        // Ignore the request if at least half as many agents keep repeating their registration at
+        // this leader. Agents that this leader refuses, or is too busy to answer, are also
+        // redirected repeatedly, but another leader would not help them. A follower does not take
+        // over unless its request is answered.
         if 2 * warned.registrations.repeated() >= stranded as usize {
             return;
         }

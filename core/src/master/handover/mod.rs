@@ -41,26 +41,28 @@ use stranded::Registrations;
 /// like any other pre-vote.
 const REQUEST: u64 = 1 << 63;
 
-/// A warning is sent like a [`REQUEST`], with one more bit set. Its low bits contain the number of
-/// all recently redirected agents.
+/// Marks a pre-vote as a warning about redirected agents. A warning is encoded like a [`REQUEST`],
+/// with one more bit set, and its low bits contain the number of all recently redirected agents.
 const WARNING: u64 = REQUEST | 1 << 62;
 
 /// After a change of leader, redirects are not counted for this long, because all agents are
 /// searching for the new leader then.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 
-/// The longest time between two counts of the stranded agents, on a follower that has recently
-/// redirected any agent.
+/// How often, at the least, a follower counts the stranded agents (those that cannot reach the
+/// leader). It counts only if it has recently redirected an agent.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 
 /// The longest time that an agent spends on one master before it tries the next, by default.
 const ATTEMPT: Duration = Duration::from_secs(5);
 
-/// The initial and the maximum wait after a takeover that did not bring the agents back.
+/// The initial and the maximum time that a master waits before it tries to take over the leadership
+/// again, after a takeover that did not bring the stranded agents back.
 const RETRY: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(3600));
 
-/// A trial takeover requires that at least one in this many agents is stranded, because all other
-/// agents may lose their leader through it.
+/// The leadership is taken over on trial only if at least one in this many agents is stranded
+/// (cannot reach the leader). The threshold exists because the takeover may leave all other agents
+/// without a leader.
 const TRIAL_SHARE: usize = 4;
 
 /// How long a master waits before another trial takeover, if not all agents registered with it
@@ -72,7 +74,8 @@ const TRIAL_AGAIN_AFTER: Duration = Duration::from_secs(3600);
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Request {
     stranded: u32,
-    /// Whether the registry proves that the leader reaches fewer agents.
+    /// Whether the registry proves that fewer agents can reach the leader than can reach this
+    /// follower.
     is_proven: bool,
     /// Whether this master takes over on trial, without the proof in `is_proven`, to find out
     /// whether all agents reach it.
@@ -81,12 +84,14 @@ struct Request {
     may_take_over: bool,
 }
 
-/// What a master stores about hand-overs, as a follower and as the leader.
+/// The state that a master tracks for hand-overs of the leadership, both as a follower and as the
+/// leader.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Handover {
     leader_since: Time,
     redirected: Registrations,
-    /// Whether an agent was redirected since the last count.
+    /// Whether this master has redirected an agent to the leader since it last counted the stranded
+    /// agents.
     has_news: bool,
     count_at: Option<Time>,
     /// Since when at least one agent has been stranded.
@@ -95,11 +100,13 @@ pub(super) struct Handover {
     /// How many agents were stranded at this master's last takeover. Reset to `None` once that many
     /// agents have registered with it.
     expected: Option<u32>,
-    /// Takeovers since the last one that brought the agents back.
+    /// How many times this master has taken over leadership since the last takeover after which the
+    /// stranded agents registered with it.
     attempts: u32,
     retry_at: Time,
-    /// When this master last took over on trial. Reset to `None` once all agents have registered
-    /// with it.
+    /// When this master last took over leadership on trial, that is, without proof that more agents
+    /// can reach it than the previous leader. Reset to `None` once all agents have registered with
+    /// it.
     tried_at: Option<Time>,
     warned: Warned,
 }
@@ -178,8 +185,8 @@ impl MasterNode {
         if now < since + wait || now < handover.retry_at {
             return None;
         }
-        // Agents do not report it when they reach the leader again. Only a recent redirect shows
-        // that they are still stranded.
+        // Agents do not tell this master when they can reach the leader again. So they count as
+        // still stranded only if this master has recently redirected one of them.
         let lasts = now.since(census.latest) <= COUNT_EVERY;
         let admitted = self.registry.admitted().len();
         let at_risk = admitted - census.others as usize;
@@ -232,7 +239,8 @@ impl MasterNode {
                     self.on_request(from, attempt, out);
                 }
             }
-            // A leader of an earlier release answers warnings too.
+            // Ignore replies to warnings. Only a leader that runs an earlier release sends such
+            // replies.
             Message::PreVoteReply { attempt, .. } if attempt >= WARNING => {}
             Message::PreVoteReply {
                 attempt, granted, ..

@@ -20,13 +20,14 @@ const REDIRECTS_MIN: u32 = 3;
 /// refused tries all masters several times a second.
 const STRANDED_AFTER: Duration = Duration::from_secs(10);
 
-/// The maximum number of recorded agents. Additional agents are not counted.
+/// The maximum number of agents whose registration attempts a master tracks. Further agents are
+/// left out of the count of stranded agents.
 const AGENTS_MAX: usize = 1 << 17;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Identity {
     Id(AgentId),
-    /// An agent that has no id yet.
+    /// An agent that has no id yet, identified by the nonce in its registration.
     Nonce(u64),
     /// An agent identified by the host in its certificate, and whether the agent is admitted. The
     /// host is used because a compromised host can invent any number of agent ids and nonces.

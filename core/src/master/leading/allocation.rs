@@ -1,4 +1,5 @@
-//! Wraps the allocator: when cycles run, and what runs between them.
+//! The leader's wrapper around the allocator. It decides when allocation cycles run, and what work
+//! is done between them.
 
 use super::config::Config;
 use crate::allocator::{self, Accepts, AgentIndex, Allocator, FrameworkIndex, Options};
@@ -12,7 +13,8 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// No offers are made until this many agents are registered, or until this time.
+/// A pause in allocation: the leader sends no offers until `agents` agents have registered, or
+/// until the time `until`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Pause {
     agents: usize,
@@ -57,7 +59,7 @@ impl Allocation {
         }
     }
 
-    /// Sets the time for all later calls.
+    /// Sets the current time, which later method calls use until it is set again.
     pub fn advance(&mut self, now: Time) {
         self.now = now;
     }
@@ -161,7 +163,8 @@ impl Allocation {
         self.set_agent_active(agent, false);
         let agents = self.allocator.agents();
         self.pause = self.pause.filter(|pause| agents < pause.agents);
-        // The agent's reserved resources count towards quota limits.
+        // A role may now exceed its quota limit, because the new agent's reserved resources count
+        // towards such limits.
         self.may_exceed_limits = true;
         true
     }
@@ -188,7 +191,8 @@ impl Allocation {
         let _ = self.allocator.remove_agent(agent);
     }
 
-    /// Marks resources as used that were not offered before. Returns whether all of them were free.
+    /// Marks resources as used by `framework` without offering them first. Returns whether all of
+    /// these resources were free.
     pub fn charge(
         &mut self,
         framework: FrameworkIndex,
@@ -201,8 +205,9 @@ impl Allocation {
         claimed.is_ok()
     }
 
-    /// Converts resources that are offered to `holder`, or free ones if there is no holder. Returns
-    /// whether all of them were available.
+    /// Applies `conversions`, such as reservations, to resources of `agent`. They apply to the
+    /// resources that are offered to `holder`, or to free resources if `holder` is `None`. Returns
+    /// whether all the resources to convert were available.
     pub fn convert(
         &mut self,
         agent: AgentIndex,
@@ -233,12 +238,13 @@ impl Allocation {
         self.freed |= filters.is_none();
     }
 
-    /// Counts a task that starts to use resources.
+    /// Adds a task to the count of tasks by shape. Call this when the task starts to use resources.
     pub fn add_to_mix(&mut self, task: &Resources) {
         self.mix.add(Shape::of(task));
     }
 
-    /// Removes a task that no longer uses resources from the count.
+    /// Removes a task that no longer uses resources from the mix, which counts tasks by their
+    /// shape.
     pub fn take_from_mix(&mut self, task: &Resources) {
         self.mix.remove(&Shape::of(task));
     }

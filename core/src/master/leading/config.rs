@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RateLimit {
-    /// How many events are allowed in `per`.
+    /// How many events are allowed within each period of length `per`.
     pub permits: u32,
     /// The period that `permits` refers to.
     pub per: Duration,
 }
 
 impl RateLimit {
-    /// The time between two permits.
+    /// The time between two actions that this rate limit permits.
     #[must_use]
     pub fn interval(&self) -> Duration {
         self.per / self.permits.max(1)
@@ -62,7 +62,8 @@ pub struct Config {
     pub max_completed_frameworks: usize,
     /// How many ended tasks of each framework are kept for display.
     pub max_completed_tasks_per_framework: usize,
-    /// For each framework, how many tasks on unreachable agents are kept.
+    /// The maximum number of tasks on unreachable agents that the leader remembers for each
+    /// framework.
     pub max_unreachable_tasks_per_framework: usize,
     /// The masters' region, as named in agents' domains. Agents in other regions are offered only
     /// to region-aware frameworks.
@@ -70,7 +71,8 @@ pub struct Config {
     /// Shortens `agent_reregister_timeout` after a change of leader, unless the masters have all
     /// just started or more than half of the agents are missing.
     pub agent_failover_timeout: Option<Duration>,
-    /// For how long no agent is marked unreachable while more than half of them do not answer.
+    /// If more than half of the agents stop answering, the leader waits this long before it marks
+    /// any of them unreachable.
     pub mass_failure_timeout: Option<Duration>,
 }
 

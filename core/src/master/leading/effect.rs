@@ -9,7 +9,7 @@ use alloc::string::String;
 pub enum Effect {
     /// Send a message to an agent.
     ToAgent {
-        /// The connection to send it on.
+        /// The connection on which to send the message.
         peer: Peer,
         /// The message.
         message: agent::ToAgent,
@@ -40,7 +40,7 @@ pub enum Effect {
         /// The answer, or why the request was refused.
         answer: Result<operator::Answer, operator::Refusal>,
     },
-    /// Give up leading.
+    /// Tells the master's node to give up its leadership.
     StepDown {
         /// The reason, for the log.
         why: String,

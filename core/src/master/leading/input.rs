@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The inputs of a leading master.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Input {
-    /// The deadline has passed.
+    /// The time that the leader's state machine set as its next deadline has been reached.
     Tick,
     /// A message from an agent.
     FromAgent {
@@ -27,7 +27,7 @@ pub enum Input {
     },
     /// A connection broke, be it an agent's, a scheduler's or an unregistered peer's.
     Disconnected {
-        /// The connection.
+        /// The connection that was closed.
         peer: Peer,
     },
     /// A request of an operator. It is answered exactly once: immediately, or when its outcome is
@@ -35,42 +35,43 @@ pub enum Input {
     Operator {
         /// Identifies the request in the answer.
         id: operator::RequestId,
-        /// The request.
+        /// The action that the operator requests.
         request: operator::Request,
     },
     /// An operation is durable and applied, or the registry rejected it. This includes operations
     /// that the master's node stored by itself, such as [`Operation::Prune`].
     Stored {
-        /// The operation.
+        /// The registry operation that was stored or rejected.
         operation: Operation,
         /// Why the registry rejected the operation, if it did.
         result: Result<(), Reject>,
     },
     /// The registrar did not accept an operation, for example because its queue is full.
     StoreRefused {
-        /// The operation.
+        /// The registry operation that the registrar refused.
         operation: Operation,
-        /// The reason.
+        /// Why the registrar did not accept the operation.
         why: Refused,
     },
     /// A message from an authenticated scheduler. In contrast, [`Input::FromScheduler`] has all
     /// permissions.
     FromPrincipal {
-        /// The connection.
+        /// The connection on which the message arrived.
         peer: Peer,
         /// The principal and its permissions.
         subscriber: Arc<Subscriber>,
-        /// The message.
+        /// The message that the scheduler sent.
         message: scheduler::ToMaster,
     },
     /// The permissions of a scheduler's principal have changed.
     RightsChanged {
-        /// The connection.
+        /// The connection of the scheduler whose permissions changed.
         peer: Peer,
         /// The principal and its new permissions.
         subscriber: Arc<Subscriber>,
     },
-    /// From now on, only agents on these hosts are offered.
+    /// Replaces the whitelist: from now on, the leader offers only the resources of agents on the
+    /// listed hosts.
     Whitelist(Whitelist),
 }
 

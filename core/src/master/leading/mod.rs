@@ -90,9 +90,10 @@ enum Owner {
 /// The timers of a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
-    /// Marks agents unreachable that did not return after the election.
+    /// When this timer fires, the agents that have not re-registered since the election are marked
+    /// unreachable.
     Reregister,
-    /// Allows the next agent to be marked unreachable.
+    /// The wait between two removals is over, so the leader may mark the next agent as unreachable.
     Removal,
     /// The next ping of an agent is due.
     Ping(AgentIndex),
@@ -109,7 +110,7 @@ enum Timer {
     Allocate,
     /// Inverse offers are sent for agents whose machines have scheduled maintenance.
     Maintenance,
-    /// Outdated records of duplicate agents are removed.
+    /// When this timer fires, the leader removes outdated records of duplicate agents.
     Duplicates,
 }
 
@@ -132,12 +133,13 @@ pub struct Leading {
     inverse: InverseOffers,
     operator: Operator,
     allocation: Allocation,
-    /// The agents' and frameworks' connections.
+    /// For each connection, the agent or framework that uses it.
     peers: BTreeMap<Peer, Owner>,
     timers: Timers<Timer>,
     /// The earliest time at which the next agent may be marked unreachable.
     removal_permit_at: Time,
-    /// The time of the last tick that marked agents unreachable, and how many it marked.
+    /// The time of the last tick in which this leader marked agents as unreachable, and how many
+    /// agents it marked in that tick.
     given_up: (Time, usize),
     /// A copy of the registry's access state.
     access: Access,
@@ -203,7 +205,8 @@ impl Leading {
             frameworks,
             tasks: Tasks::new(config),
             offers: Offers::new(prefix),
-            // Two leaders must never generate the same operation ids.
+            // Derive the random generator from this leader's ballot, so that two leaders never
+            // generate the same operation ids.
             operations: Operations::new(rng.fork(&alloc::format!("operations {ballot}"))),
             inverse: InverseOffers::default(),
             operator: Operator::recover(registry),

@@ -18,7 +18,7 @@ pub enum Notice {
     },
     /// An agent re-registered.
     AgentReregistered {
-        /// The agent.
+        /// The agent that has reregistered.
         agent_id: AgentId,
         /// How many tasks the agent reported.
         tasks: usize,
@@ -39,34 +39,35 @@ pub enum Notice {
     },
     /// An operator marked an agent as permanently gone, and the mark is stored.
     AgentGone {
-        /// The agent.
+        /// The agent that was marked as gone.
         agent_id: AgentId,
     },
-    /// An agent was shut down, or taken down with its machine, durably.
+    /// An agent was shut down, or its machine was taken down for maintenance, and the registry has
+    /// stored the agent's removal.
     AgentRemoved {
-        /// The agent.
+        /// The agent that was removed.
         agent_id: AgentId,
     },
-    /// An agent's mark changed, durably: it is being drained, is drained, deactivated or
-    /// reactivated.
+    /// The registry has stored a change of an agent's mark. The agent is now being drained, fully
+    /// drained, deactivated, or reactivated.
     AgentMarked {
-        /// The agent.
+        /// The agent whose drain or deactivation mark changed.
         agent_id: AgentId,
         /// The agent's new mark; `None` if the agent is in use again.
         mark: Option<AgentMark>,
     },
     /// An agent's disk has become too full for new tasks, or has enough space again.
     AgentRoom {
-        /// The agent.
+        /// The agent whose free disk space this notice is about.
         agent_id: AgentId,
         /// Whether the agent has enough disk space for new tasks.
         left: bool,
     },
     /// An agent was rejected.
     AgentRefused {
-        /// `None` if the agent has no id yet.
+        /// The id of the refused agent, or `None` if it has no id yet.
         agent_id: Option<AgentId>,
-        /// The reason.
+        /// Why the agent was rejected.
         why: String,
     },
     /// A framework subscribed.
@@ -78,7 +79,7 @@ pub enum Notice {
     },
     /// A framework's scheduler subscribed again, through another connection.
     FrameworkFailedOver {
-        /// The framework.
+        /// The framework whose scheduler failed over.
         framework_id: FrameworkId,
     },
     /// A framework's scheduler changed the framework's description.
@@ -88,12 +89,12 @@ pub enum Notice {
     },
     /// The connection to a scheduler broke. The scheduler may return.
     FrameworkDisconnected {
-        /// The framework.
+        /// The framework whose scheduler has disconnected.
         framework_id: FrameworkId,
     },
     /// A framework of an earlier leader became known through an agent's report.
     FrameworkRecovered {
-        /// The framework.
+        /// The framework that the agent reported.
         framework_id: FrameworkId,
     },
     /// A framework ended, and can never return.
@@ -105,17 +106,17 @@ pub enum Notice {
     },
     /// A task's state changed.
     TaskState {
-        /// The framework.
+        /// The framework that the task belongs to.
         framework_id: FrameworkId,
-        /// The task.
+        /// The task whose state changed.
         task_id: TaskId,
-        /// The agent.
+        /// The agent that the task runs on.
         agent_id: AgentId,
-        /// `None` if the task is new to this master.
+        /// The task's previous state; `None` if the task is new to this master.
         from: Option<TaskState>,
         /// The new state.
         to: TaskState,
-        /// The reason, if one is given.
+        /// The reason for the task's change of state, if one was given.
         reason: Option<Reason>,
     },
     /// An agent sent a status that did not change the task's state: the state is the same, or older
@@ -128,16 +129,16 @@ pub enum Notice {
         /// The task's current state.
         state: TaskState,
     },
-    /// Offers were made.
+    /// The master sent offers to a framework.
     Offered {
-        /// The framework.
+        /// The framework to which the offers were made.
         framework_id: FrameworkId,
         /// The agent of each offer.
         agents: Arc<[AgentId]>,
     },
     /// Offers were rescinded.
     Rescinded {
-        /// The framework.
+        /// The framework whose offers were rescinded.
         framework_id: FrameworkId,
         /// The agent of each offer.
         agents: Arc<[AgentId]>,
@@ -152,11 +153,11 @@ pub enum Notice {
     },
     /// An operation on an agent's resources changed its state.
     Operation {
-        /// The operation.
+        /// The UUID of the operation whose state changed.
         uuid: OperationUuid,
         /// The operation's type, as Mesos names it.
         name: String,
-        /// The agent.
+        /// The agent on whose resources the operation acts.
         agent_id: AgentId,
         /// The new state.
         state: OperationState,
@@ -166,34 +167,35 @@ pub enum Notice {
         /// The input, and why it was ignored.
         what: String,
     },
-    /// A rare path was taken. Simulations that never take it do not test enough.
+    /// The master took a rare code path. Simulations that never emit this notice do not test
+    /// enough.
     Probe(Probe),
     /// The leadership of a replicated scheduler has changed.
     Election {
         /// The scheduler's name.
         name: String,
-        /// What happened, for operators.
+        /// A description of what happened in the scheduler's election, written for operators.
         what: String,
     },
     /// A scheduler or an agent made a request for which it has no permission.
     Denied {
-        /// The principal, or the agent's host.
+        /// Who made the request: the scheduler's principal, or the agent's host.
         who: String,
         /// The action's name, for the audit log.
         action: String,
-        /// What was refused.
+        /// A message that describes the refusal.
         why: String,
     },
     /// A new whitelist has added or removed an agent's host.
     AgentListed {
-        /// The agent.
+        /// The agent whose host was added to or removed from the whitelist.
         agent_id: AgentId,
         /// Whether its host is on the whitelist now.
         listed: bool,
     },
     /// An agent has deleted a persistent volume with its data.
     VolumeDeleted {
-        /// The agent.
+        /// The agent on which the volume was deleted.
         agent_id: AgentId,
         /// The framework that requested the deletion; `None` for an operator.
         framework_id: Option<FrameworkId>,
@@ -204,14 +206,14 @@ pub enum Notice {
     },
     /// A connected agent has missed a ping, or has answered again.
     AgentSilent {
-        /// The agent.
+        /// The agent that has missed a ping, or has answered again.
         agent_id: AgentId,
         /// Whether the agent is now unresponsive.
         is_silent: bool,
     },
     /// A copy of an agent's work directory was refused, or one that may be a copy was accepted.
     AgentDuplicate {
-        /// The agent.
+        /// The id of the agent whose work directory was, or may have been, copied.
         agent_id: AgentId,
         /// What was found, and what the operator can do.
         why: String,
@@ -241,7 +243,7 @@ pub enum Probe {
     /// A task is missing from an agent's latest report, although an older, delayed report had
     /// listed it. The task finished between the two reports.
     TaskOverBefore,
-    /// A subscription was repeated over the same connection.
+    /// A scheduler that was already subscribed sent another subscription over the same connection.
     SubscribedAgain,
     /// A scheduler returned after its failover timeout had expired.
     FailoverTooLate,
@@ -346,7 +348,7 @@ impl Notice {
     }
 }
 
-/// One line of a timeline, without the time.
+/// Formats the notice as one line of a timeline, without a timestamp.
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,5 @@
-//! The output of the leader's parts: effects for the master's node.
+//! Collects the effects that the leader's components produce for the master's node while they
+//! handle an input.
 
 use super::effect::Effect;
 use super::notice::{Notice, Probe};
@@ -11,7 +12,8 @@ use crate::registry::Operation;
 use crate::time::Now;
 use alloc::string::String;
 
-/// The context in which one input is handled.
+/// What the leader needs while it handles one input: the current time, and the outbox for its
+/// effects.
 pub(super) struct Out<'a> {
     pub now: Now,
     pub fx: &'a mut Outbox<Effect>,

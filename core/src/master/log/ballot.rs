@@ -13,7 +13,7 @@ pub struct Position(pub u64);
 impl Position {
     /// Before the first entry.
     pub const ZERO: Position = Position(0);
-    /// The first entry.
+    /// The position of the log's first entry.
     pub const FIRST: Position = Position(1);
 
     /// The position after this one.
@@ -28,7 +28,7 @@ impl Position {
         Position(self.0.saturating_sub(1))
     }
 
-    /// The position `count` after this one.
+    /// The log position that lies `count` entries after this one.
     #[must_use]
     pub const fn after(self, count: u64) -> Position {
         Position(self.0.saturating_add(count))
@@ -53,9 +53,10 @@ impl fmt::Display for Position {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Ballot {
-    /// Grows with every campaign.
+    /// The round number, which increases with every campaign for leadership.
     pub round: u64,
-    /// Breaks ties. Only this master may use the ballot.
+    /// The master that created this ballot, and the only one that may use it. Its id breaks ties
+    /// between ballots of the same round.
     pub proposer: MasterId,
 }
 

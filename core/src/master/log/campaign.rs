@@ -19,12 +19,12 @@ use serde::{Deserialize, Serialize};
 /// How much of one acceptor's promise has arrived.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Progress {
-    /// The first position of the next chunk.
+    /// The log position at which the next expected chunk of the acceptor's promise starts.
     awaited: Position,
     /// When the awaited chunk was first requested. Once the promise is complete: when its last
     /// chunk was first requested.
     asked: Time,
-    /// The last chunk has arrived.
+    /// Whether the last chunk of the acceptor's promise has arrived.
     complete: bool,
     incarnation: Incarnation,
     end: Position,
@@ -44,18 +44,19 @@ struct Adopted {
 pub(super) enum Step {
     /// Drop the chunk: it answers no open request, or no correct acceptor would send it.
     Ignored,
-    /// Request the chunk from this position on from the same acceptor.
+    /// The candidate must ask the same acceptor for the next chunk of its promise, which starts at
+    /// this position.
     More(Position),
     /// Wait for the promises of other acceptors.
     Wait,
     /// The acceptor has truncated positions that the candidate has not learned, or has learned far
     /// more than the candidate. So the candidate must catch up first.
     Behind,
-    /// The promises of a quorum are complete.
+    /// A quorum of acceptors has sent its promises in full.
     Ready,
 }
 
-/// A candidate's phase one.
+/// The state of a candidate during phase one of Paxos, in which it collects promises from a quorum.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Campaign {
     ballot: Ballot,
@@ -100,12 +101,13 @@ impl Campaign {
             .is_none_or(|leader| leader == master || self.progress.contains_key(&leader))
     }
 
-    /// The first position that the candidate had not learned when it began.
+    /// The first log position whose value the candidate had not learned when the campaign began.
     pub fn first(&self) -> Position {
         self.first
     }
 
-    /// The first position of the next chunk from `master`; `None` once its promise is complete.
+    /// The log position at which the next chunk of the promise from `master` must begin; `None`
+    /// once that promise has been received completely.
     pub fn awaited(&self, master: MasterId) -> Option<Position> {
         match self.progress.get(&master) {
             None => Some(self.first),
@@ -114,13 +116,13 @@ impl Campaign {
         }
     }
 
-    /// When the next chunk from `master` was first requested.
+    /// The time at which the candidate first requested the next chunk of the promise of `master`.
     fn asked(&self, master: MasterId) -> Time {
         let progress = self.progress.get(&master);
         progress.map_or(self.began, |progress| progress.asked)
     }
 
-    /// Handles one chunk of a promise.
+    /// Handles one chunk of the Paxos promise with which the master `from` answers this campaign.
     pub fn on_promise(
         &mut self,
         membership: &Membership,
@@ -144,7 +146,8 @@ impl Campaign {
         self.lives.merge(&promise.lives);
         for entry in promise.entries {
             let learned = entry.position <= promise.learned_through;
-            // A correct acceptor has no entries after the end that its promise names.
+            // Ignore entries outside the expected range. A correct acceptor sends none beyond
+            // `promise.end`.
             if (self.first..=promise.end).contains(&entry.position) {
                 self.adopt(entry.position, learned, entry.ballot, entry.action);
             }
@@ -202,9 +205,9 @@ impl Campaign {
         membership.is_quorum(votes) && membership.voted(votes, me)
     }
 
-    /// The lease that follows from the promises. It starts when they were requested, not when they
-    /// arrived: in between, an acceptor may have promised a higher ballot, and the other candidate
-    /// may act already.
+    /// Builds the candidate's lease from the promises that it has received. The lease starts when
+    /// the promises were requested, not when they arrived: in between, an acceptor may have
+    /// promised a higher ballot to another candidate, which may already act as the leader.
     pub fn lease(&self, now: Time, membership: &Membership, config: &Config) -> Lease {
         let mut lease = Lease::new(config.lease_timeout);
         for (master, progress) in &self.progress {

@@ -1,4 +1,5 @@
-//! Changes of the membership, as an owner requests them. See [`crate::log`] for why they are safe.
+//! The types with which a log node's owner requests changes of the set of masters. See
+//! [`crate::log`] for why these changes are safe.
 
 use super::ballot::Position;
 use super::life::Incarnation;
@@ -8,8 +9,8 @@ use crate::time::Time;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// One change. It adds or removes a single master, because otherwise majorities before and after
-/// the change need not share a master.
+/// A change of the set of masters. It adds or removes only one master, because otherwise a majority
+/// before the change and a majority after it might have no master in common.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// Adds a master.
@@ -18,8 +19,8 @@ pub enum Change {
     Remove(MasterId),
 }
 
-/// The state of a requested change. The owner repeats the request until the change is done, because
-/// a new leader has no record of earlier requests.
+/// The state of a requested change to the set of masters. The caller must repeat the request until
+/// the change is done, because a new leader has no record of earlier requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeState {
     /// The cluster has the requested masters, and a majority of them has learned this.
@@ -35,25 +36,25 @@ pub enum ChangeState {
     },
 }
 
-/// What a change waits for.
+/// What a pending change to the set of masters is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Waiting {
-    /// The new master has not answered the leader yet, or no longer does.
+    /// The new master has not answered the leader yet, or has stopped answering.
     Silent(MasterId),
     /// The new master has not joined as a new incarnation yet, or has not caught up.
     CatchingUp {
         /// The new master.
         master: MasterId,
-        /// The last position that it has learned, according to its last answer.
+        /// The last log position that the new master has learned, according to its last answer.
         learned_through: Position,
         /// The last position that the leader has learned.
         of: Position,
     },
-    /// Too few masters of the new membership answer the leader.
+    /// Too few of the masters in the new membership respond to the leader to form a quorum.
     Quorum {
-        /// How many answer.
+        /// How many masters of the new membership answer the leader.
         alive: u32,
-        /// How many must answer.
+        /// How many masters of the new membership must answer the leader.
         needed: u32,
     },
     /// The change is being written to the log.
@@ -94,7 +95,8 @@ impl fmt::Display for Waiting {
 /// A master that is to be added. It receives heartbeats, but its votes do not count yet.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Learner {
-    /// The leader drops the master at this time, unless the addition is requested again.
+    /// When the leader gives up on adding this master, unless the addition is requested again
+    /// before then.
     pub until: Time,
     /// Whether this master has asked to join as a new incarnation.
     pub joining: bool,

@@ -14,7 +14,7 @@ pub enum ConfigError {
     /// The list of masters is invalid.
     #[error(transparent)]
     Membership(#[from] MembershipError),
-    /// This master is not in the list.
+    /// This master's own id is not in the list of masters.
     #[error("{0} is not in the list of masters")]
     Stranger(MasterId),
     /// Two durations are in the wrong order.
@@ -22,11 +22,11 @@ pub enum ConfigError {
     Order {
         /// The name of the setting that must be less.
         low: &'static str,
-        /// The value of that setting.
+        /// The value of the setting that `low` names.
         low_is: Duration,
         /// The name of the setting that must be greater.
         high: &'static str,
-        /// The value of that setting.
+        /// The value of the setting that `high` names.
         high_is: Duration,
     },
     /// The leader could propose further ahead than replicas accept.
@@ -34,12 +34,13 @@ pub enum ConfigError {
         "window_messages times batch_actions_max ({window}) must not exceed gap_max ({gap_max})"
     )]
     Window {
-        /// How many positions may be in flight.
+        /// The number of log positions that the leader could have in flight: `window_messages`
+        /// times `batch_actions_max`.
         window: u64,
         /// How far beyond its last learned position a replica accepts values.
         gap_max: u64,
     },
-    /// This limit must not be zero.
+    /// The named limit is zero, which is not allowed.
     #[error("{0} must not be 0")]
     Zero(&'static str),
 }
@@ -60,7 +61,8 @@ pub struct Config {
     pub lease_timeout: Duration,
     /// A follower suspects its leader after a random time without messages. This is the minimum.
     pub election_timeout_min: Duration,
-    /// A follower suspects its leader after a random time without messages. This is the maximum.
+    /// The upper bound of the election timeout: the random time without messages after which a
+    /// follower suspects that its leader has failed.
     pub election_timeout_max: Duration,
     /// When the connection to the leader breaks, a follower suspects the leader within this time.
     pub link_broken_delay_max: Duration,
@@ -83,13 +85,13 @@ pub struct Config {
     pub recovery_retry: Duration,
     /// If a peer does not answer a fetch within this time, another one is asked.
     pub fetch_timeout: Duration,
-    /// A newly learned position is written to disk at the latest after this time, if no other write
-    /// contains it earlier.
+    /// The maximum delay before the replica writes a newly learned log position to disk. No
+    /// separate write is needed if another write includes the position before then.
     pub learned_flush: Duration,
 
     /// How many messages a leader may have in flight.
     pub window_messages: usize,
-    /// How many actions one message may contain.
+    /// The maximum number of log entries (actions) that the leader puts into one message.
     pub batch_actions_max: usize,
     /// How many bytes of actions one message may contain. A single larger action is sent alone.
     pub batch_bytes_max: usize,
@@ -233,8 +235,8 @@ impl Config {
         }
     }
 
-    /// The maximum number of effects of one input. It is large, because a restart applies all
-    /// entries that it finds on disk.
+    /// The maximum number of effects that one input may cause. It is large, because after a restart
+    /// a single input applies all log entries that are on disk.
     #[must_use]
     pub fn effects_max(&self) -> usize {
         1 << 20

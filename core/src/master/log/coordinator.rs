@@ -17,7 +17,8 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// The proposer of one ballot.
+/// The Paxos proposer: the state of a master that campaigns for one ballot, and then proposes
+/// values under that ballot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Coordinator {
     pub ballot: Ballot,
@@ -26,16 +27,19 @@ pub(super) struct Coordinator {
     /// a change that this coordinator proposed itself replaces it: see [`crate::log`], "Changing
     /// the masters".
     pub under: Membership,
-    /// The recorded incarnations. Votes of superseded ones are not counted.
+    /// The recorded incarnations of the masters' replicas. A vote from an incarnation that a later
+    /// one has superseded is not counted.
     pub lives: Lives,
 }
 
-/// The phase of a coordinator.
+/// Whether a coordinator is still collecting promises for its ballot, or already leads and proposes
+/// values.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Phase {
     /// Collecting promises.
     Preparing(Campaign),
-    /// A quorum has promised, and the coordinator proposes.
+    /// A quorum has promised to follow the coordinator's ballot, so the coordinator can now propose
+    /// values.
     Leading(Leading),
 }
 
@@ -44,8 +48,8 @@ pub(super) enum Phase {
 pub(super) struct Leading {
     pub pipeline: Pipeline,
     pub lease: Lease,
-    /// Until this time, a coordinator that is not elected yet does not step down for lack of a
-    /// lease.
+    /// The deadline for this coordinator's election. Until then, a coordinator that is not elected
+    /// yet may continue without a lease instead of stepping down.
     pub elected_by: Time,
     pub fences: Fences,
     /// For each master, when the latest heartbeat that it answered was sent, and the incarnation
@@ -83,8 +87,9 @@ impl Coordinator {
         }
     }
 
-    /// Returns the state for proposing, if a message of `from` belongs to `ballot` and the sender's
-    /// votes count. If the sender's incarnation is superseded, tells the sender so.
+    /// Decides whether a vote from the master `from` counts. Returns the coordinator's leading
+    /// state if it leads, `ballot` is its ballot, and the sender's `incarnation` is not superseded.
+    /// A superseded sender is sent a `Superseded` message.
     pub fn leading_for(
         &mut self,
         ballot: Ballot,

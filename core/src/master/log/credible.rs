@@ -10,20 +10,23 @@ use super::life::Lives;
 use super::message::Message;
 use super::status::Status;
 
-/// How far a round may exceed the highest one seen. A cluster holds fewer campaigns in a century,
-/// so a master that was off for years can still follow. And it takes a billion forged messages to
-/// use up all rounds.
+/// How far the round of a received ballot may exceed the highest round that this replica has seen.
+/// A cluster runs fewer election campaigns than this in a century, so a master that was off for
+/// years can still follow the leader. With this limit, using up all rounds takes a billion forged
+/// messages.
 const STEP_MAX: u64 = 1 << 32;
 
-/// The highest round that a replica without a vote accepts before it has seen any ballot. It may
-/// have lost its disk in an old cluster, where rounds are high.
+/// The highest ballot round that a non-voting replica accepts before it has seen any ballot. The
+/// limit is large, because the replica may have lost its disk in a long-running cluster, whose
+/// rounds are already high.
 const FIRST_MAX: u64 = 1 << 48;
 
-/// No sequence of credible ballots exceeds this round. A promise above it came from a forged
-/// message.
+/// The highest round that ballots can reach if each of them passes this module's checks. A promise
+/// with a higher round must have come from a forged message.
 const ROUND_MAX: u64 = 1 << 62;
 
-/// Whether to handle the message. `met` is the highest ballot that this replica has seen.
+/// Whether `message` is plausible enough for this replica to handle it. `met` is the highest ballot
+/// that this replica has seen.
 pub(super) fn is_credible(message: &Message, met: Ballot, status: Status) -> bool {
     let most = match (met.round, status) {
         (0, Status::Empty | Status::Starting | Status::Recovering) => FIRST_MAX,
@@ -32,8 +35,8 @@ pub(super) fn is_credible(message: &Message, met: Ballot, status: Status) -> boo
     highest(message).round <= most
 }
 
-/// Whether a journal can contain a promise of `ballot`. If not, a forged message caused the
-/// promise.
+/// Whether a correct master could have used `ballot`. If a journal contains a promise of any other
+/// ballot, a forged message caused that promise.
 pub(super) fn is_possible(ballot: Ballot) -> bool {
     ballot.round <= ROUND_MAX
 }

@@ -17,39 +17,40 @@ use serde::{Deserialize, Serialize};
 /// An input of a log node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// Time passed.
+    /// A timer tick, which lets the node act on timeouts that have expired.
     Tick,
     /// A peer sent a message.
     Received {
         /// The sender.
         from: MasterId,
-        /// The message.
+        /// The message that the peer sent.
         message: Message,
     },
     /// A connection broke. This is only a hint: if the leader was at the other end, it is suspected
     /// earlier.
     LinkBroken {
-        /// The peer at the other end.
+        /// The master at the other end of the broken connection.
         with: MasterId,
     },
     /// All writes of this lane, up to number `up_to`, are durable.
     Persisted {
         /// The lane of the writes.
         lane: Lane,
-        /// The last durable write.
+        /// The sequence number of the last write in `lane` that is durable.
         up_to: WriteSequence,
     },
     /// The owner requests to append a value. Unless the node restarts first, it answers exactly
     /// once, with [`Effect::Appended`] or [`Effect::Rejected`].
     Append {
-        /// Identifies the append in the answer.
+        /// Identifies this append, so that the answer can be matched to it.
         token: u64,
         /// The value.
         #[serde(with = "crate::wire::bytes")]
         value: Arc<[u8]>,
     },
-    /// The owner cannot lead. A leader or candidate gives up, as if another master were elected,
-    /// and does not campaign again before an election timeout has passed. A follower ignores this.
+    /// The owner of this log replica is unable to act as the leader. If the replica is a leader or
+    /// a candidate, it gives up as if another master were elected, and does not campaign again
+    /// before an election timeout has passed. A follower ignores this input.
     StepDown,
     /// The owner requests to take over from a leader that is still alive. Ignored unless this
     /// replica votes, receives the leader's heartbeats, and has caught up with it.
@@ -66,7 +67,7 @@ pub enum Input {
     SnapshotTaken {
         /// The position from the [`Effect::TakeSnapshot`].
         through: Position,
-        /// The state machine's bytes at that position.
+        /// The serialized state of the state machine at the position `through`.
         #[serde(with = "crate::wire::bytes")]
         state: Arc<[u8]>,
     },
@@ -79,12 +80,12 @@ pub enum Effect {
     Send {
         /// The receiver, which is never this node itself.
         to: MasterId,
-        /// The message.
+        /// The message to send to the other master.
         message: Message,
     },
     /// Write to disk, and report [`Input::Persisted`] when the write is durable.
     Persist {
-        /// The part of the disk to write to.
+        /// Whether the write goes to the journal or to the snapshot.
         lane: Lane,
         /// The number of the write in its lane, counted from 1 after each start.
         sequence: WriteSequence,
@@ -111,12 +112,13 @@ pub enum Effect {
     /// Take a snapshot of the state machine as of `through`, the position applied last. The owner
     /// may answer later, with [`Input::SnapshotTaken`].
     TakeSnapshot {
-        /// The position applied last.
+        /// The last log position that the snapshot must include.
         through: Position,
     },
     /// This master leads. Everything up to `through` is chosen and applied.
     Elected {
-        /// The leader's ballot. The owner can use it as an epoch for everything it does as leader.
+        /// The new leader's ballot. The code that drives this log can use it as an epoch for
+        /// everything that it does as leader.
         ballot: Ballot,
         /// The last position applied.
         through: Position,
@@ -130,7 +132,7 @@ pub enum Effect {
     },
     /// The known leader changed. Use it only to redirect clients: it may be out of date.
     LeaderChanged {
-        /// `None` while no leader is known.
+        /// The new leader; `None` while no leader is known.
         leader: Option<MasterId>,
     },
     /// An append is chosen. Its value was applied just before this effect.
@@ -147,11 +149,11 @@ pub enum Effect {
         /// Why the append failed.
         why: Reject,
     },
-    /// The state of a requested change of the masters.
+    /// Reports the progress or the result of a request to change the set of masters.
     Changed {
         /// The token of the [`Input::Change`].
         token: u64,
-        /// The state.
+        /// The current state of the requested membership change.
         state: ChangeState,
     },
     /// An event for the timeline and the log file. The driver may drop it.
@@ -187,7 +189,7 @@ pub enum Reject {
 pub enum Demotion {
     /// A replica has promised a higher ballot.
     Superseded {
-        /// The higher ballot.
+        /// The higher ballot that the replica has promised, which supersedes this master's own.
         by: Ballot,
     },
     /// No quorum answered for the length of a lease.
@@ -203,8 +205,8 @@ pub enum Demotion {
     LostVotes,
     /// The owner of the log requested it, with [`Input::StepDown`].
     SteppedDown,
-    /// The voting masters have changed, and this master did not propose it; or this master was
-    /// removed.
+    /// Either this master was removed, or the set of voting masters was changed by another master's
+    /// proposal.
     MastersChanged,
 }
 
@@ -223,7 +225,7 @@ pub enum Fatal {
     Unreadable {
         /// The position of the record in the log.
         position: Position,
-        /// What is wrong.
+        /// Why the record or the snapshot cannot be read.
         why: String,
     },
     /// This master was removed from the cluster, and a majority of the others has learned it.
@@ -252,7 +254,7 @@ pub enum Notice {
         /// The suspected leader, if one was known.
         leader: Option<MasterId>,
     },
-    /// A campaign begins.
+    /// This master begins a campaign to become the leader.
     Campaigning {
         /// The campaign's ballot.
         ballot: Ballot,
@@ -264,8 +266,8 @@ pub enum Notice {
         /// Why the campaign failed.
         why: Demotion,
     },
-    /// A quorum has promised. The new leader proposes the values again that this quorum had
-    /// accepted.
+    /// A quorum of masters has promised the new leader's ballot. The leader now proposes again the
+    /// values that those masters had already accepted.
     Filling {
         /// The first position that is proposed again.
         first: Position,
@@ -321,7 +323,7 @@ pub enum Notice {
     Fenced {
         /// The master that joins.
         joiner: MasterId,
-        /// Its new incarnation.
+        /// The new incarnation of the master that joins.
         incarnation: Incarnation,
     },
     /// A vote of a superseded incarnation was not counted.
@@ -351,14 +353,14 @@ pub enum Notice {
     /// A message was ignored because its ballot is so far above all others that no campaign can
     /// have led to it.
     BallotRefused {
-        /// The sender.
+        /// The master that sent the refused ballot.
         from: MasterId,
         /// The highest ballot that this replica had seen before the message.
         met: Ballot,
     },
     /// The values that a damaged journal had lost were fetched from peers.
     CorruptRecordRepaired {
-        /// The last learned position.
+        /// The last log position that this master has learned after the repair.
         through: Position,
     },
 }

@@ -12,12 +12,12 @@ pub struct Entry {
     /// The highest ballot at which this replica accepted a value here. [`Ballot::NONE`] if it
     /// received the value as a learned one, or accepted it as an earlier incarnation.
     pub ballot: Ballot,
-    /// The value.
+    /// The value that is stored at this position of the log.
     pub action: Action,
 }
 
-/// Positions from `begin` on. `None` is a position without an entry. The last element is never
-/// `None`.
+/// The entries of the log, by position, starting at `begin`. In `ring`, `None` stands for a
+/// position without an entry. The last element is never `None`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entries {
     begin: Position,
@@ -47,7 +47,7 @@ impl Entries {
         Position(self.begin.0 - 1 + self.ring.len() as u64)
     }
 
-    /// How many positions there are, including those without an entry.
+    /// The number of log positions that this list spans, including those without an entry.
     #[must_use]
     #[allow(clippy::len_without_is_empty)]
     pub fn len(&self) -> usize {

@@ -10,13 +10,13 @@ use crate::time::Time;
 use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
-/// The progress of one joiner.
+/// The leader's progress in handling one replica's request to join.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Round {
     pub life: Life,
     votes: Votes,
     lives: Lives,
-    /// Set once a quorum has recorded the incarnation.
+    /// Whether a quorum has recorded the incarnation of the joining master.
     granted: bool,
     pub resend_at: Time,
 }
@@ -28,19 +28,20 @@ pub(super) struct Fences {
     count: u64,
 }
 
-/// What the leader does about a [`super::Message::Join`].
+/// The leader's next action when a replica asks to join with a [`super::Message::Join`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Joining {
     /// Ask all other masters to record this incarnation.
     Fence(Life),
-    /// A quorum has already recorded it.
+    /// A quorum has already recorded the incarnation of the joining master.
     Granted,
-    /// The others were asked, and too few have answered yet.
+    /// The other masters were already asked to record this incarnation, but too few of them have
+    /// answered so far.
     Wait,
 }
 
 impl Fences {
-    /// A replica asks to join as `incarnation`.
+    /// Handles the request of the replica `joiner` to join as a voter with the new `incarnation`.
     pub fn on_join(
         &mut self,
         membership: &Membership,
@@ -110,7 +111,8 @@ impl Fences {
         }
     }
 
-    /// The permission to vote for `joiner`; `None` until a quorum has recorded its incarnation.
+    /// The grant that allows the master `joiner` to vote; `None` until a quorum has recorded its
+    /// incarnation.
     pub fn grant(&self, joiner: MasterId, ballot: Ballot, end: Position) -> Option<Grant> {
         let round = self.rounds.get(&joiner).filter(|round| round.granted)?;
         Some(Grant {
@@ -121,8 +123,8 @@ impl Fences {
         })
     }
 
-    /// The joins without a quorum whose requests are due to be sent again, with the masters that
-    /// have answered already.
+    /// Returns the joins whose requests must now be sent again because no quorum has answered yet.
+    /// Each comes with the masters that have already answered.
     pub fn due(
         &mut self,
         now: Time,

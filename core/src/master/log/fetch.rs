@@ -15,7 +15,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A snapshot that is being received.
+/// A snapshot that this replica is downloading from another master, with the bytes received so far.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Transfer {
     through: Position,
@@ -26,7 +26,7 @@ struct Transfer {
     bytes: Vec<u8>,
 }
 
-/// A request without an answer yet.
+/// A fetch request that was sent to a peer and has not been answered yet.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename = "Asked")]
 struct PendingFetch {
@@ -34,7 +34,8 @@ struct PendingFetch {
     until: Time,
 }
 
-/// What a replica lacks, and which peers have it.
+/// A replica's state while it fetches missing log entries: the position that it must reach, and how
+/// far each peer has learned the log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Fetch {
     known: BTreeMap<MasterId, Position>,
@@ -68,17 +69,19 @@ impl Fetch {
         self.known.get(&peer).copied().unwrap_or_default()
     }
 
-    /// Whether something is being fetched.
+    /// Whether this replica is currently fetching missing log data from a peer.
     pub fn is_active(&self) -> bool {
         self.active
     }
 
-    /// When the open request has timed out. Then another peer is asked.
+    /// The time at which the pending request times out and another peer is asked. `None` if no
+    /// request is pending.
     pub fn retry_at(&self) -> Option<Time> {
         self.asked.map(|asked| asked.until)
     }
 
-    /// Requests the next piece, unless nothing is missing or an answer is still expected.
+    /// Asks a peer for the next missing part of the log or of a snapshot. Sends no request if this
+    /// master has caught up, or still expects the answer to an earlier request.
     pub fn drive(&mut self, learned_through: Position, config: &Config, out: &mut Out<'_>) {
         if learned_through >= self.target {
             self.asked = None;
@@ -114,16 +117,16 @@ impl Fetch {
         out.send(peer, message);
     }
 
-    /// The peer that has learned most. The one that did not answer last time is chosen only if
-    /// there is no other.
+    /// Chooses the peer to fetch from: the one that has learned the most log positions. A peer that
+    /// did not answer last time is chosen only if there is no other.
     fn choose(&self, learned_through: Position) -> Option<MasterId> {
         let able = self.known.iter().filter(|(_, has)| **has > learned_through);
         able.max_by_key(|(peer, has)| (self.silent != Some(**peer), **has, **peer))
             .map(|(peer, _)| *peer)
     }
 
-    /// `from` answered a request, and has learned up to `has`. Returns false if no answer from it
-    /// was expected.
+    /// Records that the peer `from` has answered a request, and has learned the log up to position
+    /// `has`. Returns false if no answer from that peer was expected.
     pub fn on_answer(&mut self, from: MasterId, has: Position) -> bool {
         // Overwrite the peer's position even if it is lower than before, because the peer may have
         // lost its disk.
@@ -140,7 +143,8 @@ impl Fetch {
         true
     }
 
-    /// The peer has truncated the requested entries. Requests its snapshot instead.
+    /// Call this when the peer `from` has truncated the requested log entries. Requests the peer's
+    /// snapshot instead.
     pub fn on_truncated(
         &mut self,
         from: MasterId,

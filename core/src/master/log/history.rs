@@ -9,10 +9,12 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// How many digests are kept: those at the latest positions.
+/// How many digests the history stores. It stores those of the most recently learned log positions,
+/// and drops older ones.
 const KEPT_MAX: usize = 1 << 13;
 
-/// How many of the kept digests are sent to a peer that compares them.
+/// The maximum number of log digests that are sent to another master, which compares them with its
+/// own.
 const SHOWN_MAX: usize = 1 << 12;
 
 /// The fixed digest of all positions that were migrated from wire version 1, which had no digests.
@@ -21,10 +23,10 @@ const SHOWN_MAX: usize = 1 << 12;
 /// and last until a leader writes the first real membership.
 pub const DIGEST_OF_VERSION_1: u64 = 1;
 
-/// The digests at the last learned positions.
+/// The digests of the replicated log at its most recently learned positions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct History {
-    /// The last digest is the one at `through`.
+    /// The digests of the log at consecutive positions. The last one is for the position `through`.
     digests: VecDeque<u64>,
     through: Position,
     /// Set when the history has passed the last position that was migrated from wire version 1. It
@@ -46,12 +48,13 @@ impl History {
         }
     }
 
-    /// The digest of everything learned.
+    /// The digest of all log entries that this replica has learned so far.
     pub fn last(&self) -> u64 {
         self.digests.back().copied().unwrap_or_default()
     }
 
-    /// Adds the next learned value.
+    /// Appends the digest for the next learned log position, whose value is `action`. Drops the
+    /// oldest digest if the history is full.
     pub fn push(&mut self, action: &Action) {
         let digest = self.reader.digest(self.last(), action);
         self.has_left_version_1 |= self.last() == DIGEST_OF_VERSION_1 && digest != self.last();

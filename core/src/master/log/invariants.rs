@@ -8,7 +8,8 @@ use crate::invariant::{Cost, Invariant};
 use alloc::format;
 use alloc::string::String;
 
-/// The invariants. The cheap ones are asserted after every input, in every build.
+/// The invariants of the replicated log. Those that are cheap to check are asserted after every
+/// input, in every build.
 pub const INVARIANTS: &[Invariant<Node>] = &[
     Invariant {
         id: "log.proposer-has-promised",

@@ -1,7 +1,7 @@
-//! Incarnations: they tell which votes of a replica still count.
+//! Incarnations, which determine which votes of a replica still count.
 //!
-//! A replica that lost its disk has forgotten what it promised and accepted. It comes back as a
-//! new *incarnation*; the votes of the old one are void. See [`crate::log`] for the argument.
+//! A replica that lost its disk has forgotten what it promised and accepted. It comes back as a new
+//! *incarnation*; the votes of the old one are void. See [`crate::log`] for why this is safe.
 
 use super::ballot::Ballot;
 use crate::ids::MasterId;
@@ -9,8 +9,8 @@ use crate::rng::mix;
 use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
-/// One incarnation of a replica: a random number. The replica draws it when it first uses its disk,
-/// and again whenever it loses its votes.
+/// Identifies one incarnation of a replica by a random number. The replica generates a new number
+/// when it first uses its disk, and again whenever it loses its votes.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -29,7 +29,8 @@ pub struct Stamp {
 /// A new incarnation of a replica, which a leader asks the other masters to record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Life {
-    /// Orders the incarnations of a replica. A later one supersedes an earlier one.
+    /// The stamp that orders this incarnation among those of its replica. An incarnation with a
+    /// later stamp supersedes one with an earlier stamp.
     pub fenced: Stamp,
     /// The incarnation whose votes count from now on.
     pub incarnation: Incarnation,
@@ -41,7 +42,8 @@ pub struct Life {
 pub struct Lives(BTreeMap<MasterId, Life>);
 
 impl Lives {
-    /// Whether a vote by `incarnation` of `master` is void.
+    /// Whether votes by this `incarnation` of `master` no longer count, because a different
+    /// incarnation of that master is recorded.
     #[must_use]
     pub fn supersede(&self, master: MasterId, incarnation: Incarnation) -> bool {
         self.0
@@ -49,7 +51,8 @@ impl Lives {
             .is_some_and(|life| life.incarnation != incarnation)
     }
 
-    /// Records `life` if it is later than the recorded one. Returns whether anything changed.
+    /// Records `life` as the current incarnation of `master`, if it is later than the recorded one.
+    /// Returns whether anything changed.
     pub fn record(&mut self, master: MasterId, life: Life) -> bool {
         let known = self.0.entry(master).or_default();
         if life.fenced <= known.fenced {
@@ -59,7 +62,7 @@ impl Lives {
         true
     }
 
-    /// Records everything that `other` contains.
+    /// Records all the masters' incarnations from `other` in this set too.
     pub fn merge(&mut self, other: &Lives) {
         for (master, life) in &other.0 {
             self.record(*master, *life);

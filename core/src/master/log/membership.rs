@@ -16,10 +16,10 @@ pub const MASTERS_MAX: usize = 32;
 /// Why a list of masters is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum MembershipError {
-    /// No master at all.
+    /// The membership contains no masters.
     #[error("a cluster needs at least one master")]
     Empty,
-    /// More than [`MASTERS_MAX`].
+    /// The list contains more than [`MASTERS_MAX`] masters.
     #[error("{0} masters are too many: at most {MASTERS_MAX}")]
     Many(usize),
     /// The list contains the same master id twice.
@@ -35,11 +35,12 @@ pub enum MembershipError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Term {
     first: u64,
-    /// The first epoch without the master.
+    /// The first membership epoch that does not include this master; `None` if the master has not
+    /// been removed.
     removed: Option<u64>,
 }
 
-/// The masters of a cluster, sorted; an entry of the log.
+/// The sorted list of a cluster's masters. It is stored as an entry of the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
     epoch: u64,
@@ -165,7 +166,7 @@ impl Membership {
         self.cluster_id
     }
 
-    /// The incarnations that were recorded before this membership was proposed.
+    /// The masters' incarnations that had been recorded before this membership was proposed.
     #[must_use]
     pub fn lives(&self) -> &Lives {
         &self.lives

@@ -24,7 +24,8 @@ pub enum Message {
         /// The leader's own clock when it sent this. The answer echoes it, and the lease starts
         /// from it.
         sent: Time,
-        /// Everything up to here is chosen.
+        /// The last log position that the leader has learned. The values at all positions up to it
+        /// are chosen.
         learned_through: Position,
         /// The digest of the leader's history up to `learned_through`.
         digest: u64,
@@ -49,8 +50,8 @@ pub enum Message {
     /// Asks whether the receiver would vote for the sender. By its answer, the receiver promises
     /// nothing.
     PreVote {
-        /// The number of the pre-vote; the answer echoes it. The highest bit marks the
-        /// messages of a hand-over.
+        /// Identifies this round of pre-voting, and is copied into the reply. The highest bit is
+        /// set if the message is part of a handover of the leadership.
         attempt: u64,
         /// The last position that the sender has learned.
         learned_through: Position,
@@ -81,7 +82,8 @@ pub enum Message {
     },
     /// The answer to a [`Message::Prepare`].
     Promise(Box<Promise>),
-    /// Phase two, for consecutive positions.
+    /// Phase two of Paxos: the leader asks the receiver to accept actions for consecutive log
+    /// positions.
     Accept {
         /// The leader's ballot.
         ballot: Ballot,
@@ -91,7 +93,7 @@ pub enum Message {
         learned_through: Position,
         /// The digest of the leader's history up to `learned_through`.
         digest: u64,
-        /// The actions, one for each position.
+        /// The actions to accept, one for each log position.
         actions: Arc<[Action]>,
     },
     /// All actions of an [`Message::Accept`] are on the sender's disk.
@@ -124,7 +126,7 @@ pub enum Message {
         /// The digest of the leader's history up to `through`.
         digest: u64,
     },
-    /// Requests the learned values from `first` on.
+    /// Requests the values that the receiver has learned, starting at the position `first`.
     Fetch {
         /// The first requested position.
         first: Position,
@@ -187,7 +189,8 @@ pub enum Message {
     Compare {
         /// The number of the request; the answer echoes it.
         number: u64,
-        /// Whether the receiver must send a [`Message::Compare`] back.
+        /// Whether the receiver must start a comparison too, by sending its own
+        /// [`Message::Compare`] to the sender.
         mutual: bool,
     },
     /// The answer to a [`Message::Compare`].
@@ -202,7 +205,7 @@ pub enum Message {
     /// A replica that lost its votes asks the leader to let it vote again, as a new incarnation:
     /// see [`crate::log`].
     Join {
-        /// The new incarnation.
+        /// The incarnation under which the replica wants to vote from now on.
         incarnation: Incarnation,
     },
     /// The leader asks a voter to record a joiner's new incarnation.
@@ -214,7 +217,8 @@ pub enum Message {
         /// The joiner's new incarnation.
         life: Life,
     },
-    /// The sender has durably recorded the new incarnation, and promised the leader's ballot.
+    /// Confirms that the sender has durably recorded the joining master's new incarnation, and has
+    /// promised the leader's ballot.
     Fenced(Box<Fenced>),
     /// A majority has recorded the joiner's new incarnation. The joiner may vote once it has
     /// learned everything up to [`Grant::end`].
@@ -222,7 +226,8 @@ pub enum Message {
     /// A leader or candidate received a vote that does not count. If the receiver still uses this
     /// incarnation, it must join again as a new one.
     Superseded {
-        /// The superseded incarnation.
+        /// The incarnation of the receiving replica whose votes no longer count, because a newer
+        /// incarnation has replaced it.
         incarnation: Incarnation,
     },
 }
@@ -230,7 +235,7 @@ pub enum Message {
 /// The answer to a [`Message::Prepare`]: one chunk of what the acceptor has accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
-    /// Copied from the field of the same name in the request that this message answers.
+    /// The ballot of the `Prepare` request that this promise answers.
     pub ballot: Ballot,
     /// Copied from the field of the same name in the request that this message answers.
     pub first: Position,
@@ -273,7 +278,8 @@ pub struct Fenced {
     pub ballot: Ballot,
     /// Copied from the field of the same name in the request that this message answers.
     pub joiner: MasterId,
-    /// Copied from the field of the same name in the request that this message answers.
+    /// The joiner's new incarnation, copied from the `life` field of the `Fence` request that this
+    /// message answers.
     pub life: Life,
     /// The sender's own incarnation.
     pub incarnation: Incarnation,
@@ -288,14 +294,14 @@ pub struct Fenced {
 /// the joiner's new incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The leader's ballot. The joiner promises at least this one.
+    /// The leader's ballot. The joining replica must promise this ballot or a higher one.
     pub ballot: Ballot,
-    /// The joiner's new incarnation.
+    /// The new incarnation under which the joining master may vote.
     pub incarnation: Incarnation,
-    /// The joiner votes only after it has learned everything up to here.
+    /// The log position up to which the joining master must learn all values before it may vote.
     pub end: Position,
-    /// All incarnations that the majority behind this grant has recorded. The joiner has lost its
-    /// own records.
+    /// All incarnations that were recorded by the majority of masters that approved this grant. The
+    /// joining replica needs them because it has lost its own records.
     pub lives: Lives,
 }
 
@@ -304,9 +310,9 @@ pub struct Grant {
 pub struct SnapshotChunk {
     /// The last position in the snapshot.
     pub through: Position,
-    /// The membership at that position.
+    /// The log's membership at the position `through`.
     pub membership: Membership,
-    /// The digest of everything up to `through`.
+    /// The digest of the log's history up to the position `through`.
     pub digest: u64,
     /// Where this piece starts, in bytes.
     pub offset: u64,

@@ -1,4 +1,5 @@
-//! A leader's writes: queued, batched, in flight within a window, chosen in order.
+//! The leader's write pipeline. Writes are queued and combined into batches, a limited number of
+//! them is in flight at a time, and they are chosen in log order.
 
 use super::action::Action;
 use super::ballot::Position;
@@ -12,7 +13,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// A value to be proposed. `token` is set if the owner waits for the outcome.
+/// A value that the leader will propose for the log. `token` is set if the code that submitted the
+/// value waits for the outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Proposal {
     pub token: Option<u64>,
@@ -24,7 +26,8 @@ pub(super) struct Proposal {
 pub(super) struct Batch {
     pub first: Position,
     pub actions: Arc<[Action]>,
-    /// For each value whose outcome the owner waits for: its index in the batch, and its token.
+    /// For each appended value whose outcome must be reported to the caller: its index in the
+    /// batch, and the token that identifies the append.
     pub tokens: Vec<(u32, u64)>,
     votes: Votes,
     issued: Time,
@@ -33,7 +36,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// The last position.
+    /// The log position of the batch's last action.
     pub fn last(&self) -> Position {
         Position(self.first.0 + self.actions.len() as u64 - 1)
     }
@@ -50,8 +53,8 @@ pub(super) struct Pipeline {
     next: Position,
     in_flight: VecDeque<Batch>,
     queued: VecDeque<Proposal>,
-    /// Whether a membership is in flight. Until it is learned, it is not certain whose votes count
-    /// after it, so nothing more is proposed.
+    /// Whether a change of the membership is proposed but not learned yet. Until it is learned, it
+    /// is not certain which masters vote on later positions, so nothing more is proposed.
     held: bool,
 }
 
@@ -76,7 +79,7 @@ impl Pipeline {
         self.in_flight.len()
     }
 
-    /// How many proposals are queued until fewer batches are in flight.
+    /// The number of proposals that wait in the queue because too many batches are in flight.
     pub fn queued_count(&self) -> usize {
         self.queued.len()
     }
@@ -171,7 +174,8 @@ impl Pipeline {
         self.in_flight.pop_front()
     }
 
-    /// The batches that are due to be sent again. The wait until the next time doubles.
+    /// Returns the batches that are due to be sent again, and doubles the delay before the next
+    /// resend of each, up to a maximum.
     pub fn due(&mut self, now: Time, config: &Config) -> impl Iterator<Item = &Batch> + '_ {
         let most = config.resend_max;
         self.in_flight.iter_mut().filter_map(move |batch| {
@@ -194,8 +198,8 @@ impl Pipeline {
         self.in_flight.front().map(|batch| batch.issued)
     }
 
-    /// Ends the pipeline. Returns the tokens of values whose outcome is unknown, then the tokens of
-    /// values that were never proposed.
+    /// Abandons all pending appends. Returns two lists of their tokens: first for the values in
+    /// flight, whose outcome is unknown, and then for the queued values, which were never proposed.
     pub fn abandon(self) -> (Vec<u64>, Vec<u64>) {
         let unknown = self
             .in_flight

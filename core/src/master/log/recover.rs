@@ -16,13 +16,13 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The result of a restart.
+/// The state that a replica has recovered from its disk after a restart.
 pub(super) struct Restored {
     pub replica: Replica,
     pub snapshot: Option<Snapshot>,
     /// The disk was damaged, and lost values must be fetched from peers.
     pub repairing: bool,
-    /// How many records of the replica's incarnation were on the disk.
+    /// How many journal records of the replica's incarnation were found on the disk at the restart.
     pub found: u64,
     pub halted: bool,
 }
@@ -114,8 +114,9 @@ fn read(replay: &mut Replay, writes: Vec<Write>, gaps: &[usize]) -> Result<(), S
     Ok(())
 }
 
-/// Acknowledged records cannot be read, so votes may be lost. The replica joins as a new
-/// incarnation, and fetches the values that it lacks.
+/// Makes the replica rejoin the cluster as a new incarnation, which then fetches the values that it
+/// lacks. This is needed when acknowledged journal records cannot be read, because the replica may
+/// then have lost votes.
 fn join_from_scratch(restored: &mut Restored, rng: &mut Rng, damage: &Damage, out: &mut Out<'_>) {
     restored.repairing = true;
     let incarnation = draw(rng);
@@ -126,7 +127,8 @@ fn join_from_scratch(restored: &mut Restored, rng: &mut Rng, damage: &Damage, ou
     restored.replica.start_from_scratch(incarnation, out);
 }
 
-/// Draws a new incarnation. It is never zero, because zero means that none was drawn yet.
+/// Generates a random new incarnation. It is never zero, because zero stands for "no incarnation
+/// yet".
 fn draw(rng: &mut Rng) -> Incarnation {
     Incarnation(rng.next_u64().max(1))
 }

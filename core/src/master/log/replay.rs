@@ -35,7 +35,8 @@ pub(super) struct Replay {
     covered: Position,
     /// Whether some records could not be read.
     has_gaps: bool,
-    /// Whether a gap was found, and no summary after it has shown yet what was lost.
+    /// Whether some journal records could not be read, and no later record has yet shown what they
+    /// contained.
     is_uncertain: bool,
     /// The highest position at which a lost record may contain an accepted value.
     lost_through: Position,
@@ -52,8 +53,8 @@ impl Replay {
         }
     }
 
-    /// Call this where records cannot be read. `is_first` means that no readable record comes
-    /// before them.
+    /// Records a gap of unreadable journal records at the current point of the replay, and drops
+    /// the entries that are not learned. `is_first` means that no readable record precedes the gap.
     pub fn skip(&mut self, is_first: bool) {
         self.has_gaps = true;
         self.is_uncertain = true;
@@ -67,8 +68,8 @@ impl Replay {
         self.replica.entries.truncate_after(learned_through);
     }
 
-    /// Call this if records cannot be read, but the replica will never vote again. Then all
-    /// readable records are used.
+    /// Makes the replay use all readable journal records, even if others are unreadable. Call this
+    /// only if the replica will never vote again.
     pub fn tolerate_gaps(&mut self) {
         self.has_gaps = true;
     }
@@ -245,8 +246,8 @@ impl Replay {
             replica.learned_through = replica.learned_through.next();
             let entry = replica.entries.at(replica.learned_through);
             if let Some(Action::Membership(membership)) = entry.map(|entry| &entry.action) {
-                // The replica also merged these incarnations when it first learned the membership,
-                // so the summaries in later records include them.
+                // Merge the membership's incarnations, as the replica did when it first learned
+                // this membership. The summaries in later records include these incarnations.
                 replica.lives.merge(membership.lives());
             }
         }

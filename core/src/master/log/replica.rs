@@ -27,12 +27,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Something that must wait until all writes issued so far are durable.
+/// An action that the replica postpones until all disk writes that it has issued so far are
+/// durable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum AfterWrite {
-    /// A message that confirms a write.
+    /// Send this message, which confirms a write, to this master.
     Send(MasterId, Message),
-    /// A status that takes effect when it is durable.
+    /// The replica's new status, which takes effect once it has been written to disk.
     Status(Status),
 }
 
@@ -41,7 +42,7 @@ enum AfterWrite {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Contradiction;
 
-/// One acceptor and learner.
+/// One master's state in the replicated log, in its Paxos roles of acceptor and learner.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Replica {
     pub incarnation: Incarnation,
@@ -52,7 +53,7 @@ pub(super) struct Replica {
     pub lives: Lives,
     pub membership: Membership,
     pub entries: Entries,
-    /// Everything up to here is learned, and was applied.
+    /// All log entries up to and including this position are learned, and have been applied.
     pub learned_through: Position,
     /// The last learned position that the disk will contain once all writes issued so far are
     /// durable.
@@ -66,8 +67,8 @@ pub(super) struct Replica {
     pub learned_before_restart: Position,
     /// Whether a quorum has confirmed that this disk lost no records of this incarnation.
     pub confirmed: bool,
-    /// Whether a peer has learned other values at the same positions. Then this replica neither
-    /// votes nor learns.
+    /// Whether a peer has learned different values than this replica at the same log positions. If
+    /// so, this replica neither votes nor learns.
     pub diverged: bool,
     /// How many records this incarnation has written to its journal.
     pub count: u64,
@@ -130,7 +131,8 @@ impl Replica {
         self.count.saturating_sub(under_way)
     }
 
-    /// A summary of all records written so far, for the next record.
+    /// Summarizes the replica's state after all journal records written so far. The summary is
+    /// stored with the next record.
     fn before(&self) -> Box<Before> {
         Box::new(Before {
             incarnation: self.incarnation,
@@ -184,7 +186,8 @@ impl Replica {
         out.notice(Notice::StatusChanged { status });
     }
 
-    /// Writes a new status. It takes effect when the write is durable.
+    /// Starts a change of the replica's status by writing it to disk, as `write` if that is given.
+    /// The new status takes effect once the write is durable.
     pub fn set_status(&mut self, status: Status, write: Option<Write>, out: &mut Out<'_>) {
         assert!(self.next_status.is_none(), "one change of status at a time");
         assert!(
@@ -197,7 +200,8 @@ impl Replica {
         });
         self.next_status = Some(status);
         self.persist(write, out);
-        // A write was issued just now, so the status always has to wait.
+        // The status change takes effect only when the write above is durable, so `park` never
+        // returns it at once.
         let at_once = self.parked.park(AfterWrite::Status(status));
         assert!(at_once.is_none(), "nothing is durable before it is written");
     }
@@ -231,7 +235,8 @@ impl Replica {
         raised
     }
 
-    /// Builds one chunk of a promise, with the entries from `first` on.
+    /// Builds one chunk of this replica's answer to a prepare message, with its log entries from
+    /// position `first` on.
     fn promise(&self, ballot: Ballot, first: Position, config: &Config) -> Promise {
         let mut entries = Vec::new();
         let mut next = None;
@@ -442,7 +447,8 @@ impl Replica {
             "a new incarnation differs from the old one"
         );
         assert!(self.next_status.is_none(), "one change of status at a time");
-        // The messages that wait for a write confirm votes, and these votes are dropped now.
+        // Drop the messages that are waiting for a disk write. They would confirm votes that this
+        // replica is now discarding.
         self.parked.clear();
         self.incarnation = incarnation;
         self.promised = Ballot::NONE;

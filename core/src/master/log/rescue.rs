@@ -20,7 +20,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// What was found on a replica's disk.
+/// The data that could be read from a replica's disk for a rescue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remains {
     /// The latest snapshot of the state machine.
@@ -31,11 +31,13 @@ pub struct Remains {
     pub learned_through: Position,
     /// The highest ballot that this replica promised.
     pub promised: Ballot,
-    /// Why records could not be read, if any. Some entries may be missing then.
+    /// Why some records could not be read; `None` if all were readable. If it is set, log entries
+    /// may be missing.
     pub damage: Option<String>,
 }
 
-/// Reads what is left on a replica's disk.
+/// Replays the writes that were recovered from a replica's disk, up to the first invalid one, and
+/// returns the state that could be restored.
 #[must_use]
 pub fn remains(recovered: Recovered) -> Remains {
     let nobody = Membership::nobody();
@@ -74,8 +76,9 @@ pub fn remains(recovered: Recovered) -> Remains {
 /// an earlier leader.
 const ROUNDS_BEYOND: u64 = 1_000_000;
 
-/// The first round is also at least this number for each second since 1970. So if the same disk is
-/// rescued a second time, the second cluster starts above every ballot of the first.
+/// After a rescue, the round of the new cluster's first ballot is also at least this number times
+/// the seconds since 1970. So if the same disk is rescued a second time, the second cluster starts
+/// above every ballot of the first.
 const ROUNDS_PER_SECOND: u64 = 1_000;
 
 /// The first writes of a new cluster's only master: its snapshot and its journal. The master has

@@ -4,7 +4,8 @@ use super::effect::{Demotion, Fatal, Notice};
 use super::status::Status;
 use core::fmt;
 
-/// The warning about the data that is lost when one of two histories is discarded.
+/// The warning shown when the masters have two conflicting histories of the log. It says which data
+/// is lost if one history is discarded.
 const DISCARDED: &str = "Agents, quotas, apps and jobs that only the discarded history has are \
                          lost: first save it with 'tepui masters save --work_dir'";
 
@@ -62,7 +63,7 @@ impl fmt::Display for Fatal {
     }
 }
 
-/// One line, without the time.
+/// Formats the notice as one line of text, without a timestamp.
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! Whether a replica votes.
+//! The status of a log replica, which determines whether it may vote.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,11 +9,12 @@ pub enum Status {
     /// vote.
     #[default]
     Empty,
-    /// All other masters have answered, and none has ever had a vote. This replica may vote once
-    /// they have found out the same.
+    /// All other masters have answered, and none of them has ever been allowed to vote. This
+    /// replica may start to vote once the others have reached the same conclusion.
     Starting,
-    /// A full member: promises and accepts.
+    /// The replica is a full member of the log: it votes, by making promises and accepting values.
     Voting,
-    /// The votes are lost. The replica joins as a new incarnation, and does not vote until then.
+    /// The replica has lost its stored votes. It rejoins the cluster as a new incarnation, and does
+    /// not vote until it has rejoined.
     Recovering,
 }

@@ -22,7 +22,7 @@ pub enum Lane {
     Snapshot,
 }
 
-/// One durable record.
+/// A record that a replica of the log writes durably to its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Write {
     /// The identity and status of this replica.
@@ -39,13 +39,14 @@ pub enum Write {
     },
     /// Values accepted at consecutive positions. This record also promises the ballot.
     Accept {
-        /// The ballot at which they were accepted.
+        /// The ballot at which the values were accepted.
         ballot: Ballot,
         /// The position of the first action.
         first: Position,
         /// The last position that was learned before this write.
         learned_through: Position,
-        /// A summary of the records before this one.
+        /// A summary of the journal records that precede this one. Recovery uses it to find out
+        /// what unreadable records had changed.
         before: Box<Before>,
         /// The actions, one for each position.
         actions: Arc<[Action]>,
@@ -57,7 +58,8 @@ pub enum Write {
         /// The actions, one for each position.
         actions: Arc<[Action]>,
     },
-    /// Everything accepted up to here is learned.
+    /// Records that all values accepted up to the position `through` are learned, that is, known to
+    /// be chosen.
     Learned {
         /// The last learned position.
         through: Position,
@@ -77,9 +79,10 @@ pub enum Write {
     },
     /// This replica has joined as a new incarnation and has caught up. It votes from now on.
     Joined {
-        /// The ballot that it promises from now on.
+        /// The ballot that this replica promises when it joins: it does not vote for lower ballots
+        /// afterwards.
         ballot: Ballot,
-        /// The incarnation that votes.
+        /// The replica's new incarnation, under which it votes from now on.
         incarnation: Incarnation,
         /// All recorded incarnations, including those in the leader's [`super::message::Grant`].
         lives: Box<Lives>,
@@ -87,7 +90,8 @@ pub enum Write {
     /// Replaces all earlier records in the log lane. The driver starts a new file with it, and may
     /// delete the old file once this record is durable.
     Checkpoint(Box<Checkpoint>),
-    /// The only write of the snapshot lane: replaces the snapshot before it.
+    /// Replaces the previous snapshot. This is the only kind of write that goes to the snapshot
+    /// lane.
     Snapshot(Box<Snapshot>),
 }
 
@@ -112,7 +116,7 @@ pub struct Before {
     pub promised: Ballot,
     /// The [`Lives::fingerprint`] of the recorded incarnations.
     pub lives: u64,
-    /// The highest position accepted.
+    /// The highest log position at which the replica has accepted a value.
     pub end: Position,
     /// How many records this incarnation has written.
     pub count: u64,
@@ -124,9 +128,10 @@ pub struct Before {
 pub struct Seen(BTreeMap<MasterId, (Incarnation, u64)>);
 
 impl Seen {
-    /// Call this when `master` reports `count` durable records of `incarnation`. Incarnations have
-    /// no order, and a message of an earlier one may arrive late. So `incarnation` replaces another
-    /// one only if the caller has checked that it `is_latest`.
+    /// Records that `master` has reported `count` durable journal records for `incarnation`. A
+    /// report for a different incarnation than the stored one is ignored unless the caller has
+    /// checked that it is the latest (`is_latest`). That is because incarnations have no order, and
+    /// a message from an earlier one may arrive late.
     pub fn record(
         &mut self,
         master: MasterId,
@@ -178,7 +183,7 @@ pub struct Checkpoint {
     pub status: Status,
     /// The promised ballot.
     pub promised: Ballot,
-    /// The recorded incarnations.
+    /// The incarnations of the masters that this replica has recorded.
     pub lives: Lives,
     /// How many records this incarnation wrote before this one.
     pub count: u64,
@@ -188,7 +193,7 @@ pub struct Checkpoint {
     /// up to here were lost, the replica does not vote until it has fetched them.
     #[serde(rename = "owed")]
     pub learned_before_restart: Position,
-    /// The first position that is not truncated.
+    /// The first log position that has not been truncated. `entries` starts at this position.
     pub begin: Position,
     /// The last learned position.
     pub learned_through: Position,
@@ -196,14 +201,15 @@ pub struct Checkpoint {
     pub entries: Vec<Option<(Ballot, Action)>>,
 }
 
-/// The state machine's bytes after it has applied everything up to a position.
+/// The serialized state of the replicated state machine after it has applied all log entries up to
+/// a position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
     /// The last applied position.
     pub through: Position,
-    /// The membership at that position.
+    /// The log's membership at the last position that the snapshot includes.
     pub membership: Membership,
-    /// The digest of everything up to `through`.
+    /// The digest of all log entries up to the position `through`.
     pub digest: u64,
     /// The state machine's bytes.
     #[serde(with = "crate::wire::bytes")]
@@ -228,7 +234,7 @@ pub struct Recovered {
 /// acknowledged, and the journal cuts it off.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Damage {
-    /// The position in the journal file, in bytes.
+    /// The offset of the damage in the journal file, in bytes.
     pub at_bytes: u64,
     /// A description of the damage.
     pub why: String,

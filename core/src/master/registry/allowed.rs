@@ -1,4 +1,4 @@
-//! Checks operators' settings: which ones the registry's current state allows.
+//! Checks whether the registry's current state allows an operator's change to the settings.
 
 use super::operation::{Operation, Reject};
 use super::operator::OperatorState;
@@ -11,8 +11,8 @@ use alloc::format;
 use alloc::string::String;
 
 impl Registry {
-    /// Checks that the settings of operators are consistent. Returns a description of the first
-    /// problem.
+    /// Checks that the state set by operators, such as marks on agents and quotas, is consistent.
+    /// Returns a description of the first problem, or `None` if there is none.
     pub(super) fn operator_flaw(&self) -> Option<String> {
         let state = &self.operator;
         let stranger = state
@@ -44,7 +44,8 @@ fn may_have(role: &Role, quota: &Quota) -> bool {
     role.parent().is_none() && !quota.is_default() && quota.limits.contains(&quota.guarantees)
 }
 
-/// Whether the registry's current state allows an operator's setting.
+/// Checks that the registry's current state allows `operation`, which changes an operator's setting
+/// such as a quota or a weight. Returns the reason for rejecting it otherwise.
 pub(super) fn check(registry: &Registry, operation: &Operation) -> Result<(), Reject> {
     let state = &registry.operator;
     match operation {
@@ -79,7 +80,8 @@ pub(super) fn check(registry: &Registry, operation: &Operation) -> Result<(), Re
             let unmarked = || Reject::NotDeactivated(agent_id.clone());
             marked.then_some(()).ok_or_else(unmarked)
         }
-        // These are not settings of operators. They are checked where they are applied.
+        // The following operations do not change operators' settings, so they are validated by the
+        // code that applies them, not here.
         Operation::SetLeader { .. }
         | Operation::AdmitAgent { .. }
         | Operation::MarkUnreachable { .. }

@@ -168,8 +168,8 @@ fn mark_unreachable(registry: &mut Registry, id: &AgentId, at: Wall) -> Result<(
     Ok(())
 }
 
-/// An unreachable agent whose entry was pruned is admitted again under the id that it reports, as
-/// in Mesos. Only gone and removed agents can never return.
+/// Admits an unreachable agent again. As in Mesos, this works even if the agent's entry was pruned:
+/// it then keeps the id that it reports. Only gone and removed agents can never return.
 fn mark_reachable(registry: &mut Registry, info: &Arc<AgentInfo>) -> Result<(), Reject> {
     let id = id_of(info)?;
     let nonce = match registry.unreachable.get(&id) {

@@ -38,7 +38,7 @@ impl Batch {
     }
 }
 
-/// The outcome of a batch.
+/// The result of applying a batch of operations to the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The batch took effect. Contains the result of each operation.
@@ -47,15 +47,16 @@ pub enum Outcome {
     Void(Void),
 }
 
-/// Why a batch had no effect.
+/// Why a batch of registry operations was discarded without changing the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum Void {
-    /// The registry had changed since the batch was made.
+    /// The registry's version is not the one that the batch expects, because the registry changed
+    /// after the batch was created.
     #[error("made from version {expected} of the registry, which is at {found}")]
     Version {
-        /// The version from which the batch was made.
+        /// The registry version on which the batch was based.
         expected: u64,
-        /// The registry's version.
+        /// The version that the registry actually has, which differs from `expected`.
         found: u64,
     },
     /// The batch was not made by the leader that the registry records.

@@ -11,7 +11,7 @@ pub struct Config {
     pub store_timeout: Duration,
     /// How many operations may wait behind the batch in flight.
     pub operations_queued_max: usize,
-    /// The maximum number of operations in one batch.
+    /// The maximum number of registry operations that are stored together in one batch.
     pub batch_operations_max: usize,
     /// The largest size of one batch, in bytes.
     pub batch_bytes_max: usize,

@@ -40,14 +40,16 @@ pub struct FrameworkRecords {
 }
 
 impl FrameworkRecords {
-    /// How long masters have led in total, as last recorded.
+    /// The total time during which the cluster has had a leading master, as last recorded in the
+    /// registry.
     #[must_use]
     pub const fn led(&self) -> Duration {
         self.led
     }
 
-    /// Frameworks whose schedulers are disconnected, with the led time at which each framework
-    /// ends.
+    /// The frameworks whose schedulers are disconnected, each with the time at which the framework
+    /// will be removed. That time is measured like `led`, as the total time for which masters have
+    /// led.
     #[must_use]
     pub const fn absent(&self) -> &BTreeMap<FrameworkId, Duration> {
         &self.absent

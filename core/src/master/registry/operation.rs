@@ -35,7 +35,7 @@ pub enum Operation {
     },
     /// Marks an admitted agent as unreachable, because it has not answered for too long.
     MarkUnreachable {
-        /// The agent.
+        /// The agent to mark as unreachable.
         agent_id: AgentId,
         /// When the agent was marked.
         at: Wall,
@@ -88,12 +88,12 @@ pub enum Operation {
     },
     /// Takes scheduled machines down.
     StartMaintenance {
-        /// The machines.
+        /// The machines to take down for maintenance.
         machines: Vec<MachineId>,
     },
     /// Brings machines up again and removes them from the schedule.
     StopMaintenance {
-        /// The machines.
+        /// The machines whose maintenance is over.
         machines: Vec<MachineId>,
     },
     /// Marks an agent as draining.
@@ -118,17 +118,19 @@ pub enum Operation {
         /// The agent, which must be admitted or unreachable.
         agent_id: AgentId,
     },
-    /// Records that a framework's scheduler has been disconnected for some time.
+    /// Records that a framework's scheduler is disconnected, together with the time at which the
+    /// framework ends unless the scheduler reconnects.
     MarkFrameworkAbsent {
-        /// The framework.
+        /// The framework to mark as absent.
         framework_id: FrameworkId,
-        /// The led time at which the framework ends, unless its scheduler reconnects. See
+        /// When the framework is removed unless its scheduler reconnects. This is measured as the
+        /// total time for which masters have led; see
         /// [`FrameworkRecords::led`](super::FrameworkRecords::led).
         ends_at: Duration,
     },
     /// The scheduler of an absent framework has reconnected.
     MarkFrameworkPresent {
-        /// The framework.
+        /// The framework to mark as present.
         framework_id: FrameworkId,
     },
     /// A framework was torn down, or its scheduler stayed disconnected for too long. Final.
@@ -138,7 +140,7 @@ pub enum Operation {
     },
     /// Records how long masters have led in total.
     RecordLedTime {
-        /// The total time.
+        /// The total time for which the cluster's masters have led.
         led: Duration,
     },
     /// Changes the record of a replicated scheduler.
@@ -152,9 +154,9 @@ pub enum Operation {
     ChangeAccess(Vec<access::Change>),
     /// Records the only principal that may subscribe under a framework's id.
     SetFrameworkOwner {
-        /// The framework.
+        /// The framework whose owner is recorded.
         framework_id: FrameworkId,
-        /// The principal.
+        /// The principal that owns the framework.
         principal: String,
     },
 }
@@ -213,13 +215,13 @@ pub enum Reject {
     /// The agent was removed and may not return under this id.
     #[error("agent {0} was removed permanently")]
     Removed(AgentId),
-    /// The framework ended.
+    /// The framework was removed.
     #[error("framework {0} was removed permanently")]
     FrameworkRemoved(FrameworkId),
     /// The registry already records the maximum number of absent frameworks.
     #[error("too many frameworks are absent: the timeout of this one is not stored")]
     TooManyAbsent,
-    /// The change of a replicated scheduler is not allowed.
+    /// A change to the record of a replicated scheduler was rejected.
     #[error(transparent)]
     Scheduler(#[from] SchedulerReject),
     /// The change of hosts, principals, tokens or secrets is not allowed.

@@ -1,4 +1,5 @@
-//! Settings of operators, and how operations change them.
+//! The cluster settings that operators control, such as quotas and maintenance, and how registry
+//! operations change them.
 
 use super::operation::Operation;
 use crate::ids::AgentId;
@@ -48,8 +49,8 @@ impl OperatorState {
 }
 
 impl OperatorState {
-    /// Changes the settings as a valid operation requires. When agents are pruned, their marks are
-    /// removed by [`OperatorState::forget`] instead.
+    /// Applies a valid registry operation to the operator's settings. The marks of pruned agents
+    /// are not removed here, but by [`OperatorState::forget`].
     pub fn note(&mut self, operation: &Operation) {
         match operation {
             Operation::UpdateQuota { quotas } => self.note_quotas(quotas),
@@ -97,7 +98,7 @@ impl OperatorState {
         }
     }
 
-    /// Removes the mark of an agent.
+    /// Removes the record that the agent is draining, drained or deactivated.
     pub fn forget(&mut self, agent_id: &AgentId) {
         self.marks.remove(agent_id);
     }

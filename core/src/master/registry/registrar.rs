@@ -61,7 +61,7 @@ pub enum Effect {
         /// Whether the operation took effect.
         result: Result<(), Reject>,
     },
-    /// The registrar has ended, and the master must step down.
+    /// The registrar has stopped permanently, and the master must step down as the leader.
     Ended(Ending),
 }
 
@@ -71,16 +71,16 @@ pub enum Ending {
     /// Storing the batch in flight took too long. It is unknown whether the batch is in the log.
     #[error("the registry's store timed out: whether it happened is unknown")]
     Timeout,
-    /// The log rejected the record.
+    /// The replicated log refused to append the record with the registrar's batch of operations.
     #[error("the log refused a record")]
     Refused,
-    /// The batch was void.
+    /// The batch in flight could not be applied to the registry, so it had no effect.
     #[error("the batch in flight was void: {0}")]
     Void(#[from] Void),
     /// The registry was changed by another leader.
     #[error("another leader changed the registry to version {version}")]
     Overtaken {
-        /// The registry's version now.
+        /// The version to which the other leader has changed the registry.
         version: u64,
     },
 }
@@ -99,7 +99,7 @@ pub enum Refused {
         /// The largest size of a batch.
         bytes_max: usize,
     },
-    /// The registrar has ended.
+    /// The registrar has stopped accepting operations, because this master is stepping down.
     #[error("the registrar has ended: this master steps down")]
     Ended,
 }
@@ -147,7 +147,8 @@ impl Registrar {
         Ok(())
     }
 
-    /// Call this after a record of the log was applied to this master's registry.
+    /// Handles the outcome of a batch from the replicated log. Call this after the batch was
+    /// applied to this master's registry.
     pub fn on_applied(
         &mut self,
         now: Now,
@@ -199,7 +200,8 @@ impl Registrar {
         self.end(Ending::Overtaken { version }, fx);
     }
 
-    /// Ends the registrar if storing the batch in flight takes too long.
+    /// Stops the registrar with a timeout if the batch that is being written was not stored by its
+    /// deadline.
     pub fn tick(&mut self, now: Now, fx: &mut Outbox<Effect>) {
         if self.deadline().is_some_and(|deadline| deadline <= now.mono) {
             self.end(Ending::Timeout, fx);
@@ -218,7 +220,8 @@ impl Registrar {
         self.version
     }
 
-    /// Whether the registrar has ended.
+    /// Whether the registrar has permanently stopped accepting operations, so that this master must
+    /// step down.
     #[must_use]
     pub const fn has_ended(&self) -> bool {
         self.ended

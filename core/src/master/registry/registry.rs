@@ -51,7 +51,7 @@ pub struct Leader {
     pub ballot: Ballot,
 }
 
-/// An admitted agent.
+/// The registry's entry for an agent that has been admitted to the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Admission {
     /// The agent's latest description, including its id.
@@ -86,7 +86,8 @@ pub enum AgentStanding {
 }
 
 impl Registry {
-    /// The number of batches that took effect.
+    /// The registry's version, which is the number of batches of operations that have been applied
+    /// to it.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.version
@@ -99,8 +100,8 @@ impl Registry {
         self.cluster
     }
 
-    /// Sets the cluster's number, unless it is set already. The number comes from the cluster's
-    /// first record, so it is the same on all replicas.
+    /// Sets the number that identifies the cluster, unless it is already set. The number comes from
+    /// the cluster's first record, so it is the same on all replicas.
     pub fn name_cluster(&mut self, cluster: u64) {
         if self.cluster == 0 {
             self.cluster = cluster;
@@ -144,7 +145,7 @@ impl Registry {
         &self.frameworks
     }
 
-    /// The settings of operators.
+    /// The cluster settings that operators have configured.
     #[must_use]
     pub const fn operator(&self) -> &OperatorState {
         &self.operator

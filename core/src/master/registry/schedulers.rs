@@ -36,7 +36,7 @@ const STAGED_FREE_BYTES: u64 = 16 << 20;
 // and frameworks.
 const _: () = assert!(TOTAL_BYTES_MAX + SCHEDULERS_MAX as u64 * STAGED_FREE_BYTES <= 1 << 30);
 
-/// The leadership of one instance.
+/// A period during which one instance of a replicated scheduler is that scheduler's leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Term {
     /// The term's sequence number, starting at 1.
@@ -53,34 +53,36 @@ pub struct Term {
 /// A change of one scheduler's record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SchedulerChange {
-    /// Begins the next term.
+    /// Records the election of a leading instance, which begins the scheduler's next term.
     Elect(Term),
     /// Stores a part of a transaction.
     Write(Part),
-    /// Deletes the record with all entries, if this is the number of its latest term.
+    /// Deletes the scheduler's record with all its entries, but only if the given number is that of
+    /// the scheduler's latest term.
     Remove(u64),
 }
 
 /// Why a [`SchedulerChange`] was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum SchedulerReject {
-    /// The change belongs to another term.
+    /// The change was sent in a leadership term other than the scheduler's stored term.
     #[error("term {term} does not fit the current term {current}")]
     Term {
-        /// The term of the change.
+        /// The leadership term in which the rejected change was sent.
         term: u64,
-        /// The stored term.
+        /// The scheduler's current term, as stored in the registry.
         current: u64,
     },
     /// An earlier part is missing.
     #[error("part {number} does not follow part {stored}")]
     Gap {
-        /// The part's number.
+        /// The number of the transaction part that was rejected.
         number: u64,
         /// The number of the last stored part.
         stored: u64,
     },
-    /// The scheduler would exceed [`STATE_BYTES_MAX`], or all together [`TOTAL_BYTES_MAX`].
+    /// The scheduler's stored state would exceed [`STATE_BYTES_MAX`], or the state of all
+    /// schedulers together would exceed [`TOTAL_BYTES_MAX`].
     #[error("the scheduler needs {bytes} bytes, but only {room} are available: delete something")]
     Full {
         /// The size in bytes that the scheduler's record would have after the change.
@@ -106,14 +108,15 @@ pub enum SchedulerReject {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchedulerRecord {
     term: Term,
-    /// The number of the last stored part of this term.
+    /// The number of the last transaction part that the scheduler's leader has stored in the
+    /// current term.
     stored: u64,
     /// The parts of the transaction that is not complete yet.
     staged: Vec<Value>,
     entries: BTreeMap<String, Value>,
     /// The size of `entries` in bytes, including a fixed overhead for each entry.
     bytes: u64,
-    /// The size of `staged`.
+    /// The size of `staged`, in bytes.
     #[serde(default)]
     staged_bytes: u64,
 }
@@ -141,13 +144,15 @@ fn size(key: &str, value: Option<&Value>) -> u64 {
 }
 
 impl SchedulerRecord {
-    /// The latest term.
+    /// The latest term of this scheduler. A term is the period during which one of its instances is
+    /// the leader.
     #[must_use]
     pub const fn term(&self) -> &Term {
         &self.term
     }
 
-    /// The number of the last stored part of the latest term.
+    /// The sequence number of the last transaction part that was stored in the scheduler's latest
+    /// term.
     #[must_use]
     pub const fn stored(&self) -> u64 {
         self.stored
@@ -175,8 +180,9 @@ impl SchedulerRecord {
         self.staged_bytes = 0;
     }
 
-    /// Stages or commits one part. `room` is the share of [`TOTAL_BYTES_MAX`] that the other
-    /// records leave.
+    /// Handles one part of a scheduler's transaction: stages it, or commits the transaction if it
+    /// is complete. `room` is what remains of [`TOTAL_BYTES_MAX`] after the records of the other
+    /// schedulers.
     fn write(&mut self, part: &Part, room: u64, reader: Reader) -> Result<(), SchedulerReject> {
         let number = part.number;
         let stored = self.stored;

@@ -37,10 +37,10 @@ pub enum SnapshotError {
          at version 0: it was not written by a master"
     )]
     Leaderless(u64),
-    /// A framework is both removed and absent.
+    /// The snapshot lists this framework both as removed and as absent.
     #[error("the registry's snapshot contradicts itself: {0}: it was not written by a master")]
     Framework(String),
-    /// The settings of operators are inconsistent.
+    /// The settings that operators have stored in the registry are inconsistent.
     #[error("the registry's snapshot holds what no operator can set: {0}")]
     Operator(String),
     /// The record of a replicated scheduler is inconsistent.

@@ -46,20 +46,20 @@ impl<Id: Clone + Ord> Tombstones<Id> {
         self.order.iter()
     }
 
-    /// The number of ids.
+    /// The number of removed ids that are still remembered.
     #[must_use]
     pub fn len(&self) -> usize {
         self.order.len()
     }
 
-    /// Whether nothing was removed yet.
+    /// Whether no removal has been recorded yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.order.is_empty()
     }
 }
 
-/// Written as a list, the oldest first.
+/// Serializes the tombstones as a list, the oldest first.
 impl<Id: Serialize> Serialize for Tombstones<Id> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(&self.order)
@@ -74,7 +74,7 @@ impl<'de, Id: Deserialize<'de> + Clone + Ord> Deserialize<'de> for Tombstones<Id
 }
 
 impl<Id: Clone + Ord> FromIterator<Id> for Tombstones<Id> {
-    /// Ignores duplicate ids.
+    /// Creates a tombstone for each id. Duplicate ids are ignored.
     fn from_iter<I: IntoIterator<Item = Id>>(ids: I) -> Tombstones<Id> {
         let mut all = Tombstones::default();
         ids.into_iter().for_each(|id| all.insert(id, usize::MAX));

@@ -9,7 +9,7 @@ pub struct Room {
 }
 
 impl Room {
-    /// Starts with all offered resources.
+    /// Creates a `Room` in which all `offered` resources are still available.
     #[must_use]
     pub fn new(offered: &Resources) -> Room {
         Room {

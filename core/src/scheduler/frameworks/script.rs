@@ -24,7 +24,7 @@ use thiserror::Error;
 pub struct Script {
     /// The run time; `None` if the process runs until it is killed.
     pub runs_for: Option<Duration>,
-    /// Its exit status.
+    /// The status with which the process exits.
     pub exit_code: u8,
 }
 
@@ -37,13 +37,13 @@ pub struct ScriptError {
 }
 
 impl Script {
-    /// Runs until it is killed.
+    /// A script that runs until its task is killed.
     pub const FOREVER: Script = Script {
         runs_for: None,
         exit_code: 0,
     };
 
-    /// Exits with status 0 after `runs_for`.
+    /// Creates a script whose process exits with status 0 after `runs_for`.
     #[must_use]
     pub const fn sleep(runs_for: Duration) -> Script {
         Script {
@@ -61,7 +61,7 @@ impl Script {
         }
     }
 
-    /// The shell command that does the same.
+    /// The shell command that behaves like this script.
     #[must_use]
     pub fn to_command(self) -> CommandInfo {
         CommandInfo::shell(&self.to_string())

@@ -1,4 +1,4 @@
-//! What all tasks of a framework have in common.
+//! The task template: the settings that are the same for all tasks that a framework launches.
 
 use crate::ids::TaskId;
 use crate::model::{CommandInfo, Label, Offer, TaskInfo};
@@ -72,7 +72,8 @@ impl TaskTemplate {
             let why = "must be plain amounts: reservations are used where offered";
             return fail("resources", String::from(why));
         }
-        // An image may have a command of its own.
+        // Allow an empty command if there is an original Mesos message (`verbatim`), because that
+        // may name an image with its own default command.
         if self.command.value.is_empty() && self.verbatim.is_empty() {
             return fail("command", String::from("must say what to run"));
         }

@@ -53,7 +53,8 @@ pub(super) fn status(task_id: &TaskId, agent: &str, state: TaskState) -> Arc<Tas
     })
 }
 
-/// A framework's logic without a driver, and a clock.
+/// A test bench that runs a framework's logic directly, without a scheduler driver, using a
+/// simulated clock.
 pub(super) struct Bench<F> {
     pub(super) logic: F,
     pub(super) now: Now,

@@ -60,8 +60,8 @@ impl Unwanted {
         self.tasks.remove(task_id).is_some() || was_lost
     }
 
-    /// The task's agent is unreachable, so no more kills are sent. If the task is reported again,
-    /// the caller adds it again.
+    /// Stops sending kills for a task, because its agent is unreachable. If the task is reported
+    /// again later, the caller must add it again.
     pub(super) fn lose(&mut self, task_id: &TaskId) {
         if self.remove(task_id) {
             self.out_of_reach.insert(task_id.clone());
@@ -137,7 +137,7 @@ impl Unwanted {
         self.tasks.keys()
     }
 
-    /// Checks that the next kill is scheduled for every task.
+    /// Checks that every unwanted task has a timer for its next kill request.
     pub(super) fn check(&self) -> Result<(), String> {
         let silent = |task_id: &&TaskId| self.timers.at(task_id).is_none();
         match self.tasks.keys().find(silent) {

@@ -1,4 +1,4 @@
-//! The settings of one instance.
+//! The settings of one replica of a replicated scheduler.
 
 use crate::message::replicated::{
     ADDRESS_BYTES_MAX, NAME_BYTES_MAX, STATE_BYTES_MAX, TOTAL_BYTES_MAX,
@@ -32,14 +32,16 @@ pub struct Config {
 }
 
 impl Config {
-    /// The defaults.
+    /// Returns the default settings for a replica of the scheduler `name` that is reachable at
+    /// `address`.
     #[must_use]
     pub fn new(name: &str, address: &str) -> Config {
         Config {
             name: String::from(name),
             address: String::from(address),
             driver: scheduler::Config {
-                // One step may launch or kill all tasks of a large cluster.
+                // Allow very many queued calls, because a single step may launch or kill all tasks
+                // of a large cluster.
                 calls_parked_max: 1 << 20,
                 completed_tasks_max: 1 << 14,
                 // Use a long subscription timeout. Pings already show whether the master is alive,

@@ -14,7 +14,7 @@ pub enum Effect<A, O> {
     Connect {
         /// Identifies the new connection.
         peer: Peer,
-        /// `host:port`.
+        /// The address to connect to, as `host:port`.
         address: String,
     },
     /// Close a connection.
@@ -24,7 +24,7 @@ pub enum Effect<A, O> {
     },
     /// Send a call to the master.
     ToMaster {
-        /// The connection.
+        /// The connection to the master on which the call is sent.
         peer: Peer,
         /// The message.
         message: ToMaster,
@@ -33,7 +33,8 @@ pub enum Effect<A, O> {
     Answer {
         /// The request's id.
         id: u64,
-        /// The logic's answer, if everything that it depends on is stored.
+        /// The scheduler logic's answer, once all writes that it depends on are stored. Otherwise
+        /// the reason why the request failed.
         result: Result<A, Failure>,
     },
     /// The answer to an [`Input::Barrier`](super::Input::Barrier).
@@ -44,14 +45,16 @@ pub enum Effect<A, O> {
         /// leader after the read.
         result: Result<(), Failure>,
     },
-    /// An output of the logic. The writes of its step are stored.
+    /// An output of the scheduler's logic. It is emitted only after the writes of the step that
+    /// produced it have been stored.
     Output(O),
     /// The leading instance has changed. If this instance led before, its logic was dropped: stop
     /// all work that its outputs started.
     Leader {
         /// The address that the leader advertises; `None` while no leader is known.
         address: Option<String>,
-        /// Whether this instance leads, and so has a logic and handles requests.
+        /// Whether this scheduler instance is the leader. Only the leader runs the scheduler's
+        /// logic and handles requests.
         is_self: bool,
     },
     /// An event for the timeline and the log file. It may be dropped.
@@ -63,7 +66,8 @@ pub enum Effect<A, O> {
 /// Why a request or a barrier failed without an answer from the logic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum Failure {
-    /// This instance does not lead. Nothing was changed, so the request can be sent again.
+    /// This replica of the scheduler is not the leader. Nothing was changed, so the request can be
+    /// sent again.
     #[error("this instance does not lead: {}", advice(leader.as_deref()))]
     NotLeading {
         /// The leader's address, if it is known.

@@ -2,14 +2,15 @@ use crate::ids::Peer;
 use crate::message::scheduler::ToScheduler;
 use serde::{Deserialize, Serialize};
 
-/// The inputs of an instance. `R` is the logic's type of requests.
+/// The inputs that the state machine of one scheduler replica handles. `R` is the type of the
+/// requests that the scheduler's logic accepts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input<R> {
     /// The node's deadline was reached.
     Tick,
     /// A connection that the node requested is open.
     Connected {
-        /// The connection.
+        /// The connection that was opened.
         peer: Peer,
     },
     /// A connection broke, or could not be opened.
@@ -19,7 +20,7 @@ pub enum Input<R> {
     },
     /// A message from the master.
     FromMaster {
-        /// The connection.
+        /// The connection on which the message arrived.
         peer: Peer,
         /// The message.
         message: ToScheduler,
@@ -28,13 +29,13 @@ pub enum Input<R> {
     Request {
         /// Chosen by the caller, and repeated in the answer.
         id: u64,
-        /// The request.
+        /// The request to pass to the scheduler's logic.
         request: R,
     },
     /// Asks to confirm that what the caller has just read from the logic is durable and current.
     /// Exactly one [`Effect::Barrier`](super::Effect::Barrier) follows.
     Barrier {
-        /// Chosen by the caller, and repeated in the answer.
+        /// An id that the caller chooses for this barrier. The answer contains the same id.
         id: u64,
     },
     /// Gives up the leadership, once the pending writes are stored. Another instance is elected if

@@ -1,4 +1,5 @@
-//! The state of the leading instance: its logic, and the results that wait for the masters.
+//! The state of a replicated scheduler's leading instance: the scheduler's logic, and the answers
+//! and outputs that are held back until the masters confirm its writes or its leadership.
 
 use super::{Config, Context, Effect, EffectOf, Failure, Replicated, Step, Writer};
 use crate::durable::{Parked, WriteSequence};
@@ -16,7 +17,8 @@ pub(super) enum Reach {
     Writes,
 }
 
-/// A logic, and what its steps have produced that is not released yet.
+/// The state of a leading scheduler instance: its logic, and the answers and outputs of the logic
+/// that are still held back.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "L: super::Recordable")]
 pub(super) struct Leader<L: Replicated> {
@@ -66,7 +68,8 @@ impl<L: Replicated> Leader<L> {
         self.after_writes.len() + self.after_ping.len()
     }
 
-    /// Checks the limits before a request is handled. `request` is `None` for a barrier.
+    /// Fails if the leader is too busy or the store too full to handle a request. `request` is
+    /// `None` for a barrier.
     pub(super) fn admit(
         &self,
         config: &Config,
@@ -86,7 +89,8 @@ impl<L: Replicated> Leader<L> {
         Ok(())
     }
 
-    /// Runs one step of the logic.
+    /// Runs one step of the scheduler's logic, by calling `run` on it. Returns the result of `run`,
+    /// and what kinds of effects the step had.
     pub(super) fn step<T>(
         &mut self,
         driver: &mut SchedulerDriver,

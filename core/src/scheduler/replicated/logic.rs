@@ -1,4 +1,4 @@
-//! What a replicated scheduler implements.
+//! The traits that the logic of a replicated scheduler must implement.
 
 use super::{Entries, Step};
 use crate::ids::{AgentId, TaskId};
@@ -69,7 +69,7 @@ pub trait Replicated: Sized + 'static {
     /// subscription.
     fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)>;
 
-    /// The simulator checks these after every event.
+    /// The invariants of this scheduler's state. The simulator checks them after every event.
     const INVARIANTS: &'static [Invariant<Self>] = &[];
 }
 

@@ -50,7 +50,7 @@ pub use writer::Writer;
 /// [`Wall`](crate::time::Wall) time of the rescue. The other entries may then be outdated.
 pub const RESCUED: &str = "rescued";
 
-/// The effects of an instance with the logic `L`.
+/// The effect type of a scheduler instance that runs the logic `L`.
 pub type EffectOf<L> = Effect<<L as Replicated>::Answer, <L as Replicated>::Output>;
 
 /// The context in which an instance handles an input: the time, and the buffer for its effects.

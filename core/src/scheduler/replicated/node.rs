@@ -25,15 +25,16 @@ use serde::{Deserialize, Serialize};
 /// with the next input.
 const SETTLE_ROUNDS_MAX: usize = 8;
 
-/// How long a leader that abdicates waits for its last writes.
+/// How long a leader that steps down voluntarily waits for its last writes to be stored.
 const LEAVE_WITHIN: Duration = Duration::from_secs(3);
 
-/// What an instance does now.
+/// The current role of one replica of a replicated scheduler: standing by, loading its state, or
+/// leading.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "L: super::Recordable")]
 enum Role<L: Replicated> {
     Standby,
-    /// It was elected, and fetches the entries.
+    /// This instance was elected as the leader, and is fetching the scheduler's stored entries.
     Loading {
         term: u64,
         entries: Entries,
@@ -50,7 +51,8 @@ pub struct ReplicatedNode<L: Replicated> {
     rng: Rng,
     session: Session,
     role: Role<L>,
-    /// The leader's address and whether it is this instance, as last reported.
+    /// The last leadership status that this node reported: the leader's address, and whether this
+    /// instance is the leader.
     reported: (Option<String>, bool),
     /// Set while the instance is giving up its leadership: the time at which it stops waiting for
     /// its last writes.
@@ -105,7 +107,8 @@ impl<L: Replicated> ReplicatedNode<L> {
         self.reported.0.as_deref()
     }
 
-    /// The term, while this instance leads.
+    /// The number of the current leadership term, or `None` if this scheduler instance is not the
+    /// leader.
     #[must_use]
     pub fn term(&self) -> Option<u64> {
         self.leading().map(|leader| leader.writer().term())
@@ -177,7 +180,8 @@ impl<L: Replicated> ReplicatedNode<L> {
         self.leading()
     }
 
-    /// Runs one step if the logic may take steps.
+    /// Runs `run` as one step of the scheduler's logic. Returns `None` without running it if this
+    /// process is not the leader, or is about to give up the leadership.
     fn step<T>(
         &mut self,
         cx: &mut Context<'_, L>,

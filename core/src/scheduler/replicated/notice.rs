@@ -1,4 +1,4 @@
-//! Events about an instance that operators may want to read.
+//! Events in one replica of a replicated scheduler that operators may want to read about.
 
 use crate::scheduler;
 use alloc::string::String;
@@ -17,16 +17,16 @@ pub enum Notice {
     },
     /// This instance has restored its logic, and handles requests.
     Leading {
-        /// The instance's term.
+        /// The leadership term for which this scheduler replica was elected.
         term: u64,
         /// The number of stored entries.
         entries: u64,
-        /// The size of their keys and values.
+        /// The total size in bytes of the keys and values of the stored entries.
         bytes: u64,
     },
     /// This instance continues its term on a new connection.
     Resumed {
-        /// The instance's term.
+        /// The leadership term that this scheduler instance continues.
         term: u64,
     },
     /// This instance no longer leads.

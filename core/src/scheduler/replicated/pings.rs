@@ -5,19 +5,22 @@ use crate::message::replicated::{PING_INTERVAL, SILENT_INTERVALS};
 use crate::time::Time;
 use serde::{Deserialize, Serialize};
 
-/// The pings of one instance. Their numbers continue across connections.
+/// Tracks the pings that one process of a replicated scheduler sends to the master. The numbering
+/// of pings continues across connections.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Pings {
     interval_ends: Time,
     /// The number of intervals that have ended since a leading master last sent a message.
     silent: u32,
-    /// Like `silent`, but counted only since the current connection was opened.
+    /// The number of ping intervals that have passed without a message from a leading master,
+    /// counted only since the current connection was opened.
     silent_here: u32,
     sent: u64,
     /// The number of the last ping that is no longer awaited, because it was answered or was sent
     /// on an earlier connection.
     settled: u64,
-    /// The number of the last ping that must be sent without waiting for an interval.
+    /// Pings up to this sequence number must be sent immediately, without waiting for the next
+    /// interval.
     requested: u64,
 }
 
@@ -26,7 +29,8 @@ impl Pings {
         self.interval_ends
     }
 
-    /// Returns whether an interval has ended. After a stall, only one interval is counted.
+    /// Starts the next ping interval if the current one is over, and returns whether it did. After
+    /// a stall of the process, only one interval is counted, however many have passed.
     pub(super) fn on_tick(&mut self, now: Time) -> bool {
         if now < self.interval_ends {
             return false;

@@ -1,5 +1,5 @@
-//! An instance's connection to the leading master: the scheduler driver, and the messages of the
-//! election that share its connection.
+//! The connection from one replica of a scheduler to the leading master. It carries both the
+//! scheduler driver's messages and those of the replicas' election.
 
 use super::pings::Pings;
 use super::{Config, Effect, Notice};
@@ -16,10 +16,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of the driver's effects for one input: a notice or a message for each call.
+/// The maximum number of effects that the scheduler driver may emit for one input. It emits one
+/// notice or one message for each call.
 const DRIVER_EFFECTS_MAX: usize = 1 << 22;
 
-/// The connection of one instance.
+/// The connection to the masters of one instance of a replicated scheduler.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Session {
     driver: SchedulerDriver,
@@ -33,7 +34,7 @@ pub(super) struct Session {
     leads: Option<Peer>,
     /// Whether the last answer to a ping showed a node of an earlier release.
     pub(super) has_older_nodes: bool,
-    /// The oldest wire version in the last answer to a ping.
+    /// The oldest wire format version that the master reported in its last answer to a ping.
     #[serde(default)]
     pub(super) oldest_version: Option<u16>,
 }
@@ -69,7 +70,8 @@ impl Session {
         (&mut self.driver, Context { now, fx })
     }
 
-    /// `None` once the process has ended.
+    /// The time at which the session next needs a tick. `None` once the scheduler's driver has
+    /// stopped.
     pub(super) fn deadline(&self) -> Option<Time> {
         if self.driver.has_events() {
             return Some(Time::ZERO);
@@ -139,7 +141,8 @@ impl Session {
         now: Now,
     ) -> Option<ToInstance> {
         let is_current = self.driver.open_peer() == Some(peer);
-        // A reply does not prove that the master leads, because followers send replies too.
+        // Note whether the message is a reply to a call. A reply does not prove that its sender
+        // leads, because followers send replies too.
         let is_reply = matches!(message, ToScheduler::Reply { .. });
         let (driver, mut cx) = self.drive(now);
         let message = match message {
@@ -180,7 +183,8 @@ impl Session {
         self.fetch(None, now);
     }
 
-    /// The term continues on the current connection.
+    /// Called when this scheduler instance may continue its term as the leader on its current
+    /// connection to the master. Subscribes on that connection.
     pub(super) fn on_resumed(&mut self, now: Now) {
         self.leads = self.driver.open_peer();
         self.subscribe(now);
@@ -222,7 +226,7 @@ impl Session {
         }
     }
 
-    /// Exits the process.
+    /// Stops the scheduler driver, which makes the process exit successfully.
     pub(super) fn stop(&mut self, now: Now) {
         let (driver, mut cx) = self.drive(now);
         driver.stop(false, Exit::SUCCESS, &mut cx);

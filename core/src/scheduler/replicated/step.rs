@@ -1,4 +1,5 @@
-//! What one step of a replicated scheduler produces.
+//! The results of one step of a replicated scheduler: writes to its stored state, calls to the
+//! master, and outputs.
 
 use crate::message::scheduler::Call;
 use alloc::collections::BTreeMap;
@@ -15,9 +16,9 @@ pub type Entries = BTreeMap<String, Arc<[u8]>>;
 pub struct Step<O> {
     /// New values by their keys. `None` deletes the entry.
     pub writes: BTreeMap<String, Option<Arc<[u8]>>>,
-    /// Calls to the master, in order.
+    /// The calls that this step sends to the master, in order.
     pub calls: Vec<Call>,
-    /// Outputs, in order.
+    /// The outputs that the logic emitted for its driver in this step, in order.
     pub outputs: Vec<O>,
 }
 
@@ -47,7 +48,7 @@ impl<O> Step<O> {
         self.calls.push(call);
     }
 
-    /// Passes an output to the driver.
+    /// Appends an output to this step, for the driver to deliver.
     pub fn emit(&mut self, output: O) {
         self.outputs.push(output);
     }

@@ -15,16 +15,16 @@ use serde::{Deserialize, Serialize};
 /// only split the same writes into smaller transactions.
 const SEAL_BELOW_PARTS: usize = 2;
 
-/// A transaction that reaches this cost accepts no more steps, so only a very large single step can
-/// exceed the masters' limits.
+/// Once a transaction's writes count as this many bytes, no writes of further steps are added to
+/// it. So a transaction can exceed the masters' limits only if a single step writes very much.
 const SEAL_FROM_BYTES: usize = (TRANSACTION_BYTES_MAX / 8) as usize;
 
 /// The summary of a transaction, which is attached to its last part.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Sealed {
-    /// The sequence number of the last step.
+    /// The sequence number of the last step in the transaction.
     through: WriteSequence,
-    /// The cost of the writes.
+    /// The size of the transaction's writes in bytes, as counted against the limits.
     bytes: usize,
 }
 
@@ -32,17 +32,19 @@ struct Sealed {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Writer {
     term: u64,
-    /// The writes of the transaction that later steps may still join.
+    /// The writes of the transaction that is still open, by key. Later steps of the scheduler may
+    /// add their writes to this transaction.
     open: BTreeMap<String, Option<Arc<[u8]>>>,
-    /// The sequence number of the last step in `open`.
+    /// The sequence number of the last step whose writes were added to the open transaction,
+    /// `open`.
     open_through: WriteSequence,
     open_bytes: usize,
-    /// Unconfirmed parts.
+    /// The transaction parts that the master has not yet confirmed as stored.
     parts: VecDeque<(Part, Option<Sealed>)>,
     parts_bytes: usize,
-    /// The number of the last stored part.
+    /// The sequence number of the last transaction part that the masters have confirmed as stored.
     stored: u64,
-    /// How many of `parts` were sent on the current connection.
+    /// How many entries of `parts` have been sent on the current connection to the master.
     sent: usize,
 }
 
@@ -64,7 +66,8 @@ impl Writer {
         self.term
     }
 
-    /// The cost of all writes that are not stored yet.
+    /// The total size in bytes of all writes that the masters have not stored yet, including the
+    /// fixed overhead per entry.
     pub(super) const fn bytes(&self) -> usize {
         self.open_bytes + self.parts_bytes
     }

@@ -1,4 +1,4 @@
-//! Finding the leader and subscribing to it.
+//! Tests how the scheduler driver finds the leading master and subscribes to it.
 
 use super::*;
 

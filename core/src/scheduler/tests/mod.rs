@@ -82,7 +82,7 @@ fn status(task: &str, state: TaskState, update: Option<u8>) -> Arc<TaskStatus> {
 #[derive(Clone, Debug, Default)]
 struct Probe {
     events: Vec<Event>,
-    /// Executed at the next event.
+    /// The actions that the probe requests when it receives its next event.
     script: Vec<Action>,
     tasks: Vec<TaskId>,
     replayed: Vec<Vec<u8>>,
@@ -135,7 +135,7 @@ impl Logic for Probe {
     const INVARIANTS: &'static [Invariant<Probe>] = &[];
 }
 
-/// A node and its clock.
+/// The framework node under test, and its simulated clock.
 struct Pair {
     node: FrameworkNode<Probe>,
     now: Now,
@@ -237,7 +237,8 @@ impl Pair {
         self.input(Input::Persisted { up_to })
     }
 
-    /// A node that has subscribed, and whose framework id is durable.
+    /// Creates a scheduler node that has subscribed and durably stored its framework id. Also
+    /// returns its connection to the master.
     fn up() -> (Pair, Peer) {
         let mut pair = Pair::new();
         let (peer, _) = pair.connect();

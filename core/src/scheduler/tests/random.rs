@@ -1,5 +1,5 @@
-//! Random faults, followed by a time without faults. The invariants are checked after every input,
-//! and at the end the result.
+//! Tests that inject random faults, and then run for a while without faults. They check the
+//! invariants after every input, and the final result at the end.
 
 use super::world::World;
 use super::*;
@@ -8,13 +8,13 @@ use crate::frameworks::service::{self, Service};
 use alloc::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::{ProptestConfig, any, proptest};
 
-/// The faults that may occur.
+/// Which kinds of faults the random test may inject.
 #[derive(Clone, Copy)]
 enum Faults {
     None,
-    /// Faults of connections, masters and the scheduler's process.
+    /// Connections, masters and the scheduler's process may fail, but agents do not.
     Control,
-    /// Faults of agents as well.
+    /// All faults of `Control`, plus faults of agents.
     All,
 }
 

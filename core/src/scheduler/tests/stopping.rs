@@ -121,8 +121,8 @@ fn notices_read_as_sentences() {
     assert_eq!(notice.to_string(), "no heartbeat, trying again in 20ms");
 }
 
-/// A reconciliation is due while the master has yet to answer the teardown. If the driver did not
-/// stop reconciling, its next deadline would always be due.
+/// A reconciliation becomes due while the driver waits for the master to answer its teardown call.
+/// The driver must cancel that reconciliation, or its next deadline would stay in the past.
 #[test]
 fn nothing_is_asked_about_tasks_while_a_teardown_waits() {
     let (mut pair, _) = Pair::up();

@@ -1,4 +1,5 @@
-//! A master that stops sending while its connection stays open.
+//! Tests how the scheduler driver reacts to a master that stops sending while its connection stays
+//! open.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Updates, acknowledgements, calls and reconciliation.
+//! Tests how the scheduler driver handles task updates, acknowledgements, calls and reconciliation.
 
 use super::*;
 
@@ -107,7 +107,8 @@ fn memory_of_tasks_that_are_over_is_bounded() {
 fn calls_without_a_subscription_are_dropped_and_launches_told() {
     let (mut pair, peer) = Pair::up();
     pair.node.logic.script = vec![Action::Call(accept("t")), Action::Call(revive())];
-    // The logic makes these calls when it is informed that the subscription has ended.
+    // The scripted logic makes the two calls above when it is informed of this disconnection. The
+    // driver must send neither of them.
     let effects = pair.input(Input::Disconnected { peer });
     assert_eq!(calls(&effects), []);
     let task_ids = vec![task_id("t")];

@@ -299,7 +299,8 @@ impl<F: Logic> World<F> {
         live
     }
 
-    /// Makes one write durable.
+    /// Makes the oldest pending write durable, and reports that to the scheduler. Returns false if
+    /// no write is pending.
     pub(super) fn write(&mut self) -> bool {
         let Some(write) = self.writing.pop_front() else {
             return false;
@@ -351,7 +352,8 @@ impl<F: Logic> World<F> {
         }
     }
 
-    /// The leader fails, and all its state is lost.
+    /// Simulates the failure of the leading master: its subscription, offers, agent registrations
+    /// and connections are lost.
     pub(super) fn fail_over(&mut self) {
         self.leading = false;
         self.subscribed = None;
@@ -420,7 +422,7 @@ impl<F: Logic> World<F> {
         self.node = node((self.make)(), self.now, self.disk.clone());
     }
 
-    /// Runs the world for `time` without new faults, with a leader.
+    /// Elects a leader, and then runs the simulated world for `time` without injecting new faults.
     pub(super) fn heal(&mut self, time: Duration) {
         self.elect();
         let end = self.now.mono + time;

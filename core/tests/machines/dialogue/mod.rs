@@ -42,7 +42,8 @@ fn run<World>(directory: &str, start: fn() -> World, say: fn(&mut World, &[&str]
     }
 }
 
-/// The text of the dialogue with the current answers.
+/// Runs each command of the dialogue `written` through `say`, and returns the dialogue with the
+/// answers that `say` gave.
 fn speak(written: &str, mut say: impl FnMut(&[&str]) -> String) -> String {
     let mut spoken = String::new();
     let mut lines = written.lines();

@@ -11,7 +11,8 @@ use tepui_core::machine::Machine;
 /// If more events than this are pending, messages are dropped at random.
 const IN_FLIGHT_MAX: usize = 40;
 
-/// Half of the time, the next event is one of this many newest ones.
+/// In half of all steps, the next event is chosen at random from this many of the newest pending
+/// events. In the other steps, it is chosen from all of them.
 const NEWEST: u64 = 6;
 
 /// Makes leases and election timeouts so long that they hardly ever expire. Instead, elections
@@ -85,8 +86,8 @@ impl World {
         }
     }
 
-    /// Notifies master `id`, and sometimes others, that all their connections broke. So they
-    /// suspect the leader.
+    /// Reports to master `id`, and sometimes to other masters, that all their connections have
+    /// broken. This makes those masters suspect that the leader has failed.
     fn suspect_the_leader(&mut self, id: usize) {
         let everybody = self.rng.chance(1, 2);
         for other in 0..self.count {

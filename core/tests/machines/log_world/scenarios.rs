@@ -14,7 +14,8 @@ fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// A world that has run without faults for a while, and its leader.
+/// Creates a world of `count` masters and runs it for three seconds without faults. Returns the
+/// world and the index of its leader.
 fn calm(seed: u64, count: usize) -> (World, usize) {
     let mut world = World::new(seed, count);
     world.run(seconds(3));

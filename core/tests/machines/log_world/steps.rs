@@ -7,10 +7,11 @@ use std::time::Duration;
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Damage, Input};
 
-/// One event. The world runs a sequence of them.
+/// One step of a test of the log, such as an append or a crash. The simulated world executes a
+/// sequence of these steps.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// Time passes.
+    /// Advances the simulated time by `ms` milliseconds.
     Run { ms: u64 },
     /// Clients append through the leader.
     Append { count: u8 },
@@ -34,7 +35,7 @@ pub enum Step {
         inbound: bool,
         outbound: bool,
     },
-    /// All cuts end.
+    /// All network partitions are healed.
     Heal,
     /// A node is notified that its connection broke, whether this is true or not.
     BreakLink { node: u8, with: u8 },

@@ -19,7 +19,7 @@ thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Counts the allocations of each thread.
+/// A global allocator that counts the memory allocations of each thread.
 struct Counting;
 
 // SAFETY: all calls are passed to the system's allocator unchanged.

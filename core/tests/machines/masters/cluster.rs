@@ -18,7 +18,7 @@ use tepui_core::time::{Now, Time, Wall};
 
 /// The one-way delay between masters.
 const NETWORK_DELAY: Duration = Duration::from_micros(500);
-/// The time until a write is durable.
+/// How long a simulated disk takes to make a write durable.
 const DISK_DELAY: Duration = Duration::from_millis(1);
 /// The test fails if a cluster handles more events than this, because the cluster would never
 /// become idle.
@@ -182,7 +182,7 @@ impl Cluster {
         self.lose(|_, _, _| false);
     }
 
-    /// A new connection.
+    /// Returns the id for a new inbound connection to a master.
     pub fn connect(&mut self) -> Peer {
         self.peers += 1;
         Peer::Inbound(self.peers)

@@ -1,5 +1,5 @@
-//! When a follower takes over the leadership because agents that it redirects to the leader keep
-//! coming back.
+//! Tests leadership handover: a follower takes over when the agents that it redirects to the leader
+//! keep returning, because they cannot reach that leader.
 
 use crate::masters::cluster::Cluster;
 use crate::masters::script::register;

@@ -1,4 +1,4 @@
-//! Which master may act as the leader, and until when.
+//! Tests which master may act as the leader, and until when.
 
 use crate::masters::cluster::Cluster;
 use crate::masters::script::{admit, register, subscribe};
@@ -125,7 +125,8 @@ fn a_leader_that_slept_does_not_act_on_what_waited() {
     let mut cluster = Cluster::start(3, 5);
     let leader = cluster.elect();
     let others = cluster.ids();
-    // A copy of the leader is suspended. The first input after its pause is a message, not a tick.
+    // Simulate a leader that was suspended for a minute, using a copy of its state. The first input
+    // that it handles afterwards is an agent's message, not a timer tick.
     let mut sleeper = cluster.node(leader).clone();
     let now = cluster.moment_after(Duration::from_secs(60));
     let peer = cluster.connect();
@@ -143,8 +144,8 @@ fn a_leader_that_slept_does_not_act_on_what_waited() {
     assert_eq!(others.len(), 3);
 }
 
-/// The registrar has its own timeout: heartbeats are answered, so the lease stays valid, but no
-/// write is chosen.
+/// A leader must step down when its registrar's writes time out. In this test its heartbeats are
+/// still answered, so its lease stays valid, but none of its writes reaches a majority.
 #[test]
 fn a_store_that_times_out_ends_the_leadership() {
     let mut cluster = Cluster::start_with(3, 3, |config| {

@@ -1,4 +1,4 @@
-//! What masters remember of agents.
+//! Tests what the masters store about agents in the registry.
 
 use crate::masters::cluster::Cluster;
 use crate::masters::script::{admit, given_id, register, reregister, was_reregistered};

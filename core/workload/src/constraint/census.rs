@@ -1,4 +1,5 @@
-//! The constraints of one app or job, and where its instances are.
+//! Holds the placement constraints of one app or job, and counts where its instances run, so that
+//! the constraints can be checked.
 
 use super::Constraint;
 use super::rule::{Condition, Rule};
@@ -19,7 +20,8 @@ pub struct Census {
 }
 
 impl Census {
-    /// Creates a census without instances. No agent satisfies an invalid constraint.
+    /// Creates a census for these constraints, with no instances counted yet. If a constraint is
+    /// invalid, it rejects every agent.
     #[must_use]
     pub fn new(constraints: &[Constraint]) -> Census {
         Census {
@@ -28,14 +30,15 @@ impl Census {
         }
     }
 
-    /// Also allows at most one instance on each agent, even if agents share a host name.
+    /// Adds the rule that each agent may run at most one instance. Agents that share a host name
+    /// count separately.
     #[must_use]
     pub fn one_per_agent(mut self) -> Census {
         self.one_per_agent = true;
         self
     }
 
-    /// Counts an instance on this agent.
+    /// Adds one task instance on `agent` to the counts.
     pub fn add(&mut self, agent: &Agent) {
         self.add_as(agent, false);
     }

@@ -19,7 +19,8 @@ use thiserror::Error;
 /// A constraint as users write it: `["rack", "LIKE", "r[1-3]"]`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Constraint {
-    /// See [`crate::Agent::field`].
+    /// The name of the agent's property that the constraint tests, such as `hostname` or an
+    /// attribute. [`crate::Agent::field`] looks up its value.
     pub field: String,
     /// The test of the field's value.
     pub operator: Operator,
@@ -30,7 +31,7 @@ pub struct Constraint {
 /// The operators of constraints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Operator {
-    /// At most one instance for each value.
+    /// Allows at most one instance for each value of the constraint's field.
     Unique,
     /// All instances run on agents where the field has the given value. If no value is given, the
     /// scheduler chooses one.
@@ -38,11 +39,12 @@ pub enum Operator {
     /// Instances are spread evenly over the values of the field, as far as the agents have
     /// capacity. The parameter is the number of values to expect. See [`crate::GROUP_BY_TIMEOUT`].
     GroupBy,
-    /// The whole value matches a regular expression.
+    /// The agent's value for the field must match a regular expression in full.
     Like,
     /// The opposite of [`Operator::Like`].
     Unlike,
-    /// At most the given number of instances for each value.
+    /// At most the given number of instances may run for each value of the constraint's field, for
+    /// example in each rack.
     MaxPer,
     /// The value equals the given one. Numbers are compared to three decimals.
     Is,
@@ -56,7 +58,8 @@ pub enum ConstraintError {
     /// The list does not have 2 or 3 items.
     #[error("Each constraint must have either 2 or 3 fields")]
     Parts,
-    /// The field is empty.
+    /// The constraint's field, which must be `hostname` or the name of an agent's attribute, is
+    /// empty.
     #[error("The field of a constraint must not be empty: use hostname or an agent's attribute")]
     Field,
     /// The operator does not exist.
@@ -68,10 +71,10 @@ pub enum ConstraintError {
     /// The operator takes no parameter, but one was given.
     #[error("{0} takes no value: remove the third field")]
     Unused(Operator),
-    /// The operator needs a parameter.
+    /// The constraint's operator needs a parameter, but none was given.
     #[error("{0} needs a value: add a third field")]
     Missing(Operator),
-    /// The parameter is not a count.
+    /// The constraint's parameter is not a whole number above 0, which this operator requires.
     #[error("The value of {0} must be a whole number above 0, but is '{1}'")]
     Number(Operator, String),
     /// The parameter is a list or a range.
@@ -117,10 +120,11 @@ impl fmt::Display for Operator {
 }
 
 impl Constraint {
-    /// Reads and validates the list that the APIs use.
+    /// Parses and validates a constraint in the format of the REST APIs, which is a list of
+    /// strings.
     ///
     /// # Errors
-    /// The first problem found.
+    /// Returns the first problem found.
     pub fn parse<S: AsRef<str>>(parts: &[S]) -> Result<Constraint, ConstraintError> {
         let constraint = Constraint::read(parts)?;
         constraint.validate()?;
@@ -181,7 +185,7 @@ impl Constraint {
     }
 }
 
-/// Prints `rack:LIKE:r[1-3]`.
+/// Formats the constraint with colons between its parts, as in `rack:LIKE:r[1-3]`.
 impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.parts().join(":"))

@@ -32,15 +32,18 @@ pub(super) fn pattern_cost(text: &str) -> usize {
 /// What a constraint requires of a field's value. Schedulers and the planner share it.
 #[derive(Clone, Debug)]
 pub enum Condition {
-    /// Equals the string as written, or its canonical form if it is a number.
+    /// The field's value must equal the first string, which is the value as written, or the second,
+    /// which is its canonical form if it is a number.
     Equals(Arc<str>, Option<Arc<str>>),
     /// Matches a regular expression that is anchored at both ends.
     Like(Regex),
-    /// The opposite of [`Condition::Like`].
+    /// The field's value must not match this regular expression. This is the opposite of
+    /// [`Condition::Like`].
     Unlike(Regex),
     /// At most this many instances may run for each value of the field.
     AtMost(u32),
-    /// `CLUSTER` without a value.
+    /// The operator `CLUSTER` without a value: all instances must run on agents with the same value
+    /// of the field.
     Together,
     /// `GROUP_BY`, with the expected number of groups; 0 if the constraint does not specify it.
     Spread(u32),
@@ -62,7 +65,8 @@ impl Condition {
             Ok(count) if count > 0 => Ok(count),
             _ => Err(ConstraintError::Number(operator, text.to_string())),
         };
-        // Web forms send an empty third field instead of omitting it.
+        // Treat an empty value as missing, because web forms send an empty third field of a
+        // constraint instead of omitting it.
         let value = constraint.value.as_deref().filter(|text| !text.is_empty());
         match (operator, value) {
             (Operator::Unique, None) => Ok(Condition::AtMost(1)),
@@ -161,7 +165,8 @@ impl Rule {
         agent.field(&self.constraint.field)
     }
 
-    /// The number of instances that have the same value as `agent`.
+    /// The number of instances on agents that have the same value as `agent` in the constraint's
+    /// field.
     pub(super) fn count(&self, agent: &Agent) -> u32 {
         let count = self.value(agent).and_then(|value| self.counts.get(value));
         count.copied().unwrap_or(0)

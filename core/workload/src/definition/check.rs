@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A health check that the agent runs beside the task. The results arrive in the task's statuses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthCheck {
-    /// What is tested.
+    /// The test that the agent runs to decide whether the task is healthy.
     pub probe: Probe,
     /// The time before the first check.
     pub delay: Duration,
@@ -38,7 +38,7 @@ pub enum Probe {
         /// The path of the request.
         path: String,
     },
-    /// A connection, which must be accepted.
+    /// Opens a TCP connection to this port. The check passes if the connection is accepted.
     Tcp(CheckPort),
     /// A program and its arguments, which must exit with 0. It needs no shell.
     Program(Vec<String>),
@@ -49,17 +49,17 @@ pub enum Probe {
 pub enum CheckPort {
     /// One of [`crate::TaskSpec::ports`], counted from 0.
     Index(u32),
-    /// A number within the task's network.
+    /// An explicit port number in the task's own network.
     Number(u16),
 }
 
 /// The result of the agent's last run of [`crate::TaskSpec::check`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CheckResult {
-    /// The status of the response.
+    /// The HTTP status code of the response to the check's request.
     Http(u32),
     /// Whether the connection was accepted.
     Tcp(bool),
-    /// The exit code.
+    /// The exit code of the check's command.
     Command(i32),
 }

@@ -29,7 +29,7 @@ pub enum ContainerKind {
     /// Docker Engine.
     #[default]
     Docker,
-    /// The agent itself.
+    /// The agent runs the container itself, without Docker Engine.
     Mesos,
 }
 
@@ -55,7 +55,7 @@ pub struct Volume {
     pub container_path: String,
     /// Whether the mount is read-only. Persistent volumes are always writable.
     pub read_only: bool,
-    /// What is mounted.
+    /// The storage that is mounted: a host path or a persistent volume.
     pub source: VolumeSource,
 }
 
@@ -108,9 +108,9 @@ pub enum Network {
 /// A network of CNI or of Docker Engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedNetwork {
-    /// The name under which the agent's host has configured it.
+    /// The name of the network, as it is configured on the agent's host.
     pub name: String,
-    /// Passed to the network's plugin.
+    /// Labels that are passed to the network's plugin.
     pub labels: BTreeMap<String, String>,
 }
 

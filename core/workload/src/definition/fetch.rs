@@ -17,7 +17,7 @@ pub struct Fetch {
     pub extract: bool,
     /// Whether the file is made executable.
     pub executable: bool,
-    /// Whether tasks share one download.
+    /// Whether the file is cached on the agent, so that several tasks share one download.
     pub cache: bool,
     /// The path in the sandbox. The default is the last part of `uri`.
     pub output_file: Option<String>,

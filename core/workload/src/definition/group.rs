@@ -1,5 +1,5 @@
-//! Tasks that run together under the agent's own executor, and share its network and its
-//! directories.
+//! Task groups: tasks that run together under the agent's built-in executor, and share that
+//! executor's network and directories.
 
 use super::{Network, Port, TaskSpec};
 use crate::{Placement, messages};
@@ -18,20 +18,20 @@ use tepui_mesos_v1::protobuf;
 pub struct TaskAmounts {
     /// The number of CPUs.
     pub cpus: Scalar,
-    /// An amount in MiB.
+    /// The amount of memory, in MiB.
     pub mem: Scalar,
-    /// An amount in MiB.
+    /// The disk space, in MiB.
     pub disk: Scalar,
-    /// Whole GPUs.
+    /// The number of GPUs. A task can only use whole GPUs.
     pub gpus: u32,
 }
 
 /// A directory in the executor's sandbox, or one of its persistent volumes, that a task mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedDirectory {
-    /// Its name in the executor's sandbox. A missing directory is created.
+    /// The directory's name in the executor's sandbox. If no such directory exists, it is created.
     pub name: String,
-    /// Where the task finds it.
+    /// The path at which the task sees the shared directory.
     pub container_path: String,
     /// Whether the task can only read it.
     pub read_only: bool,
@@ -66,7 +66,7 @@ pub struct GroupSpec {
 }
 
 impl TaskAmounts {
-    /// The amounts as unreserved resources.
+    /// Converts the task's amounts to unreserved `Resources`, leaving out those that are zero.
     pub(crate) fn plain(self) -> Option<Resources> {
         let amounts = [
             ("cpus", self.cpus),

@@ -1,4 +1,4 @@
-//! How much a task may use beyond its resources.
+//! Resource limits: how much of a resource a task may use beyond the amount that it requested.
 
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::Scalar;

@@ -1,4 +1,4 @@
-//! The ports of a task, and the variables in which it finds them.
+//! The ports of a task, and the environment variables that tell the task their numbers.
 
 use super::Network;
 use alloc::collections::BTreeMap;
@@ -23,9 +23,9 @@ pub struct Port {
     pub service_port: u16,
     /// The transport protocols.
     pub protocol: Protocol,
-    /// A name for health checks, variables and DNS.
+    /// The port's name, by which health checks, environment variables and DNS refer to it.
     pub name: Option<String>,
-    /// For load balancers and other tools.
+    /// The port's labels, which load balancers and other tools read.
     pub labels: BTreeMap<String, String>,
     /// The named networks in which the port is available; empty means all. A host port is mapped to
     /// the first of them.
@@ -39,9 +39,9 @@ pub enum Protocol {
     /// Written as `tcp`.
     #[default]
     Tcp,
-    /// Written as `udp`.
+    /// The UDP protocol, written as `udp` in definitions.
     Udp,
-    /// One number for both, written as `udp,tcp`.
+    /// TCP and UDP on the same port number, written as `udp,tcp`.
     Both,
 }
 

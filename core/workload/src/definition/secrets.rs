@@ -22,7 +22,8 @@ pub struct Secrets {
     pub variables: BTreeMap<String, String>,
     /// The path in the container and the alias of each file.
     pub files: Vec<(String, String)>,
-    /// The alias of a Docker `config.json` with the login for the image.
+    /// The alias of the secret that contains a Docker `config.json` with the login for pulling the
+    /// image.
     pub pull_config: Option<String>,
 }
 
@@ -113,8 +114,8 @@ pub struct SecretVersions {
 }
 
 impl SecretVersions {
-    /// Creates the list. Each new value of a secret must have a higher version than all earlier
-    /// ones.
+    /// Creates the list of secrets from the current version of each, by name. Each new value of a
+    /// secret must have a higher version than all its earlier values.
     #[must_use]
     pub fn new(versions: BTreeMap<String, u64>) -> SecretVersions {
         SecretVersions {
@@ -137,14 +138,14 @@ impl SecretVersions {
         self
     }
 
-    /// Whether the masters keep this previous value.
+    /// Whether the masters still store the previous value with this `version` of the secret `name`.
     #[must_use]
     pub fn has_previous(&self, name: &str, version: u64) -> bool {
         let kept = self.history.get(name);
         kept.is_some_and(|versions| versions.contains(&version))
     }
 
-    /// Whether the masters' list has arrived.
+    /// Whether the list of secrets and their versions has been received from the masters.
     #[must_use]
     pub fn is_known(&self) -> bool {
         self.current.is_some()
@@ -157,7 +158,7 @@ impl SecretVersions {
         self.current.as_ref()?.get(name).copied()
     }
 
-    /// Whether a task with these secrets can start.
+    /// Whether all secrets in `names` are known to exist, so that a task that uses them can start.
     #[must_use]
     pub fn has_all<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> bool {
         names.into_iter().all(|name| self.get(name).is_some())
@@ -186,7 +187,7 @@ impl SecretVersions {
         self.hint_for(owner, secrets.names())
     }
 
-    /// Like [`Self::hint`], for the names of the secrets.
+    /// Like [`Self::hint`], but takes only the names of the secrets that the definition uses.
     #[must_use]
     pub fn hint_for(&self, owner: &str, names: BTreeSet<&str>) -> Option<String> {
         let why = self.current.as_ref().and(self.why_waiting(names))?;

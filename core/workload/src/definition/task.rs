@@ -23,7 +23,7 @@ pub struct TaskSpec {
     pub name: String,
     /// What runs, with its user and its complete environment. See [`command`].
     pub command: CommandInfo,
-    /// Files for the sandbox.
+    /// The files to download into the task's sandbox.
     pub fetch: Vec<Fetch>,
     /// The container. `None` runs the command on the host's file system.
     pub container: Option<Container>,
@@ -84,7 +84,7 @@ pub fn command(line: Option<&str>, arguments: &[String], has_image: bool) -> Com
 }
 
 impl TaskSpec {
-    /// The task as it is sent to the master.
+    /// Builds the `TaskInfo` that is sent to the master to launch this task at `placement`.
     #[must_use]
     pub fn into_task(self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {
         self.into_adjusted(task_id, placement, |_| {})

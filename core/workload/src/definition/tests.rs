@@ -1,4 +1,5 @@
-//! Decodes the written messages with the package that masters and agents use.
+//! Tests the encoded task messages, by decoding them with the same crate that masters and agents
+//! use.
 
 use crate::pool::tests::volumes::{add_mount, resident};
 use crate::pool::tests::{needs, offer, place, pool};
@@ -13,7 +14,8 @@ use tepui_core::model::Label;
 use tepui_mesos::media::Codec;
 use tepui_mesos::{convert, protobuf, v1};
 
-/// Checks that both forms of the task agree, and returns the encoded one as JSON.
+/// Builds a task from `spec`, and checks that its protobuf encoding converts back to the same task.
+/// Returns the protobuf message as JSON.
 fn decoded(spec: TaskSpec, placement: &Placement) -> Value {
     let task = spec.into_task(TaskId::new("t.1").unwrap(), placement);
     let message: v1::TaskInfo = protobuf::decode(&task.verbatim).unwrap();

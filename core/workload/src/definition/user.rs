@@ -14,12 +14,13 @@ pub enum DefaultUser {
     /// The framework's user. If that is root and the agent does not allow root, this user is used
     /// instead.
     InsteadOfRoot(String),
-    /// This user.
+    /// The default user is the one with this name.
     Named(String),
 }
 
 impl DefaultUser {
-    /// The user, if it is the same on all agents and for all such tasks.
+    /// The name of the user that tasks without their own user run as. `None` unless that name is
+    /// the same on all agents and for all such tasks.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match self {
@@ -28,7 +29,7 @@ impl DefaultUser {
         }
     }
 
-    /// Adds the user to `spec`, unless that has one.
+    /// Sets this default user in `spec`, unless the task already has a user or has an image.
     pub fn apply(&self, spec: &mut TaskSpec) {
         // Leave tasks with an image alone: an image has its own user accounts and its own default
         // user.

@@ -14,7 +14,7 @@ fn a_kill_is_repeated_until_the_task_has_ended() {
     let task_id = TaskId::new("t").unwrap();
     kills.add(task_id.clone(), None, at(1_000).mono);
     assert_eq!((sent(&mut kills, 0), kills.deadline()), (0, None));
-    // A subscription must not shorten the time before the first kill.
+    // Subscribing to a master must not cause the first kill to be sent before it is due.
     kills.on_event(&subscribed());
     let times = [999, 1_000, 5_999, 6_000, 15_999];
     assert_eq!(

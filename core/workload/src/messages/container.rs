@@ -1,4 +1,4 @@
-//! The container of a task, with its networks.
+//! Builds the description of a task's container, including its networks.
 
 use super::{labels, pairs, secrets, text, volume};
 use crate::{Container, ContainerKind, LinuxInfo, Network, Port, Protocol, TaskSpec, VolumeSource};

@@ -1,4 +1,5 @@
-//! The executor of a group, and what a task needs as a member of one.
+//! Builds the Mesos messages for a task group: its executor, and the settings that each task needs
+//! to run in the group.
 
 use super::container::container;
 use super::resources::resource;

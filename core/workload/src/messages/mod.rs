@@ -23,7 +23,7 @@ use tepui_mesos_v1::{protobuf, v1};
 /// `TASK_RUNNING`, so an empty result must not replace an earlier one.
 #[must_use]
 pub fn ip_addresses(status: &TaskStatus) -> Vec<String> {
-    // Statuses that a master creates have no encoded message.
+    // A status that a master has created has no encoded message, and so has no IP addresses.
     let Ok(message) = protobuf::decode::<v1::TaskStatus>(&status.verbatim) else {
         return Vec::new();
     };
@@ -84,7 +84,7 @@ fn label(key: &str, value: Option<&str>) -> v1::Label {
     }
 }
 
-/// The labels of these keys and values.
+/// Converts key-value pairs to `Label` messages of the v1 API.
 fn pairs<'a, T: AsRef<str> + 'a>(pairs: impl Iterator<Item = (&'a T, &'a T)>) -> Vec<v1::Label> {
     let pair = |(key, value): (&T, &T)| label(key.as_ref(), Some(value.as_ref()));
     pairs.map(pair).collect()

@@ -1,4 +1,4 @@
-//! The resources of a placement.
+//! Converts the resources of a task's placement to Mesos' v1 messages.
 
 use super::{labels, pairs, text, volume};
 use alloc::boxed::Box;
@@ -51,7 +51,7 @@ pub(super) fn resource(item: &Resource) -> v1::Resource {
             out.ranges = Some(value::Ranges { range });
             value::Type::Ranges
         }
-        // Placements contain no sets.
+        // Set only the type and no value, because a placement never contains a set resource.
         Value::Set(_) => value::Type::Set,
     });
     out

@@ -1,4 +1,5 @@
-//! A task, with its executor, its command, its health check and its ports.
+//! Builds the Mesos messages that describe a task, including its executor, command, health check
+//! and ports.
 
 use super::container::{container, protocols};
 use super::resources::resource;

@@ -19,7 +19,8 @@ const AGENTS_MAX: usize = 200_000;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Seen {
     pub(super) agent: Arc<Agent>,
-    /// The unused part of the last offer, and the time at which it was returned.
+    /// The unused resources of the agent's last offer, and the time at which the scheduler returned
+    /// them to the master.
     pub(super) last: Option<(Supply, Now)>,
 }
 
@@ -48,9 +49,10 @@ impl Agents {
         }
         let address = (agent.hostname.clone(), agent.port);
         if self.succeeded.contains(&agent.id) {
-            // A dropped agent has sent an offer again. The master keeps offering a dead agent until
-            // it times out, so either of the two agents at this address may be the stale one. Keep
-            // both.
+            // This agent's id was assumed to be stale, because another agent appeared at its
+            // address, but now it is in an offer again. The master keeps offering a dead agent
+            // until that agent times out, so either of the two ids may be the stale one. Keep both,
+            // and mark both as possibly stale.
             self.succeeded
                 .extend(self.by_address.get(&address).cloned());
             return;

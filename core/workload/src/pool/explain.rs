@@ -15,8 +15,8 @@ use tepui_core::model::Offer;
 use tepui_core::placement::Shape;
 use tepui_core::time::{Now, Wall};
 
-/// How many offers one step examines for the counters of waiting work. Further ones are counted
-/// without a reason.
+/// The maximum number of offers that one scheduler step examines to count the reasons why waiting
+/// work does not fit. Additional offers are counted without a reason.
 const EXAMINED_PER_STEP_MAX: usize = 200_000;
 /// How many offers an explanation lists.
 const LISTED_MAX: usize = 100;
@@ -61,7 +61,8 @@ impl<'a> OfferTest<'a> {
 }
 
 impl Pool {
-    /// Updates the counters of `waiting` after a search.
+    /// Updates the offer statistics in `waiting`, which explain why work did not fit, after the
+    /// pool was searched for places for `demand`.
     pub(super) fn record(
         &mut self,
         now: Now,

@@ -27,7 +27,7 @@ pub(super) struct Interest {
     is_woken: bool,
     wake_at: Option<Time>,
     revived_at: Time,
-    /// The earliest time of the next `REVIVE`.
+    /// The earliest time at which the scheduler may send its next `REVIVE` call to the master.
     gap_end: Time,
 }
 

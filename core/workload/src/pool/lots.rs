@@ -16,7 +16,7 @@ use tepui_core::placement::{Capacity, Free, GPUS_MAX, Measure, Policy, Rank, Sha
 use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::Rng;
 
-/// How many task sizes that fit nowhere are cached.
+/// The maximum number of task sizes that the pool remembers as too large for all of its offers.
 const OVERSIZED_MAX: usize = 16;
 
 /// The offers of one agent to one role, which one `ACCEPT` can use together.
@@ -59,14 +59,16 @@ pub(super) struct Lots {
 }
 
 impl Lots {
-    /// Returns the index of the offer's lot.
+    /// Adds an offer to the lot for its agent and role, creating the lot if necessary. Returns the
+    /// lot's index.
     pub(super) fn add(&mut self, agent: Arc<Agent>, offer: &Arc<Offer>) -> usize {
         self.oversized.clear();
         let name = (offer.agent_id.clone(), offer.role.clone());
         if let Some(&index) = self.by_agent.get(&name) {
             let lot = &mut self.lots[index];
             lot.offer_ids.push(offer.id.clone());
-            // If the sum overflows, the additional offer is declined unused.
+            // Add the offer's resources to the lot. If the sum overflows, leave them out, so that
+            // this offer is later declined unused.
             if let Ok(sum) = lot.supply.left().checked_add(&offer.resources) {
                 self.set_left(index, sum);
             }

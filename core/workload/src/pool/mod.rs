@@ -47,7 +47,8 @@ pub const GROUP_BY_TIMEOUT: Duration = Duration::from_secs(3);
 /// connection to the master.
 const LAUNCHED_BYTES_MAX: usize = 32 << 20;
 
-/// Places tasks on offers, answers the offers, and requests new ones. It is not stored.
+/// Places tasks on offers, answers the offers, and requests new offers. The pool's state is not
+/// persisted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Pool {
     rng: Rng,
@@ -77,7 +78,8 @@ impl Pool {
         }
     }
 
-    /// Call this first with every event.
+    /// Updates the pool from an event of the scheduler driver. Call this for every event, before
+    /// handling the event in any other way.
     pub fn on_event(&mut self, _now: Now, event: &Event) {
         self.agents.begin_event();
         match event {
@@ -98,8 +100,9 @@ impl Pool {
         }
     }
 
-    /// Requests the resources that were declined before. Call this when work starts to wait, or
-    /// when its needs or its census have changed so that it may fit now.
+    /// Asks the master to offer again the resources that were declined before. Call this when work
+    /// starts to wait, or when waiting work may now fit because its needs or its counts of tasks
+    /// per agent (its census) have changed.
     pub fn wake(&mut self) {
         self.interest.wake();
     }
@@ -165,14 +168,15 @@ impl Pool {
         placed
     }
 
-    /// Whether this step has reached its limit on launches. Unused placements are then offered
-    /// again.
+    /// Whether the tasks launched in this step have reached the limit on their total encoded size.
+    /// The resources of unused placements are then offered again.
     #[must_use]
     pub const fn is_spent(&self) -> bool {
         self.launched_bytes >= LAUNCHED_BYTES_MAX
     }
 
-    /// Launches a task on a placement of this step.
+    /// Adds the launch of `task` to the offers that `placement` refers to. The placement must have
+    /// been computed in the scheduler's current step.
     ///
     /// # Panics
     /// May panic if the placement is from an earlier step.
@@ -243,12 +247,13 @@ impl Pool {
         self.interest.deadline()
     }
 
-    /// The agents that have sent an offer or were remembered, and were not removed since.
+    /// Returns the agents that the pool knows, either from an offer or because the scheduler told
+    /// it to remember them. Removed agents are not included.
     pub fn agents(&self) -> impl ExactSizeIterator<Item = &Arc<Agent>> {
         self.agents.iter().map(|seen| &seen.agent)
     }
 
-    /// One of [`Self::agents`].
+    /// Looks up the agent with this id among [`Self::agents`].
     #[must_use]
     pub fn agent(&self, agent_id: &AgentId) -> Option<&Arc<Agent>> {
         self.agents.get(agent_id)
@@ -260,8 +265,8 @@ impl Pool {
         self.agents.newly_seen()
     }
 
-    /// Adds the agent of a stored instance. Such an agent may be too full to send offers, so the
-    /// pool would not otherwise list it.
+    /// Adds the agent of a task that was restored from the store. Such an agent may be too full to
+    /// send offers, so the pool would not otherwise list it.
     pub fn remember(&mut self, agent: &Arc<Agent>) {
         self.agents.remember(agent);
     }
@@ -279,7 +284,8 @@ impl Pool {
         self.agents.forget_unless_offered(agent_id);
     }
 
-    /// Removes an agent that is unreachable or gone, until its next offer.
+    /// Removes the pool's record of an agent that is unreachable or gone. The agent is added again
+    /// when its next offer arrives.
     pub fn forget(&mut self, agent_id: &AgentId) {
         self.agents.forget(agent_id);
     }

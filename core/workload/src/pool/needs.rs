@@ -1,4 +1,5 @@
-//! The requests to the pool, and its results.
+//! The types that describe what tasks request from the offer pool, and the placements that the pool
+//! returns.
 
 use crate::{Agent, Condition, Constraint, PersistentVolume, Reason};
 use alloc::string::String;
@@ -20,7 +21,7 @@ pub struct Needs {
     pub disk: Scalar,
     /// Whole GPUs.
     pub gpus: u32,
-    /// Ports of the host. 0 stands for any port.
+    /// The host ports that the task needs. An entry of 0 requests any free port.
     pub ports: Vec<u16>,
     /// Persistent volumes, with their paths in the sandbox. See [`crate::Pool::reserve`].
     pub volumes: Vec<(String, PersistentVolume)>,

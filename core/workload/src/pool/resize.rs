@@ -18,27 +18,29 @@ use tepui_core::resources::{Resource, Resources, Role, Scalar, Value};
 use tepui_core::rng::Rng;
 use tepui_core::time::Now;
 
-/// How long to wait before requesting an offer of a changed reservation. Without a wait, the
-/// scheduler would loop busily if the master rejected the change.
+/// How long the scheduler waits before it requests an offer of a reservation that it has changed.
+/// Without this wait, it would retry in a busy loop if the master rejected the change.
 const SEEN_AFTER: Duration = Duration::from_secs(1);
 
-/// The result of [`Pool::fit`].
+/// The result of [`Pool::fit`], which resizes a reservation to the resources that are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fit {
     /// The agent has sent no offer.
     Unoffered,
-    /// The offered part of the reservation is what is needed.
+    /// The offered part of the reservation already has exactly the needed resources.
     Exact,
     /// Operations that resize the reservation are sent. [`Pool::reuse`] can use the resized
     /// reservation in this step.
     Changed,
-    /// A volume grows. It cannot be used before the next offer.
+    /// An operation to enlarge one of the reservation's volumes was sent. The volume cannot be used
+    /// until it is offered again.
     Growing,
     /// The agent has too few free resources. No operation is sent.
     Cramped,
 }
 
-/// What a reservation consists of after a change, apart from its volumes.
+/// A plan for resizing a reservation: what must be reserved, which volumes grow, and what the
+/// reservation then contains apart from its volumes.
 struct Plan {
     /// The resources to reserve, in their unreserved form.
     taken: Resources,
@@ -164,7 +166,8 @@ impl Pool {
         !supply.is_in_maintenance(now.wall) && rest.is_ok_and(fits)
     }
 
-    /// Requests offers at this time, if any are wanted then.
+    /// Schedules a request for offers at the time `at`. The request is sent only if the scheduler
+    /// still wants offers then.
     pub fn wake_at(&mut self, at: tepui_core::time::Time) {
         self.interest.wake_at(at);
     }

@@ -27,12 +27,14 @@ pub(super) struct Search<'a> {
     demand: &'a Demand<'a>,
     now: Wall,
     shape: Shape,
-    /// An agent with this many instances is only used if no other one has capacity.
+    /// An agent that already has this many tasks of the app is used only if no other agent has
+    /// capacity.
     per_agent: u32,
     placed: Vec<Placement>,
 }
 
-/// How good a lot is within its group. The lowest comes first.
+/// The rank of a lot (the offers of one agent to one role) as a place for the next task, compared
+/// with the other lots in its group. The lot with the lowest value is chosen first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Choice {
     /// The number of instances in the agent's groups, summed over the other `GROUP_BY` constraints.
@@ -62,7 +64,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns the placements, and leaves the census as it was.
+    /// Returns the placements that the search found, and removes them from the census (the task
+    /// counts for constraints), which restores it to its state before the search.
     pub(super) fn finish(self) -> Vec<Placement> {
         for placement in &self.placed {
             self.census.remove(&placement.agent);
@@ -121,7 +124,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Places tasks without `GROUP_BY`. It visits only as many lots as it needs.
+    /// Places tasks that have no `GROUP_BY` constraint. Visits only as many lots (the offers of one
+    /// agent to one role) as it needs.
     pub(super) fn pack(&mut self) {
         let mut crowded = Vec::new();
         let mut after = None;
@@ -190,7 +194,8 @@ impl<'a> Search<'a> {
         queues.into_values().collect()
     }
 
-    /// Places each task on the best of `lots`. Returns whether `shares` rejected a lot.
+    /// Places each task on the best of `lots`, where a lot is the merged offers of one agent.
+    /// Returns whether any lot was rejected because of the `GROUP_BY` limits in `shares`.
     fn level(&mut self, lots: &[usize], grouping: Option<usize>, shares: Option<Shares>) -> bool {
         let mut shares = shares;
         let mut was_limited = false;
@@ -213,8 +218,8 @@ impl<'a> Search<'a> {
             queue.remove(&choice);
             let is_admitted = |shares: &Shares| shares.admit(self.census, self.agent(lot));
             if !self.fits(lot) {
-                // The lot's group already has its full share of instances, so the lot is not queued
-                // again.
+                // Drop the lot from the queue, because the task does not fit it. The next branch
+                // drops it too, if its group already has its full share of the app's instances.
             } else if !shares.as_ref().is_none_or(is_admitted) {
                 was_limited = true;
             } else if self.choice(lot, grouping) != choice {

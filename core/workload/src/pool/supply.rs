@@ -1,4 +1,5 @@
-//! What is left of one agent's offers: whether a task fits, and taking its resources.
+//! Tracks the resources that remain in one agent's offers. It checks whether a task fits into them,
+//! and subtracts the resources of each placed task.
 
 use super::Needs;
 use crate::why::Reasons;
@@ -286,7 +287,8 @@ fn take_port(room: &mut Room, port: u16) -> Option<Resources> {
     room.take(&Resources::new([wanted]).ok()?)
 }
 
-/// Replaces each 0 in `needed` by the next of `chosen`.
+/// Returns the port numbers in `needed`, with each 0 (meaning any port) replaced by the next number
+/// from `chosen`. `None` if `chosen` has too few numbers.
 pub(super) fn fill_ports(
     needed: &[u16],
     chosen: impl IntoIterator<Item = u16>,

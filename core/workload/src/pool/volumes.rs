@@ -25,7 +25,7 @@ const KEY_LABEL: &str = "instance";
 /// The part of one reservation that is in the current offers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OfferedReservation {
-    /// The agent that has it.
+    /// The agent on which the resources are reserved.
     pub agent: Arc<Agent>,
     /// The role to which it is offered.
     pub role: Role,
@@ -109,7 +109,8 @@ impl Pool {
         self.reserved.keys().cloned().collect()
     }
 
-    /// What the current offers contain of a reservation.
+    /// Returns the part of the reservation `key` that is in the current offers from this agent, if
+    /// any.
     #[must_use]
     pub fn offered(&self, key: &str, agent_id: &AgentId) -> Option<OfferedReservation> {
         let (lot, reserved, _) = self.split_reserved(key, agent_id)?;
@@ -215,7 +216,8 @@ impl Pool {
         self.lots.set_left(lot, rest);
     }
 
-    /// Removes the offered part of a reservation, unless that has a volume. No data is deleted.
+    /// Unreserves the offered resources of the reservation `key`. Does nothing if they include a
+    /// volume, so no data is ever deleted.
     pub fn unreserve(&mut self, key: &str, agent_id: &AgentId) {
         if let Some((lot, resources, rest)) = self.split_reserved(key, agent_id)
             && resources.volumes().is_empty()

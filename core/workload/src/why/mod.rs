@@ -31,7 +31,7 @@ pub struct Waiting {
 /// Why work is waiting. See [`crate::Pool::explain`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// All reasons in one sentence, even if no offers arrive.
+    /// One sentence that gives all reasons for the wait. It is available even if no offers arrive.
     pub sentence: String,
     /// When the work began to wait.
     pub since: Wall,
@@ -39,7 +39,7 @@ pub struct Explanation {
     pub processed_offers: u64,
     /// The number of offers on which nothing was placed.
     pub unused_offers: u64,
-    /// When a task was last placed.
+    /// When an offer was last used to place a task.
     pub last_used_at: Option<Wall>,
     /// When an offer was last left unused.
     pub last_unused_at: Option<Wall>,
@@ -49,7 +49,7 @@ pub struct Explanation {
     /// For each test, how many offers reached it and how many failed it, counting all offers since
     /// the work started waiting.
     pub launch_attempt: Vec<FunnelRow>,
-    /// The last offers of up to 100 agents.
+    /// For up to 100 agents, the agent's last offer that was left unused.
     pub last_unused_offers: Vec<UnusedOffer>,
 }
 
@@ -60,7 +60,7 @@ pub struct UnusedOffer {
     pub offer: Arc<Offer>,
     /// All reasons why the offer did not fit, in the order in which they are tested.
     pub reasons: Vec<Reason>,
-    /// When it was declined.
+    /// When the scheduler declined the offer.
     pub at: Wall,
 }
 

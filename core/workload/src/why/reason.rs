@@ -45,7 +45,7 @@ impl Reason {
     ];
 }
 
-/// A set of reasons.
+/// A set of reasons why an offer was not used, with one bit for each `Reason`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reasons(u16);
 
@@ -67,15 +67,17 @@ impl Reasons {
 /// One test in the funnel that offers pass through. Only offers that pass it reach the next row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FunnelRow {
-    /// The test. It is serialized under Marathon's name.
+    /// The test, identified by the reason for which an offer fails it. It is serialized under
+    /// Marathon's name for that reason.
     pub reason: Reason,
-    /// How many offers failed it.
+    /// How many offers failed this row's test.
     pub declined: u64,
-    /// How many offers reached it.
+    /// How many offers passed all earlier tests, and so reached this one.
     pub processed: u64,
 }
 
-/// Counts offers by their first reason.
+/// Counts the processed offers, and counts each declined offer under the first reason for which it
+/// did not fit.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
     processed: u64,

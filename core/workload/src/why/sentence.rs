@@ -9,7 +9,7 @@ use tepui_core::placement::{Amounts, Capacity, Dimension};
 use tepui_core::resources::Scalar;
 use tepui_core::words::counted;
 
-/// What the last offers of the agents lack.
+/// A summary of why the most recent offers of the agents did not fit the waiting work.
 pub(crate) struct Findings<'a> {
     needs: &'a Needs,
     is_subscribed: bool,
@@ -69,7 +69,8 @@ impl<'a> Findings<'a> {
         }
     }
 
-    /// `unexamined` is the number of agents that were left out.
+    /// Explains to the user why the work is waiting. `unexamined` is the number of agents whose
+    /// offers were not examined.
     pub(crate) fn sentence(&self, unexamined: usize) -> String {
         if !self.is_subscribed {
             return String::from("No offers come: the scheduler is not connected to a master.");

@@ -49,11 +49,11 @@ pub struct Options {
 #[derive(Clone, Copy, Debug)]
 struct Cost {
     agent: f64,
-    /// The agent's long-lived children: its watchdog and its launcher.
+    /// The CPU time of the agent's long-lived child processes: its watchdog and its launcher.
     resident: f64,
-    /// The containers' processes, including the task's program.
+    /// The CPU time of the container's processes, including the task's program, in ms.
     container: f64,
-    /// The kernel's own threads, including their work for other processes.
+    /// The cost of the kernel's own threads, including the work that they did for other processes.
     kernel: f64,
 }
 

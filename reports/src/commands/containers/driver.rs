@@ -20,7 +20,8 @@ pub(super) struct Driver {
     framework: Framework,
     events: Receiver<Received>,
     offers: Vec<Value>,
-    /// When each state of each task was received.
+    /// When the driver received each status update, keyed by the task and the state that the update
+    /// reported.
     states: BTreeMap<(String, String), Instant>,
     /// The tasks that have reached a terminal state.
     ended: BTreeSet<String>,

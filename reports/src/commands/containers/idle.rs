@@ -23,7 +23,7 @@ pub(super) struct Idle {
     pub(super) agent_kib: f64,
 }
 
-/// Starts containers, measures them, and kills them.
+/// Starts `count` idle containers, measures their memory usage, and kills them.
 pub(super) fn measure(driver: &mut Driver, count: usize, directory: &str) -> Result<Idle, Error> {
     let before = memory_kib(driver.agent());
     let work = Work::program(&["/bin/sleep", "1000000"]);

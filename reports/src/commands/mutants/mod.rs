@@ -77,7 +77,7 @@ struct Searches {
     /// For each search that found the bug, how many seeds it needed. Sorted.
     seeds: Vec<u64>,
     by: Vec<String>,
-    /// For each search that gave up, how many seeds it ran.
+    /// For each search that gave up without finding the bug, how many seeds it ran.
     missed: Vec<u64>,
     /// The first seed that found the bug.
     first: Option<u64>,

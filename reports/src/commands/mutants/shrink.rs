@@ -1,4 +1,4 @@
-//! Shrinks the run that found a bug.
+//! Reduces the simulation run that found a planted bug to a smaller run that still shows the bug.
 
 use crate::commands::{Error, at};
 use std::fs;
@@ -11,7 +11,8 @@ pub(super) struct Programs<'a> {
     pub sound: &'a Path,
 }
 
-/// Writes `shrunk/NAME.yaml` and its page into `scratch`. Returns the scenario's number of lines.
+/// Shrinks a failing scenario, and writes the result as `shrunk/NAME.yaml`, together with its page,
+/// into `scratch`. Returns the number of lines of the shrunk scenario.
 pub(super) fn run(
     scratch: &Path,
     programs: &Programs<'_>,

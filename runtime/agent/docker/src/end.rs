@@ -1,4 +1,4 @@
-//! How a container ended.
+//! Determines the exit status of a Docker container, by polling the engine.
 
 use crate::engine::Engine;
 use crate::error::Error;
@@ -54,7 +54,9 @@ impl End {
         }
     }
 
-    /// The result that the engine reports, unless its exit status may be fabricated.
+    /// Returns how the container exited, as the Docker engine reports it. An exit status in
+    /// `SUBSTITUTES` is checked further, because the engine may have reported it in place of a real
+    /// status that it did not know.
     async fn confirmed(
         engine: &Engine,
         state: &State,

@@ -47,7 +47,7 @@ impl Default for Timeouts {
             request: Duration::from_secs(10),
             start: Duration::from_secs(120),
             pull: Duration::from_secs(300),
-            // As in Mesos.
+            // Mesos uses the same timeout.
             end: Duration::from_secs(60),
             health: Duration::from_secs(10),
         }
@@ -250,7 +250,8 @@ impl Engine {
             async |client| client.remove_container(name, Some(options)).await,
         );
         match removed.await {
-            // The container is gone, or another request is already removing it.
+            // Treat it as a success if the container is already gone, or if another request is
+            // already removing it.
             Err(error) if error.is_missing() || error.is_conflict() => Ok(()),
             removed => removed,
         }

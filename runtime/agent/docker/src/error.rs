@@ -13,7 +13,7 @@ pub enum Error {
     /// The engine is unreachable, or its response is invalid. A later attempt may succeed.
     #[error("cannot {action}: {reason}")]
     Unavailable {
-        /// What was tried.
+        /// The action that was attempted when the engine was unavailable.
         action: &'static str,
         /// What failed, and what to do about it.
         reason: String,
@@ -21,15 +21,15 @@ pub enum Error {
     /// The engine did not answer in time. It may still carry out the request.
     #[error("cannot {action}: Docker Engine did not answer within {limit:?}")]
     Timeout {
-        /// What was tried.
+        /// The request that the agent made to Docker Engine, in words for the error message.
         action: &'static str,
         /// How long the agent waited.
         limit: Duration,
     },
-    /// The engine refused.
+    /// Docker Engine responded to the request with an error.
     #[error("cannot {action}: {reason}")]
     Refused {
-        /// What was tried.
+        /// The action that Docker Engine refused.
         action: &'static str,
         /// The HTTP status, or 500 if the error arrived in the middle of a stream.
         status: u16,
@@ -39,7 +39,7 @@ pub enum Error {
     /// An operation on the agent's host failed.
     #[error("cannot {action}: {reason}")]
     Host {
-        /// What was tried.
+        /// The operation that failed, phrased to follow "cannot" in the error message.
         action: &'static str,
         /// The path, and the operating system's error.
         reason: String,
@@ -47,7 +47,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Converts an error of the client.
+    /// Converts an error that the Docker Engine client returned during `action`.
     pub(crate) fn new(action: &'static str, error: &ClientError) -> Error {
         match error {
             // The engine was replaced by one that does not support the negotiated API version.
@@ -98,7 +98,8 @@ pub(crate) fn describe(error: &ClientError) -> String {
     if let ClientError::SocketNotFoundError(path) = error {
         return format!("there is no socket {path}: install and start Docker Engine");
     }
-    // The outer errors only name the step that failed.
+    // Find the innermost error, which has the real cause. The errors that wrap it only name the
+    // step that failed.
     let mut inner: &dyn std::error::Error = error;
     while let Some(source) = inner.source() {
         inner = source;

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 const ACTION: &str = "run a program in a container";
 
-/// How much output is kept.
+/// The maximum number of bytes that are collected from the output of a program run in a container.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
 /// How many times, and at what interval, to poll the status of a program whose output has closed.
@@ -109,13 +109,14 @@ impl Running {
             if state.exit_code.is_some() {
                 return;
             }
-            // The engine may still be starting the program.
+            // Wait before the next attempt, because the engine may still be starting the program.
             sleep(PAUSE).await;
         }
     }
 }
 
-/// Starts a program that was created, and waits for it to exit.
+/// Starts the exec instance `id`, which was already created in Docker Engine, and collects its
+/// output until its program exits.
 async fn finish(engine: &Engine, id: &str) -> Result<Executed, Error> {
     let started = engine.call(ACTION, async |client| {
         client.start_exec(id, None::<StartExecOptions>).await

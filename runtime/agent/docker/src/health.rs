@@ -1,4 +1,4 @@
-//! Whether the engine responds.
+//! Monitors whether the Docker engine responds.
 
 use crate::container::LABEL_AGENT;
 use crate::engine::Engine;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-/// `Err` with the reason if the engine does not respond.
+/// Whether the Docker engine responds: `Ok` if it does, otherwise `Err` with the reason.
 pub type Health = Result<(), String>;
 
 /// Checks the engine periodically, and immediately after a failed request, until `upgrade` returns

@@ -1,4 +1,4 @@
-//! The engine's version and missing features.
+//! Determines Docker Engine's version, and which features it lacks.
 
 use crate::engine::Engine;
 use crate::error::Error;
@@ -22,10 +22,10 @@ pub struct Info {
 }
 
 impl Engine {
-    /// Asks the engine what it can do.
+    /// Queries Docker Engine for its version and its features.
     ///
     /// # Errors
-    /// When the engine cannot run tasks, with the reason.
+    /// When the engine cannot run tasks. The error gives the reason.
     pub async fn info(&self) -> Result<Info, Error> {
         let action = "use Docker Engine";
         let (version, info) = self

@@ -39,7 +39,8 @@ pub fn is_process_1<'a>(
             let program = last.split_whitespace().next();
             program.is_some_and(|program| INIT_SYSTEMS.contains(&program))
         }
-        // The entrypoint of an image with s6-overlay may be a script that ends with `exec /init`.
+        // Treat any program in an image with s6-overlay as an init system, because its entrypoint
+        // may be a script that ends with `exec /init`.
         [program, ..] => INIT_SYSTEMS.contains(program) || has_s6,
         [] => false,
     })

@@ -58,7 +58,8 @@ impl Logins {
     /// If the format is invalid, or a login cannot be decoded.
     pub fn parse(text: &[u8]) -> Result<Logins, LoginError> {
         let of_agent = Credentials::parse_trusted(text)?;
-        // `Credentials` would accept a malformed `.dockercfg` as a config.json without logins.
+        // Reject an entry whose `auth` is not a string. `Credentials` does not detect this: it
+        // reads such a malformed `.dockercfg` as a config.json without logins.
         let value: serde_json::Value = serde_json::from_slice(text).unwrap_or_default();
         let mut entries = value.as_object().into_iter().flat_map(|all| all.values());
         if entries.any(|entry| entry.get("auth").is_some_and(|auth| !auth.is_string())) {
@@ -70,7 +71,8 @@ impl Logins {
         })
     }
 
-    /// Returns these logins plus a task's, which are tried first.
+    /// Returns a copy of these registry logins with a task's credentials added. A pull tries the
+    /// task's credentials first.
     #[must_use]
     pub fn with_task(&self, of_task: Option<Credentials>) -> Logins {
         Logins {

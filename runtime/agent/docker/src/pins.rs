@@ -31,7 +31,8 @@ use std::thread;
 /// file.
 const ENDING: &str = "pins";
 
-/// The pins of a container that is being started.
+/// The directory with the pins of a container that is being started. A pin is a private bind mount
+/// of a volume, whose path no task can tamper with.
 #[derive(Clone, Debug)]
 pub(crate) struct Pins {
     directory: PathBuf,

@@ -1,4 +1,4 @@
-//! A container that was started.
+//! Controls a Docker container after it was started, and waits for it to exit.
 
 use crate::end::End;
 use crate::engine::Engine;
@@ -166,7 +166,8 @@ impl Running {
     /// for the engine.
     pub async fn stopped_without_engine(&self) {
         let mut is_bypassed = self.state.is_bypassed.subscribe();
-        // The sender lives as long as this value.
+        // Ignore the result: waiting fails only if the channel's sender is dropped, and `self`
+        // keeps the sender alive.
         let _ = is_bypassed.wait_for(|is_bypassed| *is_bypassed).await;
         self.state.ended(&self.engine).await;
     }
@@ -231,7 +232,7 @@ impl Running {
             client.kill_container(&self.state.name, Some(options)).await
         });
         match (signalled.await, process) {
-            // The container has already exited.
+            // These errors mean that the container has already exited, so treat them as success.
             (Err(error), _) if error.is_missing() || error.is_conflict() => Ok(()),
             (Err(Error::Timeout { .. } | Error::Unavailable { .. }), Some(process)) => {
                 self.state.is_bypassed.send_replace(true);

@@ -78,7 +78,8 @@ impl Engine {
         let engine = UnixStream::connect(self.socket()).await.ok();
         let pid = engine.and_then(|engine| engine.peer_cred().ok()?.pid());
         blocking(move || {
-            // The pid is 0 if the engine runs in another PID namespace.
+            // Ignore a pid of 0, which the kernel reports if the engine runs in another PID
+            // namespace.
             let paths = pins.make(sources.values(), pid.filter(|pid| *pid > 0))?;
             let host = body.host_config.get_or_insert_default();
             let mounts = host.mounts.get_or_insert_default();
@@ -99,7 +100,8 @@ impl Engine {
         let labels = body.labels.get_or_insert_default();
         labels.insert(LABEL_AGENT.to_owned(), self.owner().to_owned());
         let created = match self.create(&name, body.clone()).await {
-            // The container was left by an agent that died while starting it.
+            // A container with this name and this agent's label already exists. It was left by an
+            // agent process that died while starting it.
             Err(error) if error.is_conflict() && self.is_own(&name).await => {
                 let state = self.inspect(&name).await?.state.unwrap_or_default();
                 // The container's program has already started, and must not run twice.
@@ -133,7 +135,8 @@ impl Engine {
                 // Keep the record: it shows the next agent that the program may have run.
                 return started;
             }
-            // The record exists if the output was opened.
+            // Delete the record of this start. Ignore errors, because the record exists only if the
+            // start got as far as opening the container's output.
             let _ = blocking(move || Ok(fs::remove_file(record))).await;
         }
         started
@@ -179,7 +182,7 @@ impl Engine {
         self.observe(name, output, Some(pieces)).await
     }
 
-    /// Requests the state of a started container, and from then on tracks its output and its exit.
+    /// Inspects a container that has been started, and from then on tracks its output and its exit.
     async fn observe(
         &self,
         name: &str,

@@ -29,7 +29,8 @@ impl Running {
             answers.next().await.transpose()
         });
         let measured = measured.await?.unwrap_or_default();
-        // The engine responds with zeros for a container that has exited.
+        // Return an error if the container has exited. The engine reports only zeros for such a
+        // container.
         if measured
             .cpu_stats
             .as_ref()

@@ -29,7 +29,8 @@ pub struct Streams {
     pub stderr: DuplexStream,
 }
 
-/// Starts a program that was created, and connects to it.
+/// Starts the exec instance `id`, which was already created in Docker Engine, and connects to its
+/// program's input and output.
 pub(crate) async fn start(
     engine: &Engine,
     action: &'static str,
@@ -73,7 +74,7 @@ pub(crate) async fn start(
 }
 
 enum Failure {
-    /// The engine's status and message.
+    /// Docker Engine refused the request, with this HTTP status and message.
     Refused(u16, String),
     Broken(io::Error),
 }

@@ -33,7 +33,7 @@ const DETACH_KEYS: &str = "ctrl-^,ctrl-^,ctrl-^,ctrl-^,ctrl-^,ctrl-^,ctrl-^,ctrl
 pub struct TerminalSize {
     /// Characters in a line.
     pub columns: u16,
-    /// Lines.
+    /// The height of the terminal, in lines.
     pub rows: u16,
 }
 
@@ -71,7 +71,8 @@ impl Running {
         let visit = Visit {
             engine: self.engine.clone(),
             id,
-            // If the process was not found, the PID may refer to an unrelated one.
+            // Store the PID only if its process was found in the container. Otherwise the PID may
+            // refer to an unrelated process.
             pid: match pid {
                 Some(pid) if process.is_some() => pid.try_into().ok(),
                 _ => None,
@@ -86,7 +87,8 @@ impl Running {
     }
 }
 
-/// Waits until a program runs. Returns its pid, or `None` if it has ended.
+/// Polls Docker Engine until the program `id` has started, and returns its pid. Returns `None` if
+/// the program has already exited.
 async fn started(engine: &Engine, id: &str) -> Result<Option<i64>, Error> {
     for _ in 0..INSPECTIONS_MAX {
         let state = inspect(engine, id).await?;
@@ -141,7 +143,8 @@ impl Visit {
                         return i32::try_from(status).ok();
                     }
                 }
-                // The engine forgets the programs of a container that has exited.
+                // Docker Engine no longer knows the program, which happens once its container has
+                // exited. The exit code is then unknown.
                 Err(error) if error.is_missing() => return None,
                 _ => {}
             }

@@ -160,12 +160,14 @@ pub(crate) fn is_timely(engine: &Engine, finished: i64, seen: Option<i64>) -> bo
 /// container that exited on a busy host while the agent was down, this is the only evidence that
 /// its exit status is real.
 pub(crate) async fn is_older(engine: &Engine, started: i64) -> bool {
-    // An agent that has just started may not be connected yet.
+    // Wait briefly for the connection to the engine, because an agent that has just started may not
+    // have it yet.
     let mut present = engine.idle_connection();
     let is_connected = async { present.wait_for(Option::is_some).await.is_ok() };
     let _ = timeout(3 * RECONNECT_PAUSE, is_connected).await;
     let idle = present.borrow().clone();
-    // The margin covers the rounding of the kernel's times.
+    // Compare with a margin of `RESTART_MILLIS_MIN`, because the kernel rounds the times that it
+    // reports.
     let is_before = |began| began + RESTART_MILLIS_MIN < started;
     idle.is_some_and(|idle| idle.engine_began.is_some_and(is_before) && idle.is_open())
 }

@@ -1,4 +1,5 @@
-//! Where the engine keeps what a container writes outside of its sandbox and its volumes.
+//! Finds the host directories in which Docker Engine stores the files that a container writes
+//! outside of its sandbox and its volumes.
 
 use bollard::models::ContainerInspectResponse;
 use std::fs;

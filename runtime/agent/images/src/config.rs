@@ -10,12 +10,12 @@ pub struct Config {
     pub entrypoint: Vec<String>,
     /// The arguments for `entrypoint`, or the program and its arguments.
     pub cmd: Vec<String>,
-    /// `NAME=value`, without duplicate names.
+    /// The environment variables, each as `NAME=value`. No name appears twice.
     pub env: Vec<String>,
-    /// The directory to start in.
+    /// The working directory in which the image's program starts.
     pub working_dir: Option<String>,
-    /// `name`, `uid`, `name:group` or `uid:gid`. Names refer to the image's `/etc/passwd` and
-    /// `/etc/group`.
+    /// The user that runs the image's program, as `name`, `uid`, `name:group` or `uid:gid`. Names
+    /// refer to the image's `/etc/passwd` and `/etc/group`.
     pub user: Option<String>,
     /// The name or number of the signal that stops the program. See [`Config::stop_signal`].
     pub stop_signal: Option<String>,
@@ -77,7 +77,8 @@ pub fn command(
         (false, Some(value)) => Ok(Command {
             program: value.to_owned(),
             arguments: match arguments {
-                // Many programs fail without an argv[0].
+                // If no arguments are given, pass the program's name as argv[0], because many
+                // programs fail without one.
                 [] => vec![value.to_owned()],
                 _ => arguments.to_vec(),
             },

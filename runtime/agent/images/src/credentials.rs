@@ -16,7 +16,7 @@ const FILE_LENGTH_MAX: usize = 1 << 20;
 /// Credentials for one registry.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Login {
-    /// For Basic authentication.
+    /// A user name and password for HTTP Basic authentication.
     #[allow(missing_docs)]
     Password { user: String, password: String },
     /// A refresh token, exchanged for short-lived access tokens.
@@ -41,7 +41,7 @@ pub struct Credentials {
     logins: BTreeMap<String, Entry>,
     /// The credential helper for each registry.
     helpers: BTreeMap<String, String>,
-    /// The credential helper for all other registries.
+    /// The credential helper for registries that have no entry in `helpers`.
     default_helper: Option<String>,
 }
 
@@ -72,10 +72,11 @@ impl Credentials {
         Credentials::parse_with(text, false)
     }
 
-    /// Reads the agent's own file. Its credential helpers are used.
+    /// Reads the registry logins from the agent's own Docker `config.json`. The file is trusted, so
+    /// the credential helpers that it names are used.
     ///
     /// # Errors
-    /// If it cannot be read, and as for [`Credentials::parse`].
+    /// If the file cannot be read, or for the same reasons as [`Credentials::parse`].
     pub fn read(path: &Path) -> Result<Credentials, Error> {
         let text = std::fs::read(path)
             .map_err(|error| Error::Credentials(format!("{}: {error}", path.display())))?;
@@ -106,7 +107,8 @@ impl Credentials {
             // Discard serde's error, because it quotes the value, which may be a password.
             serde_json::from_value(value).map_err(|_| invalid(&"an entry has the wrong type"))?
         } else {
-            // A config.json without logins may have other settings at the top level.
+            // Try to read the top-level object as a map of logins. If that fails, use no logins,
+            // because a `config.json` without logins may have other settings there.
             DockerConfig {
                 auths: serde_json::from_value(value).unwrap_or_default(),
                 ..DockerConfig::default()
@@ -150,7 +152,8 @@ impl Credentials {
     /// # Errors
     /// If a credential helper fails.
     pub async fn login(&self, reference: &Reference) -> Result<Option<Login>, Error> {
-        // An empty name exempts a registry from the default helper.
+        // Use the registry's own credential helper if it has one. An empty helper name means that
+        // no helper is used for this registry, not even the default one.
         if let Some(program) = best(&self.helpers, reference) {
             if program.is_empty() {
                 return Ok(self.stored(reference));
@@ -208,7 +211,8 @@ fn best<'a, T>(entries: &'a BTreeMap<String, T>, reference: &Reference) -> Optio
         .map(|(_, entry)| entry)
 }
 
-/// Converts keys such as `https://index.docker.io/v1/` to the form of image names.
+/// Normalizes a key of Docker's login configuration, such as `https://index.docker.io/v1/`, to the
+/// way image names spell that registry (`docker.io`).
 fn registry_of(key: &str) -> String {
     let key = key.split_once("://").map_or(key, |(_, rest)| rest);
     let key = key.trim_end_matches('/');

@@ -28,7 +28,7 @@ impl Digest {
         text
     }
 
-    /// Reads what [`Digest::hex`] writes.
+    /// Parses a digest from the hexadecimal form that [`Digest::hex`] returns.
     pub(crate) fn from_hex(text: &str) -> Option<Digest> {
         let digits = text.as_bytes();
         let valid = |digit: &u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');

@@ -1,4 +1,4 @@
-//! Errors.
+//! The errors that can occur when images are pulled or the image store is changed.
 
 pub(crate) use tepui_http::excerpt;
 
@@ -9,7 +9,7 @@ pub enum Error {
     /// The text is not an image name.
     #[error("invalid image name '{name}': {reason}")]
     Name {
-        /// The text, possibly shortened.
+        /// The invalid image name, possibly shortened.
         name: String,
         /// The rule that the name violates.
         reason: String,
@@ -36,7 +36,7 @@ pub enum Error {
     /// The registry cannot be reached or violates the protocol.
     #[error("registry {registry}: {reason}")]
     Registry {
-        /// Host and port.
+        /// The registry's host and port.
         registry: String,
         /// What failed.
         reason: String,
@@ -49,7 +49,7 @@ pub enum Error {
     Storage {
         /// What was tried.
         action: String,
-        /// The operating system's error, or what to do.
+        /// The operating system's error message, or advice on how the operator can fix the problem.
         reason: String,
     },
 }

@@ -22,7 +22,7 @@ pub struct Image {
     /// image's own ids. overlayfs takes the mode and owner of `/` from the upper directory, so copy
     /// them there from the last layer.
     pub layers: Vec<PathBuf>,
-    /// What to run in the image.
+    /// The image's configuration, which specifies what a container of this image runs.
     pub config: Config,
     _hold: Arc<Hold>,
 }

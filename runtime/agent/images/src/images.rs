@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 /// running tasks.
 const UNPACKING_MAX: usize = 2;
 
-/// What all pulls of an agent share.
+/// The state that all image pulls of one agent share.
 pub(crate) struct Agent {
     pub(crate) options: Options,
     pub(crate) store: Arc<Store>,
@@ -100,7 +100,7 @@ impl Images {
         self.agent.store.named(&reference.to_string()).is_some()
     }
 
-    /// An image on the disk.
+    /// Returns the image with this digest, or `None` if it is not in the agent's image store.
     pub fn find(&self, digest: &Digest) -> Option<Image> {
         self.agent.store.image(digest)
     }

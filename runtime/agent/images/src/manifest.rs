@@ -34,7 +34,8 @@ struct Platform {
     variant: String,
 }
 
-/// A manifest or an index.
+/// A parsed manifest from an image registry: either that of a single image, or an index of images
+/// for several platforms.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Manifest {
     /// Images for several platforms.
@@ -135,7 +136,8 @@ pub(crate) fn choose<'a>(
     if let Some((_, manifest)) = fitting.min_by_key(|(rank, _)| *rank) {
         return Ok(manifest);
     }
-    // The platform is checked later, with the image's configuration.
+    // Accept a single manifest that names no platform. Its platform is checked later, from the
+    // image's configuration.
     if let [only] = manifests
         && only.platform.is_none()
     {

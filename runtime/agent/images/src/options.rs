@@ -1,4 +1,4 @@
-//! Settings and limits.
+//! The settings and limits of an agent's image store.
 
 use crate::credentials::Credentials;
 use std::path::PathBuf;
@@ -57,7 +57,7 @@ pub struct Limits {
     pub download_bytes: u64,
     /// Unpacked bytes of one layer.
     pub layer_bytes: u64,
-    /// Files, directories and links of one layer.
+    /// The maximum number of files, directories and links in one layer.
     pub layer_entries: u64,
 }
 

@@ -8,7 +8,7 @@ use std::str::FromStr;
 const NAME_LENGTH_MAX: usize = 255;
 const TAG_LENGTH_MAX: usize = 128;
 const TEXT_LENGTH_MAX: usize = 1024;
-/// The default host.
+/// The registry host for an image name that does not specify one.
 const DOCKER_HUB: &str = "docker.io";
 
 /// The full name of an image: registry, repository, and a tag or a digest.

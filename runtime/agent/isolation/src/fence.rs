@@ -1,4 +1,4 @@
-//! Limits where a thread may write, with Landlock. This holds for root too.
+//! Uses Landlock to limit where a thread may write. The limit also applies to root.
 
 use nix::libc::{self, c_long};
 use rustix::thread::set_no_new_privs;

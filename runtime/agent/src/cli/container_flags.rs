@@ -215,7 +215,8 @@ impl ContainerFlags {
         Ok((roots, isolation.abilities(images)))
     }
 
-    /// Docker Engine, if the agent may use it.
+    /// Creates the client for Docker Engine. Returns `None` if `--containerizers` does not include
+    /// Docker.
     pub(super) fn docker(&self, work_dir: &WorkDir) -> Result<Option<Arc<Docker>>, String> {
         if !self.containerizers.contains(&Containerizer::Docker) {
             return Ok(None);

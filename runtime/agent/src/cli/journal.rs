@@ -31,7 +31,8 @@ pub(super) fn open_journal(
     }
     let checkpoint = checkpoint(&writes, resources).map_err(Failure::run)?;
     version_1::keep_copy(&directory, &found).map_err(failed)?;
-    // The snapshot comes last: until it is durable, the next start repeats these steps.
+    // Stop the old tasks before writing the snapshot. If the agent crashes before the snapshot is
+    // durable, its next start repeats these steps.
     end_tasks(work_dir, &checkpoint).map_err(|error| {
         Failure::run(format!(
             "cannot stop the tasks started by a release before 0.2.0: {error}; start the agent \

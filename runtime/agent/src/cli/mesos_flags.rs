@@ -7,12 +7,12 @@ use Rule::{Ignored, Only, Refused, Switch};
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 
-/// How the agent treats one of these flags.
+/// How the agent treats a Mesos flag that has no effect in Tepui: which values it accepts, if any.
 #[derive(Clone, Copy, Debug)]
 enum Rule {
     /// Any value is accepted.
     Ignored,
-    /// True and false are accepted.
+    /// A boolean flag for which both true and false are accepted.
     Switch,
     /// A boolean flag for which only this value is accepted.
     Only(bool),

@@ -210,7 +210,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 struct Privacy {
     /// The paths that are hidden from containers.
     hidden: Vec<PathBuf>,
-    /// Signs the tokens of executors.
+    /// The key with which the agent signs the tokens of its executors.
     executor_key: ExecutorKey,
 }
 
@@ -342,7 +342,7 @@ impl Flags {
         })
     }
 
-    /// The API for executors.
+    /// Builds the state of the agent's HTTP API for executors.
     fn executors(&self, node: &Handle<AgentNode>, history: &SharedHistory) -> ExecutorApi {
         ExecutorApi {
             node: node.clone(),
@@ -376,7 +376,8 @@ impl Flags {
         }
     }
 
-    /// The HTTP endpoints, except those for executors.
+    /// Builds the state that the agent's HTTP endpoints share, except for the endpoints that
+    /// executors use.
     fn pages(
         &self,
         containers: &Containers,

@@ -87,7 +87,8 @@ impl RecoveryFlags {
             return writes;
         }
         let previous = Checkpoint::replay(&writes);
-        // A clone that has the original's ID would replace that agent, and apps would start on it.
+        // Clear the duplicate mark only if the clone has no agent ID. A clone that still has the
+        // original's ID would replace that agent, and apps would start on the clone.
         if previous.agent_id.is_none() {
             writes.push(Write::OfCluster {
                 cluster: previous.cluster,

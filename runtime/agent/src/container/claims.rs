@@ -13,15 +13,15 @@ use tepui_mesos::v1;
 pub enum Ability {
     /// A private mount namespace, required for volumes and file secrets.
     Volumes,
-    /// A root file system from an image.
+    /// The agent can give a container a root file system from an image.
     Images,
-    /// A custom set of capabilities.
+    /// The agent can give a container a custom set of Linux capabilities.
     Capabilities,
-    /// Private shared memory.
+    /// A container can have its own shared memory, separate from the host's.
     SharedMemory,
-    /// A custom hostname.
+    /// Giving a container its own hostname.
     HostNames,
-    /// Filters for system calls.
+    /// The agent can restrict a container's system calls with a seccomp filter.
     Seccomp,
     /// Weaker isolation than the default, which requires that the operator trusts frameworks.
     Trust,
@@ -158,9 +158,9 @@ const ISOLATORS: [Isolator; 13] = [
     },
 ];
 
-/// Fields that Mesos ignores too.
+/// Fields of a container's description that this agent accepts but ignores, as Mesos does.
 const IGNORED: [&str; 3] = [
-    // Only used with `type: DOCKER`.
+    // `container.docker` applies only to containers with `type: DOCKER`.
     "container.docker",
     // CNI plugins choose the addresses, and no plugin supports groups.
     "container.network_infos.ip_addresses",
@@ -197,7 +197,8 @@ const MISSING: [(&str, &str); 7] = [
 const NO_SECRET: &str =
     "the cluster has no such secret, and this agent has no such file in --secrets_dir";
 
-/// How a field is treated.
+/// How the agent treats a field in a task's description: an isolator implements it, it is ignored,
+/// or it is unsupported.
 enum Treatment {
     Served(fn(&Missing, Read<'_>) -> Option<String>),
     Ignored,
@@ -261,7 +262,7 @@ fn check_value(missing: &Missing, path: &str, value: Read<'_>) -> Result<(), Str
     why.map_or(Ok(()), |why| Err(format!("{path}: {why}")))
 }
 
-/// The name and the key in a reference to a secret, as a path.
+/// Joins the name and the key of a secret reference with `/`.
 fn secret_name(reference: &dyn Reflect) -> String {
     let mut parts = Vec::new();
     let fields = reference.fields().iter();

@@ -12,7 +12,8 @@ use tepui_isolation::cgroup::Group;
 use tepui_isolation::spec::{ContainerSpec, Namespaces, User};
 use tepui_mesos::{json, v1};
 
-/// What the programs of a container have in common. It is stored with the container.
+/// The settings that apply to every program that runs in a container. They are stored with the
+/// container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Common {
     /// Whether the container has its own root file system.
@@ -20,16 +21,17 @@ pub struct Common {
     /// Whether the container runs in Docker Engine.
     #[serde(default)]
     pub is_docker: bool,
-    /// The user of programs that do not name one.
+    /// The user that a program in this container runs as, unless the program specifies its own.
     pub user: User,
     /// The base environment, which a program's own variables override. May contain secrets.
     #[serde(with = "super::secrets::encrypted")]
     pub environment: Vec<(String, String)>,
-    /// The directory in which programs start.
+    /// The working directory of the programs that are started in the container.
     pub working_dir: Option<PathBuf>,
     /// The privileges and limits from the container's `ContainerInfo`, as JSON.
     pub restrictions: Option<String>,
-    /// The container's network namespace. `None` for the host's.
+    /// The path of the container's network namespace. `None` if the container uses the host's
+    /// network.
     pub network: Option<PathBuf>,
     /// Whether the first program has a terminal.
     pub has_terminal: bool,

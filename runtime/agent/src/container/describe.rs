@@ -33,7 +33,8 @@ const OF_NETWORK: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"
 /// The longest host name in Linux. The id of a container may be longer.
 const HOSTNAME_BYTES_MAX: usize = 64;
 
-/// How much of the host's `/etc/hosts` is copied for a container without an image.
+/// The maximum number of bytes of the host's `/etc/hosts` that are copied for a container without
+/// an image.
 const HOSTS_BYTES_MAX: usize = 32 << 10;
 
 impl Containers {
@@ -328,7 +329,8 @@ impl Containers {
             name_servers::warn_of_none();
         }
         if parts.root.is_none() {
-            // The host's programs may need the host's entries. The container's own come first.
+            // A container without an image runs the host's programs, which may need the entries in
+            // the host's `/etc/hosts`. Append those after the container's own entries.
             files.hosts.push_str(&entries_of_host());
         }
         let files = [files.hosts, files.hostname, files.resolv_conf];
@@ -446,7 +448,7 @@ pub fn size_of(size: Option<&WindowSize>) -> TerminalSize {
     }
 }
 
-/// The program that a command runs, without an image.
+/// Converts a Mesos command to the program to execute, for a container that has no image.
 pub(super) fn program(command: &CommandInfo, environment: Vec<(String, String)>) -> Program {
     let shell = ["sh", "-c", &command.value].map(str::to_owned);
     let (path, arguments) = match command.shell {

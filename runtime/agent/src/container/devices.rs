@@ -1,11 +1,12 @@
-//! The devices that containers may use in addition to the harmless ones.
+//! The operator's list of host devices that containers may use, in addition to the harmless default
+//! devices such as `/dev/null`.
 
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use tepui_isolation::cgroup::{self, Device};
 
-/// The operator's list of devices.
+/// The devices that the operator allows containers to use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedDevices {
     /// The access rule for each device.
@@ -15,7 +16,7 @@ pub struct AllowedDevices {
     pub files: Vec<PathBuf>,
 }
 
-/// Mesos' format of the list.
+/// The list of devices that containers may use, in Mesos' JSON format.
 #[derive(Deserialize)]
 struct Whitelist {
     allowed_devices: Vec<Entry>,

@@ -88,7 +88,7 @@ pub(crate) fn open_around<'a>(
     let failed = |error: Errno| format!("cannot open the parent directory of '{path}': {error}");
     let mut directory = File::open(sandbox).map_err(|error| error.to_string())?;
     for part in parts {
-        // The mode that `fs::create_dir` uses.
+        // Create the directory with mode 0o777, as `fs::create_dir` does.
         let created = mkdirat(&directory, part, Mode::from_raw_mode(0o777));
         directory = open_directory(&directory, part)
             .map(File::from)

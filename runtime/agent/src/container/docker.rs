@@ -77,7 +77,7 @@ pub struct Docker {
     search: Notify,
 }
 
-/// Whether a description is for Docker Engine.
+/// Whether `info` requests a Docker container, which Docker Engine runs.
 pub(super) fn is_asked(info: Option<&v1::ContainerInfo>) -> bool {
     info.is_some_and(|info| info.r#type == Some(container_info::Type::Docker))
 }
@@ -322,7 +322,8 @@ impl Containers {
             history.set_networks(&launch.container_id, vec![shown]);
         }
         let file = PidFile {
-            // A container that has exited already has no process.
+            // Record 0 as the pid and the start time if the container has already exited, and so
+            // has no process.
             pid: process.as_ref().map_or(0, |process| process.pid),
             start_ticks: process.as_ref().map_or(0, |process| process.start_ticks),
             boot_id: proc_fs::boot_id().map_err(|error| error.to_string())?,
@@ -469,7 +470,7 @@ fn resources(containers: &Containers, share: &Share) -> tepui_docker::Resources 
     }
 }
 
-/// Whether a later attempt may succeed.
+/// Whether this error of Docker Engine is temporary, so that a later attempt may succeed.
 fn is_temporary(error: &Error) -> bool {
     match error {
         Error::Unavailable { .. } | Error::Timeout { .. } => true,
@@ -504,7 +505,7 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
         let limit = over
             .out_of_memory
             .then(|| Termination::new(Reason::ContainerLimitationMemory, over.message));
-        // The executor may have exited.
+        // Ignore a failed send, because the executor that waits for the result may have exited.
         let _ = end.send(Some(Ended {
             status: over.status,
             limit,

@@ -119,7 +119,7 @@ pub(super) fn remove(group: &Group) {
 /// Like [`remove`], but first kills any remaining processes. A nested container whose launch was
 /// cancelled may still be exiting in the background.
 pub(super) async fn remove_for_certain(group: Group) {
-    /// How long these processes may take to exit.
+    /// How long the processes that remain in the cgroup may take to exit after they are killed.
     const TIMEOUT: Duration = Duration::from_secs(30);
     if group.remove().is_ok() {
         return;
@@ -175,7 +175,8 @@ async fn out_of_memory(groups: &[&Group]) {
             () = event(own) => {}
             () = event(outer) => {}
         }
-        // The kernel reports that memory ran out shortly before it kills a process.
+        // Poll for the kill for a short time, because the kernel reports that memory ran out
+        // shortly before it kills a process.
         for _ in 0..KILL_LOOKS {
             if is_killed() {
                 return;

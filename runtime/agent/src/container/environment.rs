@@ -1,4 +1,4 @@
-//! The environment of executors and tasks, as in Mesos.
+//! Builds the environment variables of executors and tasks, as Mesos sets them.
 
 use super::settings::Settings;
 use super::token::Claims;

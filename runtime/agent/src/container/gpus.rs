@@ -97,7 +97,7 @@ impl Gpus {
         self.allocated.lock().get(id).map_or(0, BTreeSet::len)
     }
 
-    /// Whether a container has fewer GPUs than `count`, although this host has some.
+    /// Whether the container `id` has fewer than `count` GPUs. Always false on a host without GPUs.
     pub(super) fn lacks(&self, id: &str, count: usize) -> bool {
         !self.numbers.is_empty() && self.count(id) < count
     }

@@ -43,12 +43,13 @@ impl FromStr for HostPath {
 pub(super) struct Allowed {
     /// An allowed parent directory that no task can replace. Symlinks in this path are followed.
     pub(super) within: PathBuf,
-    /// The rest of the path, in which links must be refused.
+    /// The part of the path below `within`. Symlinks in this part must be refused.
     pub(super) path: PathBuf,
 }
 
 impl Allowed {
-    /// The full path, with the operator's symlinks resolved.
+    /// The full host path, in which the symlinks in the directory that the operator allowed are
+    /// resolved.
     pub(super) fn real(&self) -> PathBuf {
         let within = self
             .within

@@ -72,7 +72,7 @@ impl fmt::Display for Isolator {
     }
 }
 
-/// A name that `--no_isolation` does not accept.
+/// The error for a value of `--no_isolation` that is not the name of an isolator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{}' is not one of {}", .0, isolator_names())]
 pub struct UnknownIsolator(String);
@@ -92,7 +92,7 @@ impl FromStr for Isolator {
     }
 }
 
-/// The operator's choices.
+/// The operator's settings for how the agent isolates containers.
 #[derive(Debug, Default)]
 pub struct Options {
     /// The isolators that are disabled.
@@ -128,9 +128,10 @@ pub struct Isolation {
     support: Support,
     groups: Option<Groups>,
     seccomp: Option<Seccomp>,
-    /// The filter for containers with images.
+    /// The seccomp filter for containers that have an image.
     image_seccomp: Option<Seccomp>,
-    /// A shorter equivalent of `seccomp` for programs without capabilities.
+    /// A shorter filter that has the same effect as `seccomp` on programs without Linux
+    /// capabilities.
     plain_seccomp: Option<Seccomp>,
     options: Options,
     /// The isolators that are disabled or unsupported, each with the reason.
@@ -282,7 +283,7 @@ impl Isolation {
                  the agent with --task_users=root",
             ));
         }
-        // Ids are compared, because an account can have several names.
+        // Compare user ids instead of names, because one account can have several names.
         let is_same = |name: &&String| User::named(Some(name)).is_ok_and(|it| it.id() == user.id());
         match self.options.denied_users.iter().find(is_same) {
             Some(name) if geteuid().is_root() => Err(format!(
@@ -365,16 +366,17 @@ impl Isolation {
         limits
     }
 
-    /// The `oom_score_adj` for a container with this share. `None` keeps the default.
+    /// The `oom_score_adj` for a container with the resources in `share`. `None` means that the
+    /// container keeps the default score.
     pub(super) fn oom_score_adj(&self, share: &Share) -> Option<i16> {
         let host = rustix::system::sysinfo();
         let limits = self.has(Isolator::Memory).then(|| self.limits(share))?;
         limits.oom_score_adj(host.totalram * u64::from(host.mem_unit))
     }
 
-    /// Creates a container's cgroup, inside its parent's cgroup if it is nested. Without `share`,
-    /// the container shares its parent's limits, or has none. Returns `None` if the host has no
-    /// cgroups.
+    /// Creates a container's cgroup, inside its parent's cgroup if it is nested. `share` gives the
+    /// container's own resources and limits. If it is `None`, only the parent's limits apply, if
+    /// there is a parent. Returns `None` if the host has no cgroups.
     ///
     /// # Errors
     /// If the cgroup cannot be created.
@@ -413,7 +415,8 @@ impl Isolation {
     }
 }
 
-/// Finds out what the kernel allows this process. Changes nothing.
+/// Detects which isolation features the kernel allows this process to use. Changes nothing on the
+/// host.
 pub(crate) fn probe(images: ImagePlaces) -> Support {
     host_support(images, IDS)
 }

@@ -13,12 +13,13 @@ use tepui_mesos::reflect::Message;
 use tepui_mesos::secrets::Secrets;
 use tepui_mesos::v1::{self, command_info::Uri, executor_info::Type};
 
-/// The program that an executor runs.
+/// The kind of program that runs as an executor: one of the two built-in executors, or a custom
+/// command.
 #[derive(Clone, Debug)]
 pub(super) enum Program {
     /// The built-in executor for one command task.
     Command,
-    /// The built-in executor for task groups.
+    /// The program is the built-in executor for task groups.
     Groups,
     /// A custom executor, which runs this command.
     Custom(CommandInfo),
@@ -55,7 +56,7 @@ pub(super) struct Kind {
     pub(super) command: Option<v1::CommandInfo>,
     /// The command in the core's model, with the secret values in its environment.
     pub(super) run: Option<CommandInfo>,
-    /// The task's own limits.
+    /// The task's own resource limits, by resource name.
     pub(super) limits: BTreeMap<String, v1::value::Scalar>,
     /// The error, if the description could not be fully decoded.
     pub(super) unreadable: Option<String>,
@@ -70,7 +71,8 @@ impl Kind {
         Kind::of_executor(launch, described_executor(launch))
     }
 
-    /// Like [`Kind::of`], with the result of [`described_executor`].
+    /// Like [`Kind::of`], for a caller that has already called [`described_executor`] and passes
+    /// its result as `described`.
     pub(super) fn of_executor(
         launch: &ContainerLaunch,
         described: Result<v1::ExecutorInfo, String>,
@@ -153,7 +155,8 @@ pub(crate) fn described(task: &TaskInfo) -> Result<v1::TaskInfo, String> {
     Ok(message)
 }
 
-/// Like [`described`], for an executor. A command task's executor has no description of its own.
+/// Like [`described`], but returns the full Mesos description of an executor. It is empty for the
+/// executor of a command task, which has no description of its own.
 pub(super) fn described_executor(launch: &ContainerLaunch) -> Result<v1::ExecutorInfo, String> {
     if launch.command.is_none() {
         return Ok(v1::ExecutorInfo::default());

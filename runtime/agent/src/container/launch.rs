@@ -38,14 +38,14 @@ const STARTS_MAX: usize = 4;
 /// The maximum number of containers that fetch files at the same time. Others wait.
 const FETCHES_MAX: usize = 128;
 
-/// A report about a container.
+/// A report of an event in a container's lifecycle, such as its start or its exit.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Report {
     /// The container's first process was started.
     Started {
         /// The container's id.
         container_id: ContainerId,
-        /// The pid of that process.
+        /// The pid of the container's first process.
         pid: u32,
     },
     /// The container ended with all its processes, or could not be started.
@@ -82,7 +82,8 @@ struct Shared {
     reports: mpsc::Sender<Report>,
     start_turns: Semaphore,
     fetch_turns: Semaphore,
-    /// See [`Containers::group_turn`].
+    /// The locks that serialize the creation of executors' shared cgroups and networks. See
+    /// [`Containers::group_turn`].
     group_turns: [Mutex<()>; GROUP_TURNS],
     limits_turn: Mutex<()>,
 }
@@ -114,7 +115,8 @@ impl Containers {
         (containers, received)
     }
 
-    /// Starts the container of a custom executor. The outcome is reported.
+    /// Starts the container of a custom executor in the background. Whether the start succeeded is
+    /// reported to the agent later.
     pub fn launch(&self, launch: Arc<ContainerLaunch>) {
         let sandbox = self.settings().work_dir.sandbox(&launch);
         let stop = Stop::default();
@@ -216,7 +218,8 @@ impl Containers {
         true
     }
 
-    /// Empties volumes that an operation has created or destroyed. Blocks.
+    /// Deletes the contents of the volumes that an operation has created or destroyed. This call
+    /// blocks the thread.
     pub fn wipe(&self, volumes: &Resources) {
         self.settings().volumes.apply(volumes);
         let root = self.settings().work_dir.root();
@@ -309,7 +312,7 @@ impl Containers {
         &self.shared.pressures
     }
 
-    /// Measures the directories of containers.
+    /// The component that measures the disk usage of containers' directories.
     pub(super) fn disk_usage(&self) -> &DiskUsage {
         &self.shared.disk_usage
     }
@@ -339,7 +342,8 @@ impl Containers {
 
     /// Stores the pid of a container's first process, which the agent's API shows. Returns the pid.
     pub(super) fn store_pid(&self, id: &ContainerId, tree: &Tree) -> u32 {
-        // A container that has exited already has no process.
+        // If the container has already exited, it has no first process, so use the pid of the
+        // tree's root.
         let pid = tree
             .first_process()
             .map_or(tree.root, |process| process.pid);
@@ -368,7 +372,8 @@ impl Containers {
         self.over(id, Some(Ended { status, limit }), &message).await;
     }
 
-    /// Removes a container that has no processes any more, and reports its end.
+    /// Cleans up after a container whose processes have all exited, and reports the container's
+    /// exit to the agent.
     pub(super) async fn over(&self, id: &ContainerId, ended: Option<Ended>, message: &str) {
         let group = self.table().group(id);
         let sandbox = self.table().close(id);
@@ -400,7 +405,8 @@ impl Containers {
         .await;
     }
 
-    /// Like [`Containers::dismantle_now`], on another thread.
+    /// Runs [`Containers::dismantle_now`] on a blocking thread, if the container has GPUs, a root
+    /// file system or a network to release.
     pub(super) async fn dismantle(&self, id: &str) {
         let settings = self.settings();
         let has_gpus = settings.isolation.gpus().count(id) > 0;
@@ -416,7 +422,7 @@ impl Containers {
     /// Hands the sandbox of an exited container to the disk thread for later deletion. Its age
     /// counts from now.
     pub(super) fn release(&self, sandbox: PathBuf) {
-        // A container that failed early has no sandbox.
+        // Hand over the sandbox only if it exists. A container that failed early has none.
         if touch(&sandbox) {
             // Sending fails only while the agent stops.
             let _ = self.settings().ended.send(sandbox);
@@ -424,7 +430,7 @@ impl Containers {
     }
 
     pub(super) async fn report(&self, report: Report) {
-        // The receiver is gone only while the agent stops.
+        // Ignore a failed send: the receiver is gone only while the agent is stopping.
         let _ = self.shared.reports.send(report).await;
     }
 }

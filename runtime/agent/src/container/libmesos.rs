@@ -24,7 +24,7 @@ const LEGACY_VARIABLE: &str = "MESOS_NATIVE_LIBRARY";
 pub enum Libmesos {
     /// The library is disabled.
     Off,
-    /// At the absolute path that the operator has named.
+    /// Use the library at this absolute path, which the operator gave with `--libmesos`.
     Named(PathBuf),
     /// Look next to the agent's binary first, and then where the package installs the library.
     /// Contains the binary's path and its owner.
@@ -93,8 +93,8 @@ impl Libmesos {
         (path == INSTALLED && !is_taken).then(|| self.find())?
     }
 
-    /// Adds the library to one of the agent's own containers. The spec's program and root must
-    /// already be set.
+    /// Makes libmesos available in a container that the agent starts itself, without Docker Engine.
+    /// `spec.program` and `spec.root` must already be set.
     pub(super) fn add_to(&self, spec: &mut ContainerSpec, order: &Order<'_>) {
         if spec.root.is_some() {
             let file = self.for_image(order.command, order.container);

@@ -35,7 +35,7 @@ pub(super) struct Place<'a> {
     pub(super) outer_volumes: Option<&'a Resources>,
     /// Whether the container has its own root file system.
     pub(super) has_root: bool,
-    /// The owner of new directories.
+    /// The user who owns the directories that are created for the container's volumes.
     pub(super) user: &'a User,
     /// The host directories that the container may mount.
     pub(super) host_paths: &'a [HostPath],
@@ -224,7 +224,7 @@ impl Place<'_> {
     }
 }
 
-/// Why a secret has no value.
+/// Builds the error message for a secret whose value was not found.
 fn missing(reference: Option<&v1::secret::Reference>) -> String {
     let Some(reference) = reference else {
         return String::from("the secret has no value");

@@ -29,30 +29,30 @@ pub(super) use table::{Entry, NestedTable};
 /// A container's name: the ids of its ancestors, outermost first, and its own id.
 pub type Name = Vec<String>;
 
-/// A container to start.
+/// A request to start a container.
 #[derive(Debug)]
 pub struct LaunchRequest {
     /// The container's name.
     pub name: Name,
     /// The sandbox of the parent container. `None` if the new container is standalone.
     pub around: Option<PathBuf>,
-    /// What to run.
+    /// The command to run in the new container.
     pub command: v1::CommandInfo,
     /// The container's `ContainerInfo`.
     pub container: Option<v1::ContainerInfo>,
-    /// The user, unless the command names one.
+    /// The user that runs the container's command, unless `command` specifies its own user.
     pub user: String,
     /// Whether the container's input and output go through the agent.
     pub session: bool,
     /// The container's resources. `None` if it shares its parent's limits, or has none.
     pub share: Option<Share>,
-    /// Cancels the start.
+    /// A handle through which the container's start can be cancelled.
     pub stop: Stop,
     /// The permissions required to launch the container. Entering it later requires them too.
     pub needs: Arc<Launch>,
 }
 
-/// Why a request failed.
+/// Why a request about a nested container failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NestedError {
     /// There is no such container.
@@ -122,7 +122,7 @@ impl Nested {
         self.table().running()
     }
 
-    /// Starts a container. Blocks.
+    /// Starts a container, and blocks the calling thread while doing so.
     ///
     /// # Errors
     /// When the name is in use, or the container cannot be started.
@@ -234,7 +234,8 @@ impl Nested {
         let Some(outermost) = around.first() else {
             return true;
         };
-        // A container that is not in the table belongs to an executor.
+        // Check whether the parent container runs. If the parent is not in the table of nested
+        // containers, it is an executor's container.
         let runs = self.table().runs(around);
         runs.unwrap_or_else(|| self.containers.is_in_use(outermost))
     }
@@ -323,7 +324,8 @@ impl Nested {
         let entry = self.entry(name);
         let id = match (&entry, name) {
             (Ok(entry), _) => Some(&entry.id),
-            // The name may refer to an executor's container.
+            // No nested container has this name. A name with a single part may be the id of an
+            // executor's container, so try that.
             (Err(_), [own]) => Some(own),
             (Err(_), _) => None,
         };

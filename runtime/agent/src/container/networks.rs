@@ -16,10 +16,10 @@ use tepui_isolation::network::{Attached, Children, Interface, Join, Label, PortM
 use tepui_mesos::v1;
 use tepui_mesos::v1::network_info::{IpAddress, Protocol};
 
-/// How long a plugin for networks may take.
+/// The time limit for one call of a network (CNI) plugin.
 pub const PLUGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts plugins as children of the agent.
+/// Starts CNI network plugins as child processes of the agent.
 #[derive(Debug)]
 pub struct AgentChildren(pub Reaper);
 
@@ -28,7 +28,7 @@ impl Children for AgentChildren {
         let child = self.0.spawn(command)?;
         let (end, exited) = mpsc::channel();
         tokio::spawn(async move {
-            // Sending fails if the caller has stopped waiting for the plugin.
+            // Ignore a failed send, which means that the caller has stopped waiting for the plugin.
             let _ = end.send(child.exited.await.unwrap_or(-1));
         });
         Ok(Running {
@@ -50,7 +50,8 @@ pub(super) fn requested(
 ) -> Result<Vec<Join>, String> {
     let ports = resources.map(|resources| Share::from(resources.clone()).ports());
     let infos = info.into_iter().flat_map(|info| &info.network_infos);
-    // Some frameworks map ports of the host's own network. As in Mesos, that has no effect.
+    // Skip networks without a name. Some frameworks request port mappings on the host's own
+    // network, and as in Mesos, these have no effect.
     let named = infos.filter(|info| info.name.as_ref().is_some_and(|name| !name.is_empty()));
     let joins = named.map(|info| {
         let labels = info.labels.iter().flat_map(|labels| &labels.labels);
@@ -109,7 +110,8 @@ fn shown(attached: &Attached, info: Option<&v1::ContainerInfo>) -> Vec<v1::Netwo
 }
 
 impl Containers {
-    /// Stores the addresses of an executor's container, for the statuses of its tasks.
+    /// Stores the network addresses of an executor's container, so that they can be shown in the
+    /// statuses of the executor's tasks.
     pub(super) fn show_networks(&self, launch: &ContainerLaunch, kind: &Kind, attached: &Attached) {
         let shown = shown(attached, kind.container.as_ref());
         let mut history = self.settings().history.lock();

@@ -40,7 +40,7 @@ pub struct TaskContainer {
     pub tree: Tree,
     /// The container's sandbox.
     pub sandbox: PathBuf,
-    /// Set if it is a container of Docker Engine.
+    /// The handle of the running container if Docker Engine runs it, and otherwise `None`.
     pub docker: Option<Running>,
     /// Receives the container's result once all its processes have exited.
     pub ended: watch::Receiver<Option<Ended>>,
@@ -67,7 +67,7 @@ impl TaskContainer {
         }
     }
 
-    /// Kills all its processes, in the background.
+    /// Kills all processes of the task's container, in the background.
     pub fn kill(&self) {
         tokio::spawn(kill(self.tree.clone()));
     }
@@ -111,7 +111,9 @@ impl Containers {
         in_groups: bool,
     ) {
         if in_groups {
-            // Clients expect a PID. A command task's executor reports the task's PID.
+            // API clients expect every container to have a PID, so record the agent's own PID for a
+            // task group's executor. A command task needs none here, because its executor reports
+            // the task's PID.
             let mut history = self.settings().history.lock();
             history.set_pid(&launch.container_id, std::process::id());
         }
@@ -366,7 +368,8 @@ impl Containers {
     ) -> Result<(Option<Group>, Option<PathBuf>), String> {
         let id = &launch.container_id;
         let settings = self.settings();
-        // Several tasks may start at the same time.
+        // Take this container's lock so that its cgroup is created only once, because several of
+        // its tasks may start at the same time.
         let _only = self.group_turn(id);
         let group = match self.table().group(id) {
             Some(group) => Some(group),
@@ -398,7 +401,7 @@ impl Containers {
         Ok((group, network))
     }
 
-    /// Waits for a command task's container to exit in the background.
+    /// Starts a background task that waits until the container of a command task exits.
     fn follow(
         &self,
         id: &ContainerId,
@@ -416,7 +419,7 @@ impl Containers {
                 .ended(id.as_str(), &own, None, watched, Vec::new)
                 .await;
             containers.dismantle(id.as_str()).await;
-            // The executor may have exited.
+            // Ignore errors: the executor, which receives this result, may have exited.
             let _ = end.send(Some(ended));
         });
         TaskContainer {
@@ -431,7 +434,8 @@ impl Containers {
     /// Cleans up after a built-in executor, and reports its exit. `status` is `None` if the agent
     /// stopped it.
     pub async fn close_own(&self, id: &ContainerId, status: Option<i32>) {
-        // Usually the executor's task has exited, and the cgroup is empty.
+        // Kill any processes that remain in the executor's cgroup. Usually there are none, because
+        // its task has already exited.
         let is_left = |tree: &Tree| tree.is_populated() != Some(false);
         if let Some(tree) = self.tree(id).filter(is_left) {
             kill(tree).await;

@@ -16,8 +16,8 @@ use tepui_core::resources::Resources;
 use tepui_node::access::objects::{Owner, Work};
 use tepui_node::http::amounts::role_of;
 
-/// The maximum size of the extended attribute. File systems such as ext4 store no more than this
-/// per file.
+/// The maximum size of the extended attribute that records a sandbox's owners. File systems such as
+/// ext4 store no more than this per file.
 const ATTRIBUTE_BYTES_MAX: usize = 4_096;
 
 /// The attributes of a task or executor that permission checks need. The default value has no
@@ -32,7 +32,7 @@ pub struct Ownership {
 }
 
 impl Ownership {
-    /// The task's app, job or role.
+    /// Returns the app, job or role that the task belongs to, for permission checks.
     #[must_use]
     pub fn work(&self) -> Work<'_> {
         let owner = Owner {
@@ -43,8 +43,9 @@ impl Ownership {
     }
 }
 
-/// The name of the extended attribute. Only root can change `trusted` attributes. If the agent is
-/// not root, tasks run as its user and can read all sandboxes anyway.
+/// The name of the extended attribute that records a sandbox's owners. A root agent uses a
+/// `trusted` attribute, which only root can change. For other agents a `user` attribute is enough,
+/// because tasks run as the agent's user and can read all sandboxes anyway.
 fn attribute() -> &'static str {
     match geteuid().is_root() {
         true => "trusted.tepui.owners",
@@ -76,7 +77,8 @@ impl Containers {
     pub fn owners(&self, info: Option<&FrameworkInfo>, executor: &ExecutorEntry) -> Vec<Ownership> {
         let of_executor = self.user_name(&executor.info.command, info.map_or("", |own| &own.user));
         let ownership = |id: &str, resources: &Resources, command: Option<&CommandInfo>| {
-            // A custom executor runs all its tasks itself.
+            // Ignore the task's command if the executor is a custom one. Such an executor runs all
+            // its tasks itself, so they have the executor's user.
             let command = if executor.is_custom() { None } else { command };
             let user = command.and_then(|command| command.user.as_deref());
             Ownership {

@@ -15,7 +15,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use tepui_isolation::cgroup::Group;
 
-/// What the agent stores about a container.
+/// The data that the agent stores in a container's pid file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fields {
     /// The container's name in the agent's API: the ids of the parent containers, outermost first,
@@ -33,12 +33,12 @@ pub struct Fields {
     /// The settings for programs that join the container later.
     #[serde(default)]
     pub common: Common,
-    /// The version of the file.
+    /// The version of the pid file's format.
     #[serde(default = "RecordVersion::first")]
     pub version: RecordVersion,
 }
 
-/// What is in the file.
+/// The contents of a container's PID file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PidFile {
     /// The container's supervisor.

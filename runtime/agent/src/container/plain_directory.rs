@@ -10,7 +10,8 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-/// The two subdirectories of a framework's directory that hold executors' directories.
+/// `EXECUTORS` and `PLAIN` name the two subdirectories of a framework's directory that contain its
+/// executors' directories.
 pub const EXECUTORS: &str = "executors";
 pub const PLAIN: &str = "sandboxes";
 
@@ -18,8 +19,8 @@ pub const PLAIN: &str = "sandboxes";
 /// can be found and removed.
 const ID: &str = "id";
 
-/// How many characters of an executor's id are used in its plain name. Each character takes up to
-/// four bytes.
+/// The maximum number of characters of an executor's id that are used in the name of its real
+/// directory. Each character takes up to four bytes.
 const NAME_CHARS_MAX: usize = 56;
 
 fn is_plain(c: char) -> bool {
@@ -45,8 +46,8 @@ pub(super) fn of_executor(framework: &Path, id: &str) -> PathBuf {
     framework.join(PLAIN).join(format!("{start}-{hash:016x}"))
 }
 
-/// For a real directory with a plain name, returns the directory that contains its symlink, and the
-/// symlink's target.
+/// If `directory` is an executor's real directory under `PLAIN`, returns the directory in which the
+/// symlink to it belongs, and the target of that symlink. Otherwise returns `None`.
 fn link_of(directory: &Path) -> Option<(PathBuf, PathBuf)> {
     let around = directory
         .parent()
@@ -55,7 +56,8 @@ fn link_of(directory: &Path) -> Option<(PathBuf, PathBuf)> {
     Some((around.with_file_name(EXECUTORS), target))
 }
 
-/// Creates the link to the real directory of the executor `id`, if it needs one.
+/// Creates a symlink, named after the executor `id`, that points to the executor's real
+/// `directory`. Does nothing if that directory needs no symlink.
 pub(super) fn link(directory: &Path, id: &str) -> io::Result<()> {
     let Some((executors, target)) = link_of(directory) else {
         return Ok(());
@@ -80,13 +82,15 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
     };
     fs::remove_file(directory.join(ID))?;
     let removed = fs::remove_dir(directory);
-    // An administrator may have deleted the link.
+    // Ignore an error here, because an administrator may already have deleted the link.
     let _ = fs::remove_file(executors.join(&id));
     if directory.exists() {
-        // The executor was restarted in the meantime and saw the old link, so restore it.
+        // The directory exists again: the executor was restarted in the meantime, and relied on the
+        // link that was just deleted. So recreate the link.
         link(directory, &id)?;
     }
-    // This fails if the directory still has other executors, which is the usual case.
+    // Remove the parent directory if it is empty. Ignore the error if it still contains other
+    // executors, which is the usual case.
     let _ = fs::remove_dir(executors);
     removed
 }

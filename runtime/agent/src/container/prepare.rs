@@ -22,7 +22,8 @@ use tepui_core::agent::ContainerLaunch;
 use tepui_core::model::TaskInfo;
 use tepui_mesos::v1::command_info::Uri;
 
-/// A container whose first process can be started.
+/// The sandbox and the user of a container that has been prepared, so that its first process can be
+/// started.
 #[derive(Debug)]
 pub(super) struct Prepared {
     pub(super) sandbox: PathBuf,

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tepui_isolation::cgroup::{Group, MemoryPressure};
 
-/// The counters of all running containers, by host-wide container ID.
+/// The memory pressure counters of all running containers, by host-wide container ID.
 #[derive(Debug, Default)]
 pub(super) struct Pressures(Mutex<BTreeMap<String, Counters>>);
 
@@ -12,7 +12,8 @@ pub(super) struct Pressures(Mutex<BTreeMap<String, Counters>>);
 enum Counters {
     /// The agent has not subscribed to the events yet.
     Unwatched(Group),
-    /// `None` if the host does not report the events.
+    /// The agent has tried to subscribe to the container's memory pressure events. The value is
+    /// `None` if the host does not report such events.
     Watched(Option<MemoryPressure>),
 }
 
@@ -26,7 +27,7 @@ impl Pressures {
         }
     }
 
-    /// Counts the events of a container from now on, if the host reports them.
+    /// Starts counting the memory pressure events of a container, if the host reports them.
     pub(super) fn watch(&self, id: &str) {
         if let Some(counters) = self.0.lock().get_mut(id)
             && let Counters::Unwatched(group) = counters

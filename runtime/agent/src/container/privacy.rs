@@ -34,8 +34,8 @@ impl Containers {
                     .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
             }
         }
-        // Tasks can replace the directories in a sandbox, so only the outermost one has a safe
-        // path.
+        // Use the outermost sandbox. Tasks can replace the directories inside a sandbox, so the
+        // path of a nested sandbox cannot be trusted.
         let outermost = settings.work_dir.outermost(order.sandbox);
         let mut visible = self.volume_directories(order);
         visible.insert(outermost.ok_or("its sandbox is not in the work directory")?);

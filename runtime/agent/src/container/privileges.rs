@@ -62,7 +62,8 @@ impl Isolation {
         missing
     }
 
-    /// Restricts a container with an image.
+    /// Applies the restrictions for a container that has an image: limits root's privileges, and
+    /// sets the seccomp filter and the allowed devices.
     pub(super) fn confine_image(&self, spec: &mut ContainerSpec) {
         self.limit_root(spec);
         spec.seccomp = self.image_filter();
@@ -94,7 +95,7 @@ impl Isolation {
         ))
     }
 
-    /// The filter of this name in `--seccomp_config_dir`.
+    /// Loads the seccomp filter from the profile file `name` in `--seccomp_config_dir`.
     pub(super) fn seccomp_profile(
         &self,
         name: &str,

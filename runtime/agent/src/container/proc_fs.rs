@@ -12,7 +12,7 @@ use tokio::io::unix::AsyncFd;
 pub struct Environment(Vec<u8>);
 
 impl Environment {
-    /// Whether it has no variables.
+    /// Whether the process has no environment variables.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -54,8 +54,8 @@ impl Process {
         Process::parse(pid, &stat_line(pid)?)
     }
 
-    /// The command's name may contain spaces and parentheses, so the fields are counted from the
-    /// last parenthesis.
+    /// Parses the content of `/proc/<pid>/stat`. The command's name may contain spaces and
+    /// parentheses, so the fields are counted from the last closing parenthesis.
     fn parse(pid: u32, text: &str) -> Option<Process> {
         let (_, after_name) = text.rsplit_once(')')?;
         let fields: Vec<&str> = after_name.split_ascii_whitespace().collect();

@@ -27,12 +27,12 @@ pub struct Reaper {
     waiting: Arc<Mutex<BTreeMap<u32, Waiting>>>,
 }
 
-/// A running child.
+/// A running child process.
 #[derive(Debug)]
 pub struct Child {
     /// The child's pid.
     pub pid: u32,
-    /// Receives its exit status.
+    /// Receives the child's exit status.
     pub exited: oneshot::Receiver<ExitStatus>,
 }
 

@@ -6,7 +6,8 @@ use tepui_isolation::spec::{Capabilities, ContainerSpec, Namespace, Rlimit};
 use tepui_mesos::v1;
 use tepui_mesos::v1::linux_info::IpcMode;
 
-/// The size of a private `/dev/shm`, unless the description has another.
+/// The size of a container's private `/dev/shm`, unless the container's description specifies a
+/// size.
 const SHM_BYTES: u64 = 64 << 20;
 
 /// The rlimits for scheduling priorities. By raising them, a task could starve all others of CPU.
@@ -144,7 +145,8 @@ pub(super) fn separate(spec: &mut ContainerSpec, info: &v1::ContainerInfo) -> Re
     Ok(())
 }
 
-/// The requested capabilities and their names; `None` for the usual ones.
+/// Returns the Linux capabilities that a container requests, together with their names. `None` if
+/// it requests none, so that the defaults apply.
 fn capabilities(linux: &v1::LinuxInfo) -> Result<Option<(Vec<&str>, Capabilities)>, String> {
     let old = linux.capability_info.as_ref();
     let effective = linux.effective_capabilities.as_ref();

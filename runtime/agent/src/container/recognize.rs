@@ -12,7 +12,8 @@ use tepui_core::ids::ContainerId;
 use tepui_isolation::cgroup::Group;
 use tepui_isolation::network::{ClientSocket, client_socket, within};
 
-/// How many open files of a process are compared with a socket.
+/// The maximum number of a process's open files that are examined to find out whether it owns a
+/// socket.
 const FILES_MAX: usize = 4_096;
 
 impl Containers {

@@ -11,10 +11,10 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// The version that this build writes.
+/// The format version of the container record files that this build writes.
 const VERSION: u16 = 1;
 
-/// The version of a file. The default is the one that this build writes.
+/// The format version of a record file. It defaults to the version that this build writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordVersion(u16);
 
@@ -31,7 +31,8 @@ impl Default for RecordVersion {
     }
 }
 
-/// The bytes of a file; `None` only if it is missing.
+/// Reads the whole file at `path`. Returns `None` if the file does not exist, and an error for any
+/// other failure.
 pub(super) fn bytes(path: &Path) -> Result<Option<Vec<u8>>, String> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),

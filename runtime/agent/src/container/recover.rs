@@ -109,7 +109,9 @@ impl Containers {
         if let Err(error) = self.settings().run_dir.remove_unused_groups() {
             tracing::warn!("cgroups of previous executors may be left: {error}");
         }
-        // Detach only now, because an exited executor's tasks were still using its network.
+        // Detach the exited containers from their networks. This must come after all containers
+        // were cleaned up or adopted, because the tasks of an exited executor were still using its
+        // network until then.
         self.detach_later(|id| over.contains(id) && !self.is_in_use(id));
         adopted
     }

@@ -34,7 +34,9 @@ pub(super) fn fetched_logins(sandbox: &Path, mut output: &File) -> Option<Creden
 }
 
 fn read_logins(sandbox: &Path, name: &str) -> io::Result<Option<Credentials>> {
-    // An archive could contain a pipe, or a symlink to root's credentials on the host.
+    // Open the file without blocking and without following symlinks. An archive that was unpacked
+    // in the sandbox could have put a named pipe here, or a symlink to root's credentials on the
+    // host.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let within = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
     let file = match openat2(File::open(sandbox)?, name, flags, Mode::empty(), within) {
@@ -93,7 +95,7 @@ impl DefaultRegistry {
         Reference::with_default_host(name, self.host.as_deref()).map_err(|error| error.to_string())
     }
 
-    /// The host, if it may be used without TLS.
+    /// The default registry's host, if it may be contacted without TLS.
     #[must_use]
     pub fn plain_host(&self) -> Option<String> {
         if self.is_plain {

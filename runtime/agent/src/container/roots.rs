@@ -18,21 +18,21 @@ use tepui_mesos::v1;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
-/// The directory with what a container writes outside of its mounts.
+/// The name of the directory that stores everything that a container writes outside its mounts.
 const UPPER: &str = "upper";
 
 /// The directory with the files that are mounted in a container's `/etc`.
 const ETC: &str = "etc";
 
-/// The longest time between two lines about the progress of a pull.
+/// The longest time between two progress messages while an image is being pulled.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The agent's images, and the root file systems of its containers.
 #[derive(Clone)]
 pub struct Roots {
-    /// `Err` says why the agent runs no images.
+    /// The agent's container images, or the reason why this agent cannot run images.
     images: Result<Images, String>,
-    /// One directory for each container with an image.
+    /// The parent directory that contains one subdirectory for each container with an image.
     directory: PathBuf,
     /// The trash directory, to which a container's directory is moved after the container has
     /// exited. It is in the same file system.
@@ -251,7 +251,8 @@ impl Roots {
         }
     }
 
-    /// Removes what containers of previous agents have left, except for those that run.
+    /// Removes the root file system directories and image leases that containers left behind before
+    /// the agent restarted. Skips the containers whose ids are in `running`.
     pub fn sweep(&self, running: &BTreeSet<String>) {
         let directories = fs::read_dir(&self.directory)
             .into_iter()
@@ -283,7 +284,7 @@ pub(crate) fn image_name(image: &v1::Image) -> Result<&str, String> {
 }
 
 impl RootFs {
-    /// The spec of this root file system.
+    /// Describes this root file system as an overlay mount, for the container's spec.
     pub(super) fn record(&self) -> Root {
         Root::Overlay {
             layers: self.image.layers.clone(),

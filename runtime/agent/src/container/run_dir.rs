@@ -20,16 +20,16 @@ const ROOT: &str = "/run/tepui";
 /// The path of the symlink to the run directory, relative to the agent's work directory.
 const LINK: &str = "meta/run";
 
-/// The subdirectory with the files of containers.
+/// The subdirectory of the run directory in which the agent stores its files about each container.
 const CONTAINERS: &str = "containers";
 
-/// The file that names the agent's work directory.
+/// The name of the file in the run directory that contains the path of the agent's work directory.
 const OWNER: &str = "work_dir";
 
-/// The file that an agent keeps locked.
+/// The name of the file in the run directory that an agent keeps locked while it runs.
 const LOCK: &str = "lock";
 
-/// The file with the key for secrets.
+/// The name of the file in the run directory that contains the agent's key for secrets.
 const KEY: &str = "key";
 
 /// The file with the GPUs of each container.
@@ -55,7 +55,7 @@ const CLAIM_POLL: Duration = Duration::from_millis(2);
 /// How long to wait for the processes of a half-started container to exit.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The files of the containers in a directory.
+/// The result of reading the PID files of all containers in a directory.
 #[derive(Debug, Default)]
 pub struct ContainerFiles {
     /// The PID files, each with its container's ID.
@@ -65,7 +65,8 @@ pub struct ContainerFiles {
     pub unreadable: Vec<String>,
 }
 
-/// The directory of one agent.
+/// An agent's runtime directory, which holds the files of its running containers, such as their PID
+/// files.
 #[derive(Clone, Debug)]
 pub struct RunDir {
     root: PathBuf,
@@ -90,7 +91,7 @@ impl RunDir {
     /// # Errors
     /// If a directory cannot be created.
     pub fn take(work_dir: &Path, given: Option<&Path>) -> io::Result<(RunDir, File)> {
-        /// How often to retry if a previous agent's watchdog deletes the directory concurrently.
+        /// How many times to try if a previous agent's watchdog deletes the directory concurrently.
         const TRIES: usize = 10;
         let take = || {
             let run_dir = RunDir::create(work_dir, given)?;
@@ -186,7 +187,7 @@ impl RunDir {
         }
     }
 
-    /// The file by which a container is found.
+    /// The path of a container's PID file, through which the agent finds the container's processes.
     #[must_use]
     pub fn pid_file(&self, id: &str) -> PathBuf {
         self.root.join(CONTAINERS).join(id)
@@ -298,9 +299,10 @@ impl RunDir {
                 continue;
             };
             match (name.split_once('.'), PidFile::read(&path)) {
-                // A supervisor was killed while it wrote this file.
+                // A temporary file without a PID file for its container: the supervisor was killed
+                // while writing it. Delete it.
                 (Some((id, _)), _) if !self.pid_file(id).exists() => {
-                    // Another process may have deleted it.
+                    // Ignore a failure, because another process may have deleted the file already.
                     let _ = fs::remove_file(&path);
                 }
                 (Some(_), _) => {}
@@ -325,12 +327,14 @@ impl RunDir {
                 )),
             }
         }
-        // A file that was replaced while the directory was listed may have been listed twice.
+        // Remove duplicates, because a file that was replaced while the directory was being read
+        // may appear twice.
         files.found.sort_by(|(one, _), (other, _)| one.cmp(other));
         files.found.dedup_by(|(one, _), (other, _)| one == other);
         if !files.unreadable.is_empty() {
-            // An unreadable file may belong to a task inside the cgroup of an executor that has
-            // only a placeholder, so keep those cgroups.
+            // Skip the cleanup of executors that have only a placeholder file. An unreadable file
+            // may belong to a task that runs inside such an executor's cgroup, so those cgroups
+            // must stay.
             return Ok(files);
         }
         let around: BTreeSet<&String> = files
@@ -347,7 +351,7 @@ impl RunDir {
         Ok(files)
     }
 
-    /// Deletes the files of a container.
+    /// Deletes a container's files from the run directory.
     pub fn forget(&self, id: &str) {
         // The status file is missing if the container never started or was killed. A partially
         // written one may exist instead.

@@ -34,7 +34,7 @@ pub struct WorkDir {
 }
 
 impl WorkDir {
-    /// Creates the directories that are missing.
+    /// Opens the agent's work directory at `root`, creating any missing directories.
     ///
     /// # Errors
     /// When a directory cannot be created.
@@ -54,7 +54,7 @@ impl WorkDir {
             fs::create_dir_all(&directory)?;
             fs::set_permissions(directory, Permissions::from_mode(0o700))
         };
-        // The journal and other files of the agent.
+        // Create `meta`, the private directory for the agent's journal and its other files.
         private("meta")?;
         private("meta/trash")?;
         Ok(WorkDir { root, given })
@@ -118,7 +118,8 @@ impl WorkDir {
     #[must_use]
     pub fn inner_name(&self, sandbox: &Path) -> Option<Vec<String>> {
         let (outside, below) = self.split(sandbox)?;
-        // Between two ids there is a directory `containers`.
+        // Take every second path component, because a directory named `containers` lies between
+        // each two ids.
         let ids = below
             .components()
             .step_by(2)
@@ -166,8 +167,8 @@ impl WorkDir {
     /// # Errors
     /// If an I/O operation fails.
     pub fn create_sandbox(&self, launch: &ContainerLaunch) -> io::Result<PathBuf> {
-        /// How often to retry if an empty parent directory is removed while the sandbox is being
-        /// created.
+        /// How many times the agent tries to create a sandbox. An attempt fails if an empty parent
+        /// directory is removed at the same time.
         const TRIES: usize = 10;
         let mut created = self.try_sandbox(launch);
         for _ in 1..TRIES {
@@ -189,7 +190,8 @@ impl WorkDir {
         {
             let latest = directory.join("latest");
             if fs::read_link(&latest).is_ok() && !latest.exists() {
-                // The link pointed to the deleted sandbox.
+                // Remove the `latest` link, which is dangling because it pointed to the deleted
+                // sandbox.
                 let _ = fs::remove_file(latest);
             }
             if plain_directory::remove(directory).is_err() {
@@ -206,13 +208,15 @@ impl WorkDir {
         create_private(&sandbox)?;
         let executor = runs.parent().ok_or(io::ErrorKind::InvalidInput)?;
         plain_directory::link(executor, launch.executor_id.as_str())?;
-        // Only an executor that has run before has a link to replace.
+        // Create the `latest` link directly. If the executor has run before, the link already
+        // exists, and is replaced below.
         if symlink(launch.container_id.as_str(), runs.join("latest")).is_ok() {
             return Ok(sandbox);
         }
         let fresh = runs.join(format!(".latest-{}", launch.container_id.as_str()));
         match symlink(launch.container_id.as_str(), &fresh) {
-            // The link already exists if a previous agent stopped before the next step.
+            // Accept an existing temporary link: a previous agent process may have created it and
+            // stopped before the rename below.
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
@@ -256,7 +260,7 @@ pub fn touch(sandbox: &Path) -> bool {
     directory.is_ok_and(|directory| directory.set_modified(SystemTime::now()).is_ok())
 }
 
-/// Creates a directory that only its owner may read, unless there is one.
+/// Creates a directory that only its owner may read. Does nothing if the path already exists.
 ///
 /// # Errors
 /// If an I/O operation fails.

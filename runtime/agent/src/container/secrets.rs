@@ -33,7 +33,7 @@ const INVALID: &[u8] = &[0];
 const KEY_BYTES: usize = 32;
 const NONCE_BYTES: usize = 12;
 
-/// The largest secret in a file, in bytes.
+/// The maximum size, in bytes, of a file from which the agent reads a secret.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The agent's vault, set at startup. It is a global because messages are decrypted in many places,

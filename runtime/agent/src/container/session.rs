@@ -1,4 +1,4 @@
-//! The input and output of a container, as they pass through the agent.
+//! Relays a container's input and output between its program and the agent's clients.
 
 mod listeners;
 
@@ -25,7 +25,7 @@ const PIECES_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub struct Session {
     input: Arc<Mutex<Option<mpsc::Sender<Vec<u8>>>>>,
-    /// Has one permit, for the client that sends input.
+    /// A semaphore with one permit, so that only one client at a time can send input.
     input_turn: Arc<Semaphore>,
     output: Arc<Listeners>,
     /// Whether the owner, the client that started the container, has subscribed to the output.
@@ -33,11 +33,12 @@ pub struct Session {
     joined: Arc<watch::Sender<bool>>,
     /// Whether the program has exited.
     over: Arc<watch::Sender<bool>>,
-    /// `None` if the program has pipes.
+    /// The program's terminal. `None` if the program uses pipes for its input and output.
     terminal: Option<Terminal>,
 }
 
-/// The terminal of a program.
+/// Where the master end of a program's pseudo-terminal is held, which decides how the terminal is
+/// resized.
 #[derive(Clone, Debug)]
 pub(super) enum Terminal {
     /// This process holds the terminal's master end.
@@ -52,7 +53,8 @@ pub struct InputTurn {
     _permit: OwnedSemaphorePermit,
 }
 
-/// The program has closed its input, or has ended.
+/// The error when input cannot be sent to a program, because it has closed its standard input or
+/// has exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InputClosed;
 
@@ -80,10 +82,11 @@ impl Session {
         Ok((session, streams))
     }
 
-    /// The input and output of a program that has a terminal. Must be called within a runtime.
+    /// Creates the session for a program that has a terminal, which carries both the program's
+    /// input and its output. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// When the host has run out of files.
+    /// When the host has run out of file descriptors.
     pub(super) fn of_terminal(terminal: OwnedFd) -> Result<Session, String> {
         let failed = |error: io::Error| format!("cannot use a terminal: {error}");
         ioctl_fionbio(&terminal, true).map_err(|error| failed(error.into()))?;
@@ -203,14 +206,15 @@ impl Session {
 
     /// Resolves when the program has exited.
     pub async fn ended(&self) {
-        // The sender exists as long as this value.
+        // The wait cannot fail, because `self` owns the channel's sender.
         let _ = self.over.subscribe().wait_for(|over| *over).await;
     }
 }
 
 async fn write(mut input: impl AsyncWrite + Unpin, mut pieces: mpsc::Receiver<Vec<u8>>) {
     while let Some(piece) = pieces.recv().await {
-        // The program may have closed its input.
+        // Stop forwarding input if the write fails, which happens when the program has closed its
+        // input.
         if input.write_all(&piece).await.is_err() {
             return;
         }

@@ -24,23 +24,23 @@ use tepui_node::net::find::Masters;
 /// The settings that all containers of an agent share.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Where sandboxes go.
+    /// The agent's work directory, in which sandboxes are created.
     pub work_dir: WorkDir,
     /// The directories of persistent volumes.
     pub volumes: Arc<Directories>,
-    /// Where the files of running containers go.
+    /// The directory for the runtime files of running containers, such as their PID files.
     pub run_dir: RunDir,
     /// `host:port` where the agent listens for executors.
     pub endpoint: String,
     /// The masters, from which the values of secrets are fetched.
     pub masters: Masters,
-    /// The environment in which every executor starts.
+    /// The environment variables that every executor starts with.
     pub variables: Vec<(String, String)>,
     /// The library for frameworks that use Mesos' Java binding.
     pub libmesos: Libmesos,
     /// Signs the tokens of executors.
     pub executor_key: ExecutorKey,
-    /// What separates containers from the host.
+    /// The mechanisms that isolate containers from the host.
     pub isolation: Arc<Isolation>,
     /// The container features that this agent lacks.
     pub missing: Missing,
@@ -72,6 +72,7 @@ pub struct Settings {
     pub recovery_timeout: Duration,
     /// How long a restarted agent waits for its executors to reconnect.
     pub reregistration_timeout: Duration,
-    /// Counts fetches, and stores the pids of executors.
+    /// The agent's shared history, in which file downloads for containers are counted and the pids
+    /// of executors are recorded.
     pub history: SharedHistory,
 }

@@ -26,8 +26,8 @@ impl From<Resources> for Share {
 }
 
 impl Share {
-    /// The share of a container that requests `requested`, and whose description sets these
-    /// `limits`.
+    /// Creates a container's share of the host's resources from the resources that it requests and
+    /// from the `cpus` and `mem` entries of its `limits`.
     #[must_use]
     pub fn new(requested: Resources, limits: &BTreeMap<String, Scalar>) -> Share {
         let limit = |name: &str| limits.get(name)?.value;
@@ -121,12 +121,14 @@ pub struct ShareSum {
 struct LimitSum {
     limits: i64,
     infinite_limits: i64,
-    /// The sum in thousandths. It is an integer, so that removing a share exactly undoes adding it.
+    /// The sum of the limits, in thousandths. It is an integer, so that removing a container's
+    /// share exactly undoes adding it.
     milli: i128,
 }
 
 impl LimitSum {
-    /// `sign` is 1 to add a share, and -1 to remove it.
+    /// Adds one share's limit to the sum if `sign` is 1, or subtracts it if `sign` is -1. For a
+    /// share without a limit, its request is used instead.
     fn count(&mut self, sign: i64, limit: Option<f64>, request: f64) {
         if limit.is_some() {
             self.limits += sign;
@@ -156,7 +158,7 @@ impl ShareSum {
         }
     }
 
-    /// Removes a share that was added.
+    /// Subtracts from the sum a share that was added to it earlier.
     pub fn remove(&mut self, part: &Share) {
         self.count_limits(-1, part);
         if let Ok(rest) = self.requested.checked_sub(&part.requested.unallocated()) {
@@ -170,7 +172,8 @@ impl ShareSum {
             .count(sign, part.megabytes_max, part.amount("mem"));
     }
 
-    /// The share that a parent of all these containers needs.
+    /// The combined resource requests and limits of all containers in this sum, which their parent
+    /// container needs.
     #[must_use]
     pub fn total(&self) -> Share {
         Share {

@@ -33,7 +33,7 @@ use tepui_mesos::v1;
 /// hang.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often a thread that starts a container checks whether it was stopped.
+/// How often the thread that starts a container checks whether the start has been cancelled.
 const STOP_POLL: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 50_000_000,
@@ -56,13 +56,14 @@ pub(super) struct Order<'a> {
     pub(super) volumes: Option<&'a Resources>,
     /// Whether the container keeps running for a while after its agent stops.
     pub(super) outlives_agent: bool,
-    /// What to run.
+    /// The command to run in the container.
     pub(super) command: &'a CommandInfo,
     /// Whether to join the command and the image's entrypoint as Docker Engine does.
     pub(super) as_docker: bool,
-    /// The container's other settings.
+    /// The container's Mesos `ContainerInfo`, if it has one.
     pub(super) container: Option<&'a v1::ContainerInfo>,
-    /// The owner of its sandbox, and the user of its program unless it has an image.
+    /// The user who owns the container's sandbox. If the container has no image, its program also
+    /// runs as this user.
     pub(super) user: &'a User,
     /// Default variables, which the command's own variables override.
     pub(super) variables: Vec<(String, String)>,
@@ -70,12 +71,12 @@ pub(super) struct Order<'a> {
     pub(super) fixed: Vec<(&'static str, String)>,
     /// The container's sandbox.
     pub(super) sandbox: &'a Path,
-    /// A safe path to the sandbox, used as the working directory. Tasks can replace the directories
-    /// on the path to `sandbox`.
+    /// A path to the sandbox that tasks cannot redirect, used as the program's working directory.
+    /// `sandbox` is not safe for that, because tasks can replace the directories on its path.
     pub(super) inside: &'a Path,
     /// An existing container that the program joins, instead of getting a new one.
     pub(super) visits: Option<&'a PidFile>,
-    /// Cancels the start.
+    /// The flag through which the start of the container can be cancelled.
     pub(super) stop: &'a Stop,
 }
 
@@ -88,11 +89,12 @@ pub(super) struct Outer<'a> {
     pub(super) network: Option<&'a Path>,
     /// The container's sandbox.
     pub(super) sandbox: Option<&'a Path>,
-    /// The parent's resources, if it is the task group executor. Its tasks can mount its volumes.
+    /// The parent's resources, if the parent is the executor of a task group. The group's tasks can
+    /// mount the volumes among these resources.
     pub(super) volumes: Option<&'a Resources>,
 }
 
-/// What a container has besides its processes and its sandbox.
+/// The cgroup, root file system and network of a container, where it has its own.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     pub(super) group: Option<Group>,
@@ -103,7 +105,7 @@ pub(super) struct Parts {
 /// The files for a program's input and output.
 #[derive(Debug)]
 pub(super) struct Streams {
-    /// `None` for an empty input.
+    /// The program's standard input. `None` if its input is empty.
     pub(super) stdin: Option<OwnedFd>,
     pub(super) stdout: OwnedFd,
     pub(super) stderr: OwnedFd,
@@ -126,7 +128,7 @@ struct Supervisor {
     child: Child,
     start_ticks: u64,
     waiting: Waiting,
-    /// As in [`Streams`].
+    /// The program's standard input, taken from the field of the same name in [`Streams`].
     stdin: Option<OwnedFd>,
     for_client: bool,
 }
@@ -147,7 +149,7 @@ impl Streams {
 const SUBSTITUTED: &str =
     "Docker Engine is not available: the agent runs this image in a container of its own";
 
-/// The image that a description asks for.
+/// The image that a container's description specifies for the Mesos containerizer, if any.
 pub(super) fn image_of(info: Option<&v1::ContainerInfo>) -> Option<&v1::Image> {
     info?.mesos.as_ref()?.image.as_ref()
 }
@@ -277,7 +279,7 @@ impl Containers {
     }
 
     /// Releases the GPUs, the networks and the root file system of a container that has exited.
-    /// Blocks.
+    /// This blocks the calling thread.
     pub(super) fn dismantle_now(&self, id: &str) {
         let settings = self.settings();
         settings.isolation.gpus().release(|other| other != id);
@@ -294,7 +296,8 @@ impl Containers {
     }
 }
 
-/// Waits until a program was started, or could not be.
+/// Waits until `report` says that the container's program has started, or that it could not be
+/// started.
 pub(super) fn wait(mut report: Report, stop: &Stop) -> Result<Launched, String> {
     let began = Instant::now();
     let failed = |error: std::io::Error| format!("cannot observe its start: {error}");
@@ -313,7 +316,8 @@ pub(super) fn wait(mut report: Report, stop: &Stop) -> Result<Launched, String> 
         }
         // Wait only for the socket to close. The report is short, and is complete only then.
         let mut waiting = [PollFd::new(&report, PollFlags::RDHUP)];
-        // A wait that is interrupted is like one that timed out.
+        // Ignore errors: an interrupted `poll` is treated like one that timed out, and the loop
+        // tries again.
         let _ = poll(&mut waiting, Some(&STOP_POLL));
     }
 }

@@ -19,17 +19,18 @@ use tepui_isolation::cgroup::{Group, Limits, Statistics};
 use tepui_isolation::network::Traffic;
 use tepui_mesos::{json, v1};
 
-/// The values that can be read immediately, named as in Mesos' `ResourceStatistics`.
+/// The resource statistics of a container that can be read immediately. The fields are named as in
+/// Mesos' `ResourceStatistics`.
 #[derive(Debug, Default, Serialize)]
 struct Measured {
     #[serde(flatten)]
     own: Statistics,
-    /// `None` if the container uses the host's network.
+    /// The container's network traffic; `None` if the container uses the host's network.
     #[serde(flatten)]
     traffic: Option<Traffic>,
 }
 
-/// A container to measure.
+/// The information that is needed to measure the resource usage of one container.
 struct Subject {
     /// The host-wide ID that names the container's files in the run directory.
     id: String,
@@ -86,7 +87,8 @@ impl Containers {
         measured.collect()
     }
 
-    /// The container of an executor, or of a command task.
+    /// Looks up what is needed to measure the resource usage of the container `id`, which belongs
+    /// to an executor or a command task. Returns `None` if there is no such container.
     fn executor_to_measure(&self, id: &str) -> Option<Subject> {
         let container_id = ContainerId::new(id).ok()?;
         let table = self.table();
@@ -107,7 +109,8 @@ impl Containers {
         })
     }
 
-    /// A container that is nested in another one, or standalone.
+    /// Collects what is needed to measure the resource usage of a nested or standalone container.
+    /// `None` if that container is not running.
     fn nested_to_measure(&self, name: &[String]) -> Option<Subject> {
         let entry = self.nested().living(name)?;
         Some(Subject {

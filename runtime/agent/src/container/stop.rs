@@ -14,7 +14,7 @@ pub struct Stop {
     requested: Arc<watch::Sender<bool>>,
 }
 
-/// Cancels the preparation when it is dropped.
+/// A guard that cancels the preparation of a container when the guard is dropped.
 #[derive(Debug)]
 pub struct StopOnDrop(pub Stop);
 
@@ -25,14 +25,15 @@ impl Drop for StopOnDrop {
 }
 
 impl Stop {
-    /// Cancels the preparation, if it is not over.
+    /// Cancels the preparation of the container, unless the preparation has already finished.
     pub fn request(&self) {
         self.requested.send_replace(true);
     }
 
     /// Resolves when the preparation is cancelled.
     pub(super) async fn requested(&self) {
-        // The sender exists as long as this value.
+        // Ignore the result: waiting fails only if the channel's sender is dropped, and `self` owns
+        // that sender.
         let _ = self
             .requested
             .subscribe()

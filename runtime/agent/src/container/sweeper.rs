@@ -22,8 +22,8 @@ const REST_MAX: Duration = Duration::from_millis(50);
 /// The pause after a scan is this many times as long as the scan, within the bounds above.
 const REST_FACTOR: u32 = 3;
 
-/// How often to log that a tree still has processes. A process that hangs in the kernel may never
-/// exit.
+/// How often to log that a process tree still has running processes. A process that hangs in the
+/// kernel may never exit.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A process tree that is being killed, and the callers that wait for its end.
@@ -112,7 +112,8 @@ fn sweep_once(waiting: Vec<Doomed>, marks: &mut Marks) -> Vec<Doomed> {
     left
 }
 
-/// Notifies the callers if nothing was left to kill. Otherwise keeps the tree in `left`.
+/// If the last scan found no process to kill in this container's process tree, notifies the callers
+/// that wait for it. Otherwise adds the tree to `left` for the next scan.
 fn settle(mut doomed: Doomed, killed: usize, left: &mut Vec<Doomed>) {
     if killed == 0 {
         for done in doomed.done {

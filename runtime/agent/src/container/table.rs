@@ -24,9 +24,10 @@ pub(super) enum Run {
     /// The container's executor is built in, and runs inside the agent's process.
     Own {
         executor: Handle<CommandExecutor>,
-        /// The processes of its task, if it runs a single one. Other tasks have nested containers.
+        /// The processes of the executor's task, if the executor runs a single task. Otherwise each
+        /// task has its own nested container.
         processes: Option<Tree>,
-        /// The parent cgroup of its tasks' nested containers.
+        /// The cgroup under which the nested containers of this executor's tasks are created.
         group: Option<Group>,
     },
 }
@@ -54,7 +55,7 @@ impl Run {
 struct Container {
     sandbox: PathBuf,
     run: Run,
-    /// The share for which the container's limits are currently set.
+    /// The container's share of resources, from which its current limits were set.
     granted: Share,
 }
 
@@ -134,7 +135,7 @@ impl Table {
         self.containers().get(id)?.run.group().cloned()
     }
 
-    /// The stage of a container.
+    /// The current lifecycle stage of the container `id`, or `None` if the container is unknown.
     pub(super) fn get(&self, id: &ContainerId) -> Option<Run> {
         Some(self.containers().get(id)?.run.clone())
     }
@@ -142,7 +143,8 @@ impl Table {
     /// Like [`Table::get`], for a container that is to be killed. If it has no process yet, cancels
     /// its launch.
     pub(super) fn stop(&self, id: &ContainerId) -> Option<Run> {
-        // Hold the lock until the launch is cancelled, or the launch could continue in between.
+        // Keep the table locked until the launch is cancelled. Otherwise the launch could proceed
+        // between the lookup and the cancellation.
         let containers = self.containers();
         let run = &containers.get(id)?.run;
         if let Run::Starting(stop) = run {
@@ -156,7 +158,7 @@ impl Table {
         Some(self.containers().remove(id)?.sandbox)
     }
 
-    /// All containers.
+    /// The ids of all containers in the table.
     pub(super) fn ids(&self) -> Vec<ContainerId> {
         self.containers().keys().cloned().collect()
     }
@@ -174,7 +176,8 @@ impl Table {
         container.is_some_and(|container| needed.exceeds(&container.granted))
     }
 
-    /// The resources that the limits of a container allow.
+    /// Returns the resources that the container's limits currently allow it to use, or `None` if
+    /// the container is unknown.
     pub(super) fn granted(&self, id: &ContainerId) -> Option<Share> {
         Some(self.containers().get(id)?.granted.clone())
     }

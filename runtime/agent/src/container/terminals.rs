@@ -13,7 +13,7 @@ use std::io::Write;
 use std::os::fd::OwnedFd;
 use tepui_isolation::launch::terminal_of;
 
-/// The terminals, by host-wide container ID.
+/// The terminal sessions of containers, by host-wide container ID.
 #[derive(Debug, Default)]
 pub(super) struct Terminals(Mutex<BTreeMap<String, Session>>);
 

@@ -22,7 +22,7 @@ pub struct Claims {
     pub fid: String,
 }
 
-/// Signs and verifies tokens.
+/// The HMAC key with which the agent signs and verifies the authentication tokens of executors.
 #[derive(Clone, Debug)]
 pub struct ExecutorKey(hmac::Key);
 
@@ -35,7 +35,7 @@ impl ExecutorKey {
         ExecutorKey(expanded.expect("one block is within the limit").into())
     }
 
-    /// The token with these claims.
+    /// Creates a signed executor token that contains `claims`.
     #[must_use]
     pub fn sign(&self, claims: &Claims) -> String {
         let claims = serde_json::to_vec(claims).expect("strings serialize to JSON");

@@ -14,17 +14,19 @@ use tepui_isolation::cgroup::Group;
 use tepui_isolation::launch::first_process;
 use tepui_isolation::spec;
 
-/// How many scans to make before giving up: a fork bomb may outrun the kills.
+/// How many times to scan for a container's processes and kill them before giving up. A limit is
+/// needed because a fork bomb may create processes faster than they are killed.
 const ROUNDS_MAX: usize = 400;
 
-/// The pause between two scans, so that killed processes have time to exit.
+/// The pause between two scans for processes to kill, so that those already killed have time to
+/// exit.
 const ROUND_PAUSE: Duration = Duration::from_millis(2);
 
 /// The processes that may adopt orphans. The kernel gives an orphan to its nearest ancestor that is
 /// a subreaper: `me`, one of its own ancestors, or process 1.
 #[must_use]
 pub fn adopters(me: u32) -> Vec<u32> {
-    /// A bound on the search, larger than the number of ancestors of any real process.
+    /// The maximum number of ancestors to follow. No real process has this many.
     const DEPTH_MAX: usize = 1_000;
     let mut found = vec![1];
     let mut next = me;
@@ -35,7 +37,8 @@ pub fn adopters(me: u32) -> Vec<u32> {
     found
 }
 
-/// What distinguishes a container's processes from others.
+/// The data by which the agent tells a container's processes apart from all other processes on the
+/// host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
     /// The pid of the container's supervisor, which is also the id of its session. 0 if the
@@ -95,7 +98,7 @@ impl Tree {
     /// Signals the container's program, through its supervisor. Do not use this for SIGKILL.
     pub fn signal(&self, signal: Signal) {
         let root = Process::read(self.root).filter(|now| now.start_ticks == self.root_start_ticks);
-        // The container may have exited already.
+        // Ignore a failure to send the signal, because the container may have exited already.
         let _ = root.is_some_and(|root| root.signal(signal));
     }
 
@@ -241,7 +244,7 @@ impl ProcessSnapshot<'_> {
                 Process::read(member.pid).is_some_and(|now| now.start_ticks == member.start_ticks);
             let leader = i32::try_from(group).ok().and_then(Pid::from_raw);
             if still && let Some(leader) = leader {
-                // The group may have ended already.
+                // Ignore errors, because all processes in the group may have exited already.
                 let _ = kill_process_group(leader, Signal::KILL);
             }
         }
@@ -252,7 +255,8 @@ impl ProcessSnapshot<'_> {
         members.len()
     }
 
-    /// The orphans with this mark, `NAME=value`.
+    /// Returns the indices of the orphaned processes that have the environment variable `marker`,
+    /// given as `NAME=value`.
     fn marked(&mut self, marker: &str) -> Vec<usize> {
         let Some((name, _)) = marker.split_once('=') else {
             return Vec::new();

@@ -19,11 +19,11 @@ struct RunningExecutor {
     /// Whether this is a custom executor. Tasks of a built-in executor have their own sandboxes and
     /// volumes.
     is_custom: bool,
-    /// The user of its sandbox.
+    /// The name of the user that owns the executor's sandbox.
     user: String,
     /// The combined resources of the executor and of all its tasks that have not exited.
     needed: Share,
-    /// Why the description of one of these tasks is invalid.
+    /// If one of the executor's tasks has an invalid description, the reason why it is invalid.
     invalid: Option<String>,
 }
 

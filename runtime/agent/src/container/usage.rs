@@ -8,7 +8,7 @@ use std::fs;
 /// internal tick rate.
 const TICKS_PER_SEC: f64 = 100.0;
 
-/// What one container's living processes have used.
+/// The resource usage of the processes that are still running in one container.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Usage {
     /// Time on a CPU in user mode.
@@ -21,8 +21,9 @@ pub struct Usage {
     pub processes: u32,
 }
 
-/// The usage of each process tree, by its root: all its descendants and all of its session. Scans
-/// the host's processes once, however many trees there are.
+/// Returns the resource usage of each process tree, keyed by the pid of its root. A tree includes
+/// all descendants of the root, and all processes in the root's session. Scans the host's processes
+/// once, however many trees there are.
 #[must_use]
 pub fn of_trees(roots: &[u32]) -> BTreeMap<u32, Usage> {
     let mut usages: BTreeMap<u32, Usage> =

@@ -23,7 +23,7 @@ const ACCOUNT_AGE_MAX: Duration = Duration::from_secs(1);
 
 const ACCOUNT_FILES: [&str; 2] = ["/etc/passwd", "/etc/group"];
 
-/// The maximum number of accounts that are kept.
+/// The maximum number of user accounts in the lookup cache.
 const ACCOUNTS_MAX: usize = 64;
 
 /// An account that was looked up.
@@ -106,7 +106,7 @@ impl User {
         self.id() == 0
     }
 
-    /// The user for the spec of a container without an image.
+    /// Converts this account to the user setting in the spec of a container that has no image.
     #[must_use]
     pub fn of_program(&self) -> spec::User {
         match &self.other {

@@ -55,7 +55,8 @@ pub(crate) fn checkpoint(
 pub fn end_tasks(work_dir: &WorkDir, checkpoint: &Checkpoint) -> io::Result<()> {
     let directory = work_dir.root().join("meta/containers");
     let entries = match fs::read_dir(&directory) {
-        // A previous start already completed this step.
+        // The directory is gone, so an earlier start of the agent has already cleaned up the old
+        // containers.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
@@ -71,8 +72,8 @@ pub fn end_tasks(work_dir: &WorkDir, checkpoint: &Checkpoint) -> io::Result<()> 
         let entry = entry?;
         let id = entry.file_name().to_string_lossy().into_owned();
         let file = serde_json::from_slice::<ContainerFile>(&fs::read(entry.path())?);
-        // The files were not synced, so a power failure may have emptied one. No process survives
-        // that.
+        // Skip files that are unreadable or from an earlier boot. The files were not synced, so a
+        // power failure may have emptied one, but then the container's processes are gone too.
         let Some(file) = file.ok().filter(|file| file.boot_id == boot_id) else {
             continue;
         };

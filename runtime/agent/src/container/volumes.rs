@@ -22,7 +22,7 @@ use std::path::{Component, Path, PathBuf};
 use std::slice;
 use tepui_core::resources::{Disk, DiskSourceKind, Resource, Resources, Volume};
 
-/// The directory with the volumes of a disk.
+/// The directory that contains a disk's persistent volumes, relative to that disk's root directory.
 const VOLUMES: &str = "volumes/roles";
 
 /// The root directory of a disk, or `None` if it has none, such as a block device. `root` is the
@@ -83,7 +83,7 @@ fn required_directory(root: &Path, item: &Resource, volume: &Volume) -> Result<P
 pub(super) fn directories(resources: &Resources) -> Vec<PathBuf> {
     let directories =
         on_other_disks(resources).filter_map(|directory| directory.canonicalize().ok());
-    // Several resources may be on the same disk.
+    // Remove duplicate directories, because several resources may be on the same disk.
     directories.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
@@ -111,7 +111,7 @@ pub struct VolumeMount<'a> {
     pub directory: PathBuf,
     /// The volume's path in the container, which may be relative to the sandbox.
     pub path: &'a str,
-    /// Whether the container can only read it.
+    /// Whether the volume is mounted read-only in the container.
     pub read_only: bool,
 }
 

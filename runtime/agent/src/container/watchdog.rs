@@ -115,7 +115,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         if overdue || left == 0 {
             return Ok(());
         }
-        // Release the lock, so that an agent can come back.
+        // Release the lock while sleeping, so that a restarted agent can acquire it.
         drop(lock);
         std::thread::sleep(LOOK_INTERVAL.min(timeout.saturating_sub(away)));
     }
@@ -124,7 +124,8 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
 /// Starts the thread that rotates output. If that fails, the watchdog's other work continues.
 fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
     let report = |error: io::Error| {
-        // The directory is missing if the agent has stopped without containers.
+        // Do not report a missing directory, which is normal if the agent has stopped without
+        // containers.
         if error.kind() != io::ErrorKind::NotFound {
             eprintln!("the output of containers is not rotated: {error}");
         }
@@ -135,8 +136,8 @@ fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
     }
 }
 
-/// Kills the containers that must not run without an agent, or all containers if no agent has
-/// returned. Returns how many are left.
+/// Kills the containers that must not run without an agent. If `all` is set, because no agent has
+/// returned, kills every container. Returns how many containers are left.
 fn end_containers(
     run_dir: &RunDir,
     files: ContainerFiles,
@@ -279,7 +280,7 @@ async fn has_recovered(node: &Handle<AgentNode>) -> bool {
 fn put_in_charge(run_dir: &RunDir, pid: u32) -> io::Result<()> {
     let path = run_dir.root().join(PID_FILE);
     if let Some(previous) = named_in(&path).filter(|previous| previous.pid != pid) {
-        // The watchdog may have exited already.
+        // Ignore a failed signal, because the previous watchdog may have exited already.
         let _ = previous.signal(Signal::KILL);
     }
     fs::write(path, identity(pid))

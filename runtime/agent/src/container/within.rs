@@ -1,4 +1,4 @@
-//! Runs a program in a container that runs already.
+//! Runs an additional program in a container that is already running.
 
 use super::describe::program;
 use super::directory::path_of;
@@ -134,7 +134,7 @@ impl Containers {
     }
 }
 
-/// The program that a command runs in a container of Docker Engine.
+/// Converts a Mesos command to the program that Docker Engine runs in a container.
 pub(super) fn program_in_docker(command: &CommandInfo) -> tepui_docker::Program {
     let program = program(command, Vec::new());
     let arguments = program.arguments.into_iter().skip(1);
@@ -154,7 +154,8 @@ pub(super) fn program_in_docker(command: &CommandInfo) -> tepui_docker::Program 
 /// and survives.
 struct KillOnDrop {
     supervisor: Option<Process>,
-    /// `NAME=value` in the program's environment.
+    /// The variable, as `NAME=value`, that is set in the program's environment so that its
+    /// processes can be recognized.
     marker: String,
     /// The first process of the container, if the program is in its namespaces.
     init: Option<Process>,
@@ -165,10 +166,11 @@ impl Drop for KillOnDrop {
         let Some(supervisor) = self.supervisor else {
             return;
         };
-        // In a container's namespaces, the program has its own session, and the container's first
-        // process adopts its orphans.
+        // If the program runs in a container's namespaces, look up its process: there it has its
+        // own session, and the container's first process adopts its orphans.
         let program = match self.init.and_then(|_| first_process(supervisor.pid)) {
-            // Check after the lookup: the supervisor's PID may have been reused.
+            // Check that the supervisor still exists after looking up its first process. If it has
+            // exited, the lookup may have used a PID that now belongs to another process.
             Some(program) if supervisor.exists() => Some(program),
             _ => None,
         };

@@ -24,7 +24,7 @@ pub(super) fn inner<T>(part: Option<T>, name: &str) -> Result<T, Refusal> {
     part.ok_or_else(|| invalid(&format!("Expecting '{name}' to be present")))
 }
 
-/// A response that consists of one message.
+/// Builds an HTTP response whose body is `answer`, encoded with `codec`.
 pub(super) fn encoded(codec: Codec, answer: &Answer) -> Response {
     let kind = [(header::CONTENT_TYPE, codec.media_type())];
     let body = codec.encode(answer);

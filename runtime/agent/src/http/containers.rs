@@ -48,7 +48,8 @@ fn refusal(error: NestedError, name: &[String]) -> Refusal {
     }
 }
 
-/// Handles one call. `hangup` closes its connection.
+/// Handles one agent API call about containers. `hangup` can close the connection on which the call
+/// arrived.
 pub(super) async fn serve(
     agent: &AgentHttp,
     sender: &Sender,
@@ -132,7 +133,8 @@ async fn launch_session(
     answered.unwrap_or_else(|panic| Err(Refusal::bad(panic.to_string())))
 }
 
-/// Starts a container. For a session, `stop` cancels the start.
+/// Starts the nested or standalone container `name`. If the container belongs to a client's
+/// session, `stop` can cancel the start.
 async fn launch(
     agent: &AgentHttp,
     name: &Name,

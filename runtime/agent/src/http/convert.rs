@@ -25,7 +25,7 @@ pub fn agent(info: &AgentInfo, id: Option<&AgentId>) -> v1::AgentInfo {
     shown
 }
 
-/// The settings of a drain.
+/// Converts the settings of the agent's drain to Mesos' v1 `DrainConfig`.
 #[must_use]
 pub fn drain_config(drain: &Drain) -> v1::DrainConfig {
     let grace = drain.config.max_grace_period;

@@ -30,7 +30,7 @@ pub(super) struct Excerpt {
 }
 
 enum Opened {
-    /// `stdout` or `stderr`, with its rotated files.
+    /// An output file (`stdout` or `stderr`), together with its older, rotated files.
     Output(Kept),
     File(File),
 }
@@ -155,7 +155,8 @@ pub async fn debug(State(agent): State<AgentHttp>, caller: Caller, asked: Parame
 }
 
 impl AgentHttp {
-    /// The virtual paths that can be read, each with the real one. Looks for them on the disk.
+    /// Returns the virtual paths that `caller` may read, each with the real path to which it maps.
+    /// This accesses the disk to find them.
     fn readable(&self, caller: &Caller) -> BTreeMap<String, String> {
         let mut names = BTreeMap::new();
         let history = self.visible(caller.rights(), &[Action::AccessSandboxes]);

@@ -37,7 +37,7 @@ fn task(framework_id: &FrameworkId, executor: &ExecutorEntry, entry: &TaskEntry)
     task
 }
 
-/// `GET_TASKS`
+/// Builds the response to `GET_TASKS` from the agent's history.
 pub(super) fn tasks(history: &AgentHistory) -> response::GetTasks {
     let mut lists = response::GetTasks::default();
     for (id, framework) in frameworks_of(history) {
@@ -91,7 +91,8 @@ pub(super) fn executors(history: &AgentHistory) -> response::GetExecutors {
     }
 }
 
-/// `GET_FRAMEWORKS`
+/// Builds the agent's response to `GET_FRAMEWORKS`, which lists its current and completed
+/// frameworks.
 pub(super) fn frameworks(history: &AgentHistory) -> response::GetFrameworks {
     let shown = |entry: &FrameworkEntry| {
         let info = entry.info.as_ref()?;

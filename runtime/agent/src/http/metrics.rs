@@ -23,12 +23,12 @@ pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Resp
     json(&all(&agent).await, asked.jsonp())
 }
 
-/// Handles `/metrics`.
+/// Handles `/metrics`: returns all of the agent's metrics in Prometheus' format.
 pub async fn for_prometheus(State(agent): State<AgentHttp>) -> Response {
     prometheus::answer(&all(&agent).await, &OF_AGENT, "")
 }
 
-/// Every metric by its name.
+/// The values of all of the agent's metrics, by name.
 pub async fn all(agent: &AgentHttp) -> BTreeMap<String, f64> {
     let inspected = agent
         .node

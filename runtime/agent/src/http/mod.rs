@@ -45,7 +45,7 @@ use tepui_node::http::body::Bodies;
 use tepui_node::net::find::Masters;
 use tepui_node::verbosity::Verbosity;
 
-/// The state that all handlers share.
+/// The state that all of the agent's HTTP handlers share.
 #[derive(Clone, Debug)]
 pub struct AgentHttp {
     /// The agent's state machine.
@@ -62,11 +62,11 @@ pub struct AgentHttp {
     pub address: String,
     /// The agent's log file, if it logs to one.
     pub log_file: Option<PathBuf>,
-    /// How much is logged.
+    /// The verbosity of the agent's log.
     pub logging: Verbosity,
     /// The containers of executors.
     pub executors: Containers,
-    /// All other containers: nested and standalone ones.
+    /// The containers that do not run an executor: nested and standalone containers.
     pub nested: Nested,
     /// The metrics for the deletion of old sandboxes.
     pub disk: Arc<Figures>,

@@ -1,4 +1,4 @@
-//! Parts of the legacy endpoints, in their JSON format.
+//! Builds the JSON objects from which the responses of the agent's legacy endpoints are assembled.
 
 use serde_json::{Map, Value, json};
 use tepui_core::model::{TaskState, TaskStatus};
@@ -40,7 +40,7 @@ pub fn amounts(resources: &Resources) -> Value {
     Value::Object(sums)
 }
 
-/// Attributes by name.
+/// Converts an agent's attributes to JSON, keyed by attribute name.
 #[must_use]
 pub fn attributes(attributes: &Attributes) -> Value {
     let pairs = attributes.iter().map(|attribute| {
@@ -54,7 +54,7 @@ pub fn attributes(attributes: &Attributes) -> Value {
     Value::Object(pairs.collect())
 }
 
-/// A status of a task.
+/// Converts a task's status to JSON.
 fn status(status: &TaskStatus) -> Value {
     let more: v1::TaskStatus = protobuf::decode(&status.verbatim).unwrap_or_default();
     let mut shown = json!({
@@ -78,7 +78,7 @@ fn status(status: &TaskStatus) -> Value {
     shown
 }
 
-/// A message of the API in the JSON format of the legacy endpoints.
+/// Converts a Mesos API message to JSON, in the format of the legacy endpoints.
 pub fn message<M: tepui_mesos::reflect::Message>(message: &M) -> Value {
     serde_json::from_slice(&tepui_mesos::json::encode(message)).unwrap_or_default()
 }
@@ -87,7 +87,7 @@ fn labels_of(labels: &v1::Labels) -> Value {
     labels.labels.iter().map(message).collect()
 }
 
-/// A task.
+/// Converts a task to the JSON that the agent's HTTP endpoints return.
 #[must_use]
 pub fn task(entry: &TaskEntry, framework_id: &FrameworkId, executor: &ExecutorEntry) -> Value {
     let info = &entry.info;
@@ -190,7 +190,7 @@ pub fn source(executor: &ExecutorEntry) -> String {
     more.source.unwrap_or_default()
 }
 
-/// An executor.
+/// Renders an executor and its tasks as JSON.
 #[must_use]
 pub fn executor(
     entry: &ExecutorEntry,
@@ -241,7 +241,7 @@ pub fn executor(
     page
 }
 
-/// A framework.
+/// Builds the description of a framework that the agent's HTTP endpoints return.
 #[must_use]
 pub fn framework(
     id: &FrameworkId,

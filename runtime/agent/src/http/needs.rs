@@ -10,7 +10,8 @@ use tepui_mesos::v1::agent::call::Type;
 use tepui_node::access::{Caller, Need};
 use tepui_security::api::NUDGE;
 
-/// The paths for which Mesos' ACLs have `get_endpoints`.
+/// This path and the following ones are the endpoints that the list `get_endpoints` in Mesos' ACLs
+/// can restrict.
 const METRICS: &str = "/metrics/snapshot";
 const STATISTICS: &str = "/monitor/statistics";
 pub(super) const CONTAINERS: &str = "/containers";
@@ -50,7 +51,7 @@ pub(super) enum CallNeed {
     Named,
     /// Permission for this action on the whole cluster.
     Whole(Action),
-    /// `get_endpoints` for this path.
+    /// The permission `get_endpoints` for this endpoint path.
     Endpoint(&'static str),
     /// Permission for this action on at least one object. The handler then filters its response, or
     /// checks the sandbox of the requested file.

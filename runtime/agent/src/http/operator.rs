@@ -27,7 +27,7 @@ use tepui_node::http::{body, ending, process};
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Handles one call.
+/// Handles one HTTP call to the agent's operator API.
 pub async fn serve(State(agent): State<AgentHttp>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let sender = Sender::in_head(&head);
@@ -129,7 +129,7 @@ async fn answer(
     }
 }
 
-/// Calls that change nothing.
+/// Handles the operator API calls that only read state.
 async fn read(
     agent: &AgentHttp,
     caller: &Caller,
@@ -226,7 +226,8 @@ async fn get_agent(agent: &AgentHttp) -> response::GetAgent {
     }
 }
 
-/// Calls that read what runs on this agent.
+/// Handles the API calls that list what runs on this agent, such as its containers, executors and
+/// tasks.
 async fn state(
     agent: &AgentHttp,
     caller: &Caller,
@@ -295,7 +296,8 @@ pub(super) fn path_refusal(error: &PathError) -> Refusal {
 
 /// Deletes all images that no container uses.
 async fn prune_images(agent: &AgentHttp, call: Call) -> Result<Response, Refusal> {
-    // Mesos accepts the call without this field, too.
+    // Treat a missing `prune_images` field as empty, because Mesos also accepts the call without
+    // it.
     let wanted = call.prune_images.unwrap_or_default();
     let roots = agent.executors.settings().roots.clone();
     let excluded: Result<Vec<_>, String> = wanted

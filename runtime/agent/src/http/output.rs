@@ -48,8 +48,9 @@ pub(super) fn read(
     Ok((piece, missed))
 }
 
-/// Reads sequentially from an offset. A download's length is sent first, so output that is deleted
-/// before the client receives it must be replaced by a notice.
+/// Reads a task's output sequentially from an offset, for a download. The download's length is sent
+/// before its content. So if output is deleted before the client receives it, the reader fills the
+/// gap with a notice.
 struct Reader {
     kept: Kept,
     offset: u64,
@@ -75,8 +76,8 @@ pub(super) fn download_from(kept: Kept, from: u64, is_exact: bool, name: &str) -
     download::stream(Box::new(Reader { kept, offset: from }), bytes, name)
 }
 
-/// A download of all output that is still available. If older output has been deleted, the first
-/// line says so.
+/// Builds a response with all of the output that is still available, as a file download. If older
+/// output has been deleted, the first line says so.
 pub(super) fn download_all(kept: Kept, name: &str) -> Response {
     let offset = kept.first();
     let line = match offset {

@@ -207,7 +207,8 @@ impl Located {
     }
 }
 
-/// The status of an entry. A link is followed if its target is in the same directory or below.
+/// Returns the file metadata (`stat`) of the entry `name` in `directory`. A symlink is followed
+/// only if its target is inside `directory`; otherwise the metadata is that of the symlink itself.
 fn stat_at(directory: &OwnedFd, name: &str) -> Result<Stat, rustix::io::Errno> {
     let stat = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
     if FileType::from_raw_mode(stat.st_mode) != FileType::Symlink {

@@ -19,7 +19,7 @@ use tepui_node::http::reply::{Parameters, json};
 /// The maximum number of tasks in a response.
 const FOUND_MAX: usize = 32;
 
-/// The maximum number of executors whose directories are compared.
+/// The maximum number of executor directories that one search for tasks examines.
 const DIRECTORIES_MAX: usize = 500_000;
 
 /// The longest name or message in a response, in characters.
@@ -48,7 +48,7 @@ impl TaskQuery {
     }
 }
 
-/// Tasks by their ids, for each framework and executor.
+/// The agent's recorded tasks, keyed first by framework id and executor id, and then by task id.
 type Recorded = BTreeMap<(String, String), BTreeMap<String, TaskEntry>>;
 
 /// Handles `/sandboxes?name=..[&framework_id=..]`. An exact match comes first, then the newest
@@ -104,14 +104,15 @@ fn recorded(history: &AgentHistory, sought: &TaskQuery) -> Recorded {
     recorded
 }
 
-/// The names and paths in a directory. Names from requests are only compared with these, and never
-/// become a part of a path.
+/// Lists the name and the path of each entry in `directory`. Names that come from requests are only
+/// compared with these names, and never become part of a path.
 fn children(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())))
 }
 
-/// Searches the directories of all ids that this agent has had.
+/// Searches for the sandboxes that match `sought`, in the directories of all agent ids that this
+/// agent has had.
 fn search(
     agents: &Path,
     sought: &TaskQuery,

@@ -29,7 +29,7 @@ pub fn seconds(time: SystemTime) -> f64 {
     since.map_or(0.0, |since| since.as_secs_f64())
 }
 
-/// `/flags`.
+/// Handles `/flags`: returns the agent's flags as JSON.
 pub async fn flags(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     json(
         &value!({ "flags": shown_flags(&agent.flags) }),
@@ -37,7 +37,7 @@ pub async fn flags(State(agent): State<AgentHttp>, asked: Parameters) -> Respons
     )
 }
 
-/// `/state`.
+/// Handles the agent's `/state` endpoint.
 pub async fn state(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
     let seen = agent.node.inspect(|node| {
         let registered = node.registered_with().is_some();
@@ -120,7 +120,7 @@ fn page(agent: &AgentHttp, history: &AgentHistory) -> Map<String, Value> {
     page
 }
 
-/// All resources, the reserved ones, and the used ones.
+/// Builds the JSON fields that describe the agent's total, reserved and used resources.
 fn resources_of(all: &Resources, used: &Resources, caller: &Caller) -> Vec<(String, Value)> {
     let full = |resources: &Resources| convert::resources_in_old_form(resources);
     let mut reserved = Map::new();
@@ -160,7 +160,7 @@ fn reserved_roles(resources: &Resources, caller: &Caller) -> Vec<Role> {
     roles
 }
 
-/// What all executors and tasks use.
+/// The total resources that all executors and tasks on this agent use.
 #[must_use]
 pub fn used(history: &AgentHistory) -> Resources {
     history

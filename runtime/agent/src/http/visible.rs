@@ -1,4 +1,5 @@
-//! The part of the agent's records that a caller may view.
+//! Filters the agent's records of frameworks, executors and tasks down to those that a caller has
+//! permission to view.
 
 use super::AgentHttp;
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};

@@ -40,7 +40,7 @@ static TRANSFERS: Semaphore = Semaphore::const_new(4);
 const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_MAX: usize = 4;
 
-/// The maximum number of volumes of one request.
+/// The maximum number of volumes that one request may name.
 const VOLUMES_MAX: usize = 100;
 
 /// The timeout for a client that neither sends nor receives.
@@ -49,7 +49,8 @@ const STALL: Duration = Duration::from_secs(60);
 /// How long to keep reading a rejected archive, so that its sender receives the response.
 const LINGER: Duration = Duration::from_secs(5);
 
-/// How often a save checks whether a task has started.
+/// The interval at which the agent checks, while it saves volumes to an archive, whether a task has
+/// started to use them.
 const WATCH: Duration = Duration::from_secs(1);
 
 impl AgentHttp {
@@ -158,7 +159,8 @@ fn check_present(directories: &Directories, stored: &[VolumeLocation]) -> io::Re
     checked.map_err(io::Error::other)
 }
 
-/// Performs the checks that `GET` and `PUT` have in common.
+/// Checks a request for volume data, with the checks that are the same for `GET` and `PUT`. Returns
+/// the requested volumes, their locations, and a permit for the transfer.
 async fn admit(
     agent: &AgentHttp,
     caller: &Caller,
@@ -190,7 +192,7 @@ async fn admit(
     Ok((named, stored, permit))
 }
 
-/// Notices tasks that use the volumes during a transfer.
+/// Detects whether any task uses the volumes while they are being transferred.
 struct Watch {
     named: Named,
     history: SharedHistory,
@@ -264,7 +266,7 @@ fn write_archive(directories: &Directories, stored: &[VolumeLocation], mut sink:
     let saved = saved.and_then(|()| check_present(directories, stored));
     if let Err(error) = saved.and_then(|()| sink.check()) {
         let reason = format!("\0{}", error.to_string().replace('\0', ""));
-        // The client may be gone.
+        // Ignore errors, because the client may have disconnected.
         let _ = sink.chunks.blocking_send(reason.into());
     }
 }
@@ -297,7 +299,8 @@ pub(super) async fn save(
                 return hangup.now();
             }
         }
-        // After a panic, the response must not look like a complete archive.
+        // If the writer panicked, cut the connection, so that the response does not look like a
+        // complete archive.
         if writer.await.is_err() {
             hangup.now();
             answer.closed().await;

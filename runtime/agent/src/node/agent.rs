@@ -21,14 +21,14 @@ use tepui_node::net::find::Masters;
 use tepui_node::net::{FrameRoom, Kind, Links};
 use tokio::sync::mpsc;
 
-/// Performs an agent's effects.
+/// Performs the effects that the agent's state machine requests.
 #[derive(Debug)]
 pub struct AgentPorts {
     /// The journal with the agent's state.
     pub journal: Wal,
     /// The agent's containers and their executors.
     pub host: Host,
-    /// Finds the masters.
+    /// The list of masters in which the agent looks for the leader.
     pub found: Masters,
     /// Connections to masters.
     pub masters: Links<agent::ToMaster>,

@@ -125,10 +125,11 @@ impl Resumed {
 /// The container of a task, and the task's decoded description.
 type Running = (TaskContainer, v1::TaskInfo);
 
-/// A task as its executor's ports see it.
+/// The host-side state of one of an executor's tasks: its container, and a handle that cancels its
+/// start.
 #[derive(Clone, Debug)]
 struct TaskEntry {
-    /// Cancels its start.
+    /// Cancels the start of the task's container.
     stop: Stop,
     /// The task's container, once it has started.
     container: Option<TaskContainer>,
@@ -146,7 +147,8 @@ struct OwnExecutor {
     node: Handle<CommandExecutor>,
     checks: Checks,
     tasks: Arc<Mutex<BTreeMap<TaskId, TaskEntry>>>,
-    /// The result of [`OwnExecutor::prepare`].
+    /// The cached result of [`OwnExecutor::prepare`], so that the preparation runs only once. Empty
+    /// until it has finished.
     prepared: Arc<OnceCell<Result<(), String>>>,
 }
 
@@ -309,7 +311,8 @@ impl OwnExecutor {
         });
     }
 
-    /// Reports the start and the end of a task's container, which has run for `age` already.
+    /// Monitors a task's container, and reports its start and its exit. `age` is how long the
+    /// container has already been running.
     async fn follow(&self, task: &TaskInfo, started: Result<Running, String>, age: Duration) {
         let task_id = task.task_id.clone();
         let (status, limit, message) = match started {
@@ -372,7 +375,8 @@ impl OwnExecutor {
         let ended = container.ended.wait_for(Option::is_some).await;
         self.checks.forget(&task_id);
         let ended = ended.ok().and_then(|ended| ended.clone());
-        // The sender is gone only while the agent stops.
+        // Report an unknown exit status if the channel closed without a result, which only happens
+        // while the agent is stopping.
         ended.unwrap_or(ContainerEnd {
             status: None,
             limit: None,
@@ -457,7 +461,7 @@ impl Ports<CommandExecutor> for OwnPorts {
 
 impl OwnPorts {
     fn say(&self, input: AgentInput) {
-        // The receiver is gone only when the agent stops.
+        // Ignore errors: sending fails only while the agent is stopping.
         let _ = self.said.send(input);
     }
 
@@ -482,22 +486,25 @@ impl OwnPorts {
         self.say(AgentInput::Disconnected { peer: theirs });
     }
 
-    /// Cancels the start of tasks, closes all connections, and returns when the last messages were
-    /// sent.
+    /// Cancels the tasks that are still starting, closes all connections, and returns once the last
+    /// messages have been sent.
     async fn close(self, speaking: JoinHandle<()>) {
         let starting = self.own.tasks.lock().clone();
         starting.values().for_each(|task| task.stop.request());
         for peer in self.peers.values() {
             self.disconnect(*peer);
         }
-        // Dropping the ports closes the queue to the agent, which ends `speaking`.
+        // Drop `self` to close the queue of messages to the agent. The tokio task `speaking`, which
+        // sends these messages, then exits.
         drop(self);
-        // That tokio task never panics. If it did, there would be nothing left to send.
+        // Wait until the tokio task that sends to the agent has finished. Ignore a join error: that
+        // task never panics, and if it did, there would be nothing left to send.
         let _ = speaking.await;
     }
 }
 
-/// Resumes the executors of the previous agent process, unless the agent refuses to continue.
+/// Resumes the executors of the previous agent process, unless the agent's state machine has
+/// decided at startup that the agent must exit.
 pub async fn resume_all(resumed: Vec<Resumed>, node: Handle<AgentNode>) {
     // Send a tick first. The agent's state machine decides on its first input whether it can
     // continue.

@@ -29,7 +29,7 @@ const COMPLETED_EXECUTORS_MAX: usize = 150;
 /// How many completed tasks are kept for each executor, as in Mesos.
 const COMPLETED_TASKS_MAX: usize = 200;
 
-/// One task.
+/// One task in the agent's history, with its description and its status updates.
 #[derive(Clone, Debug)]
 pub struct TaskEntry {
     /// The task's description.
@@ -98,12 +98,12 @@ impl ExecutorEntry {
     }
 }
 
-/// One framework.
+/// The agent's history of one framework: its description, and its running and completed executors.
 #[derive(Clone, Debug, Default)]
 pub struct FrameworkEntry {
     /// The framework's `FrameworkInfo`, if the agent received it.
     pub info: Option<Arc<FrameworkInfo>>,
-    /// Executors that run.
+    /// The framework's executors that have not exited yet.
     pub executors: BTreeMap<ExecutorId, ExecutorEntry>,
     /// The executors that have exited, oldest first.
     pub completed_executors: VecDeque<ExecutorEntry>,
@@ -128,7 +128,7 @@ pub struct AgentHistory {
     containers: BTreeMap<ContainerId, (FrameworkId, ExecutorId)>,
     /// The counters for metrics, since this process started.
     pub counts: Counts,
-    /// When the process began.
+    /// When this agent process started.
     pub started_at: SystemTime,
 }
 
@@ -169,7 +169,8 @@ impl AgentHistory {
         for write in writes {
             history.apply(write);
         }
-        // The counts cover the current process only.
+        // Reset the counts after replaying the stored writes, because they must cover only the
+        // current agent process.
         history.counts = Counts::default();
         history
     }
@@ -241,7 +242,7 @@ impl AgentHistory {
         }
     }
 
-    /// Records the networks of a container that has its own.
+    /// Records the networks of a container that does not use the host's network.
     pub fn set_networks(&mut self, container_id: &ContainerId, networks: Vec<v1::NetworkInfo>) {
         let Some((framework_id, executor_id)) = self.containers.get(container_id).cloned() else {
             return;
@@ -366,8 +367,8 @@ impl AgentHistory {
         executor.complete(task_id);
     }
 
-    /// The executor of this task. The executor may already have exited, while the task's last
-    /// updates have yet to arrive or be acknowledged.
+    /// Finds the executor of a task. Executors that have exited are searched too, because a task's
+    /// last updates may arrive or be acknowledged after its executor's exit.
     fn executor_of(
         &mut self,
         framework_id: &FrameworkId,

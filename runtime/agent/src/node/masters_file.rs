@@ -11,7 +11,8 @@ use tokio::sync::watch;
 /// The latest list of masters. Unset if the agent runs without `--masters_file`.
 static LATEST: OnceLock<watch::Sender<Arc<[MasterInfo]>>> = OnceLock::new();
 
-/// Starts writing the file: after the first registration, and whenever the list changes.
+/// Spawns a background task that writes the list of masters to the file `path`: once after the
+/// agent's first registration, and again whenever the list changes.
 pub fn keep(path: PathBuf) {
     let mut latest = LATEST.get_or_init(watch::Sender::default).subscribe();
     tokio::spawn(async move {

@@ -1,4 +1,5 @@
-//! The state machines of an agent, with the ports that their effects need.
+//! Runs the state machines of the agent and its built-in executors, and performs their effects
+//! through ports (the adapters that do the real I/O).
 
 pub mod agent;
 pub mod executor;

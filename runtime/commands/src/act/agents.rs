@@ -150,7 +150,8 @@ fn at_address(
         let (agents, _) = first::<AgentRow>(session, "agents", &asked)?;
         let mut found = None;
         for agent in agents {
-            // Filters match substrings, so port 5051 also matches 50510.
+            // Fetch the agent's address and compare it exactly, because the filter matches
+            // substrings: port 5051 also matches 50510.
             let path = format!("agents/{}", encoded(&agent.agent_id));
             let detail: AgentDetail = session.view(&path)?;
             let is_here = detail.address.rsplit_once(':').is_some_and(|(ip, own)| {

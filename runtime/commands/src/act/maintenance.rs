@@ -67,7 +67,8 @@ const KIND: &Kind<Window> = &Kind {
             Some(until) => age(until.since(window.from)).into(),
             None => "-".into(),
         }),
-        // The number of frameworks that will not leave in time.
+        // This column counts the frameworks that have declined to leave the machines before the
+        // maintenance starts.
         number("DECLINED", |window, _| {
             let declined = window.machines.iter().map(|machine| machine.declined);
             declined.sum::<u32>().to_string().into()
@@ -155,8 +156,9 @@ fn machine(
     Ok(machine_of(&agent.hostname, &detail.address))
 }
 
-/// Builds a machine name from an agent. If the agent's host name is an IP, it is displayed with a
-/// port, which the schedule omits.
+/// Builds the name by which the maintenance schedule identifies an agent's machine. `shown` is the
+/// agent's displayed host name. If that is an IP address, it includes the agent's port, which is
+/// removed here.
 fn machine_of(shown: &str, address: &str) -> MachineName {
     let (ip, port) = address.rsplit_once(':').unwrap_or_default();
     let host = shown.strip_suffix(&format!(":{port}"));

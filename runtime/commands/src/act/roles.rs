@@ -1,4 +1,4 @@
-//! Quota and weights of roles.
+//! The commands that change the quotas and weights of roles.
 
 use super::{Consent, change};
 use crate::contexts::To;

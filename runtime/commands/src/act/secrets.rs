@@ -168,11 +168,11 @@ pub fn prompt(session: &mut Session<'_, '_>, name: &str) -> Result<Vec<u8>, Fail
                     while session.around.world.keys(Duration::from_millis(200)).len() > 1 {}
                     return Err(Failure::usage("the value has several lines: use --file"));
                 }
-                // Ctrl-C and Ctrl-D.
+                // The bytes 3 and 4 are Ctrl-C and Ctrl-D, which cancel the input.
                 3 | 4 => return Err(Failure::new(code::INTERRUPTED, "")),
                 // Backspace removes all bytes of a character.
                 8 | 127 => while typed.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {},
-                // Ctrl-U.
+                // Ctrl-U clears everything typed so far.
                 21 => typed.clear(),
                 _ => typed.push(*key),
             }

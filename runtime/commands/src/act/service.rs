@@ -25,7 +25,7 @@ use tokio::runtime::{Builder, Runtime};
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 const REFUSAL_MAX: usize = 1000;
 
-/// The polling interval.
+/// The pause between two requests while a command polls the scheduler.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The delay before the reason for a wait is printed, and the minimum time between two reasons.

@@ -304,7 +304,7 @@ impl Authority {
     }
 }
 
-/// Shows the progress of a rotation until it is complete.
+/// Waits for a rotation to complete, and prints its progress meanwhile.
 fn rotated(session: &mut Session<'_, '_>, timeout: Duration) -> Result<Status, Failure> {
     let start = session.now();
     let mut shown = String::new();

@@ -1,4 +1,4 @@
-//! `tepui login`.
+//! Implements the command `tepui login`.
 
 use super::{Asking, get, time, tokens};
 use crate::act::secrets::prompt;

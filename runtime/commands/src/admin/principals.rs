@@ -1,4 +1,4 @@
-//! `tepui principal`, `tepui whoami` and `tepui who-can`.
+//! Implements the commands `tepui principal`, `tepui whoami` and `tepui who-can`.
 
 use super::{Asking, Changing, facts, get, send, tokens};
 use crate::credentials::secret_in;
@@ -21,7 +21,7 @@ Examples:
   tepui principal set ci --host_paths /var/cache/ci:ro
   tepui principal import --credentials credentials.json --acls acls.json";
 
-/// The pattern that covers all names.
+/// The wildcard that matches every name in a principal's permissions.
 const ALL: &str = "%";
 
 #[derive(Clone, Debug, Args)]

@@ -1,4 +1,4 @@
-//! `tepui token`.
+//! Implements `tepui token`, which manages the cluster's tokens.
 
 use super::{Changing, get, masters, send, time};
 use crate::failure::Failure;

@@ -24,7 +24,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a response that is not a stream, including error responses.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// An agent, at its `host:port`.
+/// A client for the API of the agent at this `host:port`.
 #[derive(Clone, Debug)]
 pub(super) struct Agent(pub(super) String);
 

@@ -26,7 +26,7 @@ pub(super) struct Target {
     pub(super) container_id: ContainerId,
 }
 
-/// The master's page `/tasks`.
+/// The part of the master's `/tasks` response that this command reads.
 #[derive(Debug, Deserialize)]
 struct Page {
     tasks: Vec<Task>,
@@ -52,7 +52,7 @@ struct ContainerStatus {
     container_id: Option<Id>,
 }
 
-/// A container's id in JSON.
+/// A container's id, as it is read from a JSON response.
 #[derive(Clone, Debug, Default, Deserialize)]
 struct Id {
     value: String,
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn the_error_says_what_is_there() {
         let several = chosen("web").unwrap_err();
-        assert!(several.contains("fits 2 tasks") && several.contains("\n  web.12 of F1"));
+        assert!(several.contains("matches 2 tasks") && several.contains("\n  web.12 of F1"));
         assert!(
             chosen("job")
                 .unwrap_err()

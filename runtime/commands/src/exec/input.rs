@@ -64,7 +64,8 @@ pub(super) async fn send(
 async fn feed(records: &mpsc::Sender<Bytes>, has_terminal: bool) {
     let mut input = Some(read_input());
     let mut heartbeat = interval(HEARTBEAT);
-    // If the signal cannot be caught, the program only sees the initial size.
+    // Watch for changes of the terminal's size. If that signal cannot be caught, the remote program
+    // only sees the initial size.
     let mut resized = signal(SignalKind::window_change()).ok();
     if !has_terminal {
         resized = None;
@@ -131,7 +132,8 @@ fn read_input() -> mpsc::Receiver<Vec<u8>> {
                     }
                 }
                 Err(Errno::INTR) => {}
-                // Another process has made the file non-blocking.
+                // Another process has set stdin to non-blocking mode, so wait with `poll` until
+                // input is available.
                 Err(Errno::AGAIN) => {
                     let input = stdin();
                     let mut waiting = [PollFd::new(&input, PollFlags::IN)];

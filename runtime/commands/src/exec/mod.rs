@@ -187,7 +187,7 @@ impl Flags {
     }
 }
 
-/// How the output ended.
+/// Why the command stopped copying the program's output.
 enum Shown {
     /// The output was copied completely.
     All,

@@ -84,7 +84,7 @@ pub struct Listing {
     pub output: Output,
 }
 
-/// Collects the terms of a filter from arguments and flags.
+/// The text of a list's filter, built up term by term from the command's arguments and flags.
 #[derive(Clone, Debug, Default)]
 pub struct Terms(String);
 
@@ -149,7 +149,7 @@ enum Sign {
 }
 
 impl Count {
-    /// Whether `total` matches satisfy the count.
+    /// Whether `total`, the number of matching rows, satisfies this condition.
     pub fn holds(self, total: usize) -> bool {
         match self.sign {
             Sign::Equal => total == self.number,

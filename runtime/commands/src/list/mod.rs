@@ -29,7 +29,7 @@ const NAME_MAX: usize = 1000;
 pub struct Column<R: 'static> {
     pub title: &'static str,
     pub is_number: bool,
-    /// Whether only `--wide` shows it.
+    /// Whether the column is shown only with `--wide`.
     pub is_wide: bool,
     pub cell: fn(&R, Moment) -> Cell,
 }
@@ -43,7 +43,7 @@ impl<R> Clone for Column<R> {
 
 impl<R> Copy for Column<R> {}
 
-/// A column with text.
+/// Creates a column whose cells contain text rather than numbers.
 pub const fn text<R>(title: &'static str, cell: fn(&R, Moment) -> Cell) -> Column<R> {
     Column {
         title,
@@ -69,10 +69,11 @@ pub const fn wide<R>(column: Column<R>) -> Column<R> {
     }
 }
 
-/// Describes one list of the API.
+/// Describes one kind of list that the API returns, such as tasks: its path, and how to display its
+/// rows.
 #[derive(Clone, Copy)]
 pub struct Kind<R: 'static> {
-    /// The path, relative to [`crate::session::API`].
+    /// The URL path of the list, relative to [`crate::session::API`].
     pub path: &'static str,
     /// The plural noun for messages, as in `No tasks`.
     pub things: &'static str,
@@ -139,7 +140,8 @@ pub fn path(list: &str, asked: &ListRequest<'_>) -> String {
     path
 }
 
-/// Reads the first rows that match.
+/// Requests the first page of the API list `list`, as specified by `asked`. Returns the page's
+/// rows, and the total number of matching rows.
 pub fn first<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     list: &str,

@@ -31,7 +31,7 @@ pub struct Source {
     /// How many bytes were skipped before the latest lines, because the agent had already deleted
     /// them.
     pub missed: u64,
-    /// Whether an error was shown already.
+    /// Whether an error about reading this file was already shown to the user.
     pub has_failed: bool,
 }
 
@@ -54,7 +54,8 @@ impl Source {
         part.map_err(|failure| explained(&failure, &self.task, &self.file))
     }
 
-    /// Reads the last lines.
+    /// Reads the last `lines` lines of the task's output file, and advances the read offset to the
+    /// end of the file.
     pub fn end(
         &mut self,
         session: &mut Session<'_, '_>,
@@ -83,13 +84,13 @@ impl Source {
         }
         let mut all = self.lines(&text);
         if all.len() > lines || begin > self.missed {
-            // Deleted output before the requested lines does not count as missed.
+            // Do not report output as missed if it was deleted before the requested lines begin.
             self.missed = 0;
         }
         if begin > 0 && !all.is_empty() {
             let first = all.remove(0);
-            // No complete line was found. This happens with a progress bar, which can be a single
-            // line of many megabytes.
+            // If no complete line was found, show the end of the partial one. This happens with a
+            // progress bar, which can be a single line of many megabytes.
             if all.is_empty() && self.rest.is_empty() {
                 all.push(format!("\u{2026}{}", end_of(&first, LINE_END)));
             }
@@ -112,7 +113,8 @@ impl Source {
             self.missed = part.offset - self.offset + parts as u64;
             text = &text[start..];
         }
-        // The file was replaced by a shorter one.
+        // Continue after the part that was read. But if the file is now smaller than the old
+        // offset, it was replaced, so read it from the start.
         self.offset = if part.size < self.offset {
             0
         } else {

@@ -111,14 +111,14 @@ pub fn wrapped(text: &str, columns: usize) -> Vec<String> {
 pub enum Tone {
     #[default]
     Plain,
-    /// Needs an operator.
+    /// The tone for a problem that needs an operator's attention.
     Bad,
     Warning,
-    /// In progress.
+    /// The tone for something that is still in progress.
     Coming,
     /// Unreachable, or in an unknown state.
     Unseen,
-    /// Finished, or less important.
+    /// Dimmed text, for things that have finished or are less important.
     Quiet,
     Strong,
 }

@@ -20,7 +20,7 @@ use tepui_page::model::AgentState;
 /// The maximum length of a value in a detail view. The JSON has the full value.
 const TEXT_MAX: usize = 2000;
 
-/// The maximum number of lines of one value.
+/// The maximum number of lines that are shown for one value.
 const LINES_MAX: usize = 100;
 
 /// Returns the name if the arguments select a single object rather than a list.
@@ -113,7 +113,8 @@ struct Facts {
 }
 
 impl Facts {
-    /// `title` is printed as it is, so untrusted text in it must already be escaped.
+    /// Creates an empty list of facts. `title` is printed unchanged, so untrusted text in it must
+    /// already be escaped.
     fn new(title: String) -> Facts {
         Facts {
             title,

@@ -15,7 +15,7 @@ use tepui_page::schedulers::{
 };
 use tepui_page::time::Moment;
 
-/// How many rows are read at a time.
+/// How many rows of a scheduler's list of apps or jobs are fetched in one request.
 const PAGE: usize = 1000;
 
 /// A list ends after this many rows, even if the scheduler reports more.

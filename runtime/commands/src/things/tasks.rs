@@ -99,7 +99,7 @@ pub const FINDER: &Finder<TaskRow> = &Finder {
     over: "does not run any more",
 };
 
-/// A task's state, as spelled in filters.
+/// Builds the coloured table cell for a task's state. The state is spelled as in filters.
 pub fn state(state: TaskState) -> Cell {
     let tone = match state.family() {
         Family::Running => Tone::Plain,
@@ -217,8 +217,8 @@ pub fn one(
     Err(ambiguous(session, name, &rows, total))
 }
 
-/// Resolves the running task to change, by its full id, name or app. A framework distinguishes
-/// tasks with the same id, as for [`one`].
+/// Finds the one running task that a command should change. `name` is the task's full id, its name,
+/// or its app. As in [`one`], `framework` selects among tasks that have the same id.
 pub fn exactly_one(
     session: &mut Session<'_, '_>,
     name: &str,

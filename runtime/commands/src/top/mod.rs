@@ -37,7 +37,7 @@ pub struct Flags {
 
 struct Top {
     panes: [(char, Box<dyn Pane>); 5],
-    /// The list that is shown.
+    /// The index in `panes` of the list that is currently shown.
     pane: usize,
     filter: String,
     /// The filter that is being typed.

@@ -9,7 +9,8 @@ use crate::world::Environment;
 use serde::de::DeserializeOwned;
 use tepui_page::view::TaskRow;
 
-/// The maximum number of rows loaded. Use a filter to find others.
+/// The maximum number of rows that a pane of `tepui top` loads. To see other rows, the user must
+/// set a filter.
 const ROWS: usize = 500;
 
 /// Prints the details of a row.
@@ -22,7 +23,8 @@ pub trait Pane {
     /// Reads the rows again.
     fn load(&mut self, session: &mut Session<'_, '_>, filter: &str) -> Result<(), Failure>;
 
-    /// The number of rows loaded, and the total in the cluster.
+    /// Returns the number of rows that this pane has loaded, and the total number of such rows in
+    /// the cluster.
     fn counts(&self) -> (usize, usize);
 
     /// Renders the column titles and the rows, starting at `from`.

@@ -1,4 +1,4 @@
-//! Exit codes, because scripts depend on them.
+//! Tests the exit codes of commands, because scripts depend on them.
 
 use crate::world::Place;
 use std::io::{self, ErrorKind, Write};

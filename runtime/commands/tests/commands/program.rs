@@ -1,4 +1,4 @@
-//! Contexts, completion and manual pages.
+//! Tests the command line's contexts, shell completion and manual pages.
 
 use crate::world::Place;
 use clap::CommandFactory;

@@ -1,4 +1,5 @@
-//! Tests how commands exit after a deployment, and files with several definitions.
+//! Tests the exit status of commands after a deployment, and the handling of files with several
+//! definitions.
 
 use crate::schedulers::edited;
 use crate::world::Place;

@@ -21,7 +21,7 @@ fn a_deployment_that_does_not_move_is_explained_after_three_seconds() {
         place.fake.scheduler = |call| edited(call, "d-2", "d-1");
         let ran = place.run(&["restart", "/shop/web", "--yes", "--timeout", timeout]);
         assert_eq!(ran.code, 124, "{}", ran.errors);
-        assert_eq!(ran.errors.matches("1 of 4 serve").count(), 1);
+        assert_eq!(ran.errors.matches("1 of 4 ready").count(), 1);
         let reasons = ran.errors.matches("No agent has 2 CPUs free").count();
         assert_eq!(reasons, usize::from(is_explained), "{}", ran.errors);
     }
@@ -121,7 +121,7 @@ fn with_broken_version(call: &Call, rollback_to: &str) -> Reply {
 
 #[test]
 fn a_rollback_skips_a_version_that_never_became_ready() {
-    // The deployment of `/shop/search` is under way.
+    // `/shop/search` has a deployment in progress, so its rollback must be sent with `force`.
     for (app, force) in [("/shop/web", false), ("/shop/search", true)] {
         let mut place = Place::new(Size::Small);
         place.fake.scheduler = |call| with_broken_version(call, r#""2026-12-01T00:00:00.000Z""#);

@@ -1,4 +1,4 @@
-//! Commands that wait: for a condition, for changes, for new output.
+//! Tests the commands that wait for a condition, for changes, or for new output.
 
 use crate::world::{Change, Place};
 use std::collections::VecDeque;
@@ -195,7 +195,7 @@ fn the_end_of_a_very_long_line_is_shown() {
 #[test]
 fn events_are_followed_without_gaps_or_repetitions() {
     let mut place = Place::new(Size::Empty);
-    // Several events can have the same time.
+    // Give all events the same timestamp, which can also happen in a real cluster.
     fn happen(cluster: &mut Cluster, ids: &[&str]) {
         for id in ids {
             cluster.happened(tepui_page::model::Event {

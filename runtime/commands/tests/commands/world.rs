@@ -80,9 +80,9 @@ pub struct Fake {
     pub dead: &'static [&'static str],
     /// After how many requests the masters stop responding, and for how many requests.
     pub silent_after: Option<(usize, usize)>,
-    /// The output of every task.
+    /// The content of the output file that the fake cluster returns for every task.
     pub output: String,
-    /// Whether tasks have files.
+    /// Whether the fake tasks have files in their sandboxes.
     pub has_files: bool,
     /// A hook that runs whenever a command sleeps. It receives the number of the sleep.
     pub on_sleep: Option<fn(&mut Fake, usize)>,
@@ -359,7 +359,7 @@ impl Place {
         }
     }
 
-    /// Denies everything.
+    /// Configures the fake cluster to deny every permission to the commands that run afterwards.
     pub fn deny(&mut self) {
         self.fake.policy = &DenyAll;
     }

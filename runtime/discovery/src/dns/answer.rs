@@ -78,7 +78,8 @@ pub fn answer(
     Code::NoError
 }
 
-/// The records of a name, with their types.
+/// Returns the address and SRV records of one DNS name, each with its record type. Both lists are
+/// rotated by `turn`.
 fn all(records: &Records, turn: usize) -> impl Iterator<Item = (u16, Data<'_>)> {
     let addresses = rotated(&records.addresses, turn).map(|address| {
         let kind = if address.is_ipv4() {

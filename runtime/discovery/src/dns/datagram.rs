@@ -13,7 +13,8 @@ use tokio::net::UdpSocket;
 
 pub struct Datagrams(UdpSocket);
 
-/// The client's and this host's address of a query.
+/// The two addresses needed to answer a query: the client's address, and the local address at which
+/// the query arrived.
 pub struct ReturnPath {
     client: sockaddr_storage,
     client_bytes: socklen_t,
@@ -46,7 +47,7 @@ impl ReturnPath {
     /// need another interface than the query arrived on.
     fn forget_interface(&mut self) {
         match (self.local.header.cmsg_level, self.local_address()) {
-            // A link-local address is only valid on its own interface.
+            // Keep the interface for a link-local address, which is valid only on that interface.
             (_, IpAddr::V6(address)) if address.is_unicast_link_local() => {}
             (libc::IPPROTO_IPV6, _) => self.local.data[16..].fill(0),
             _ => self.local.data[..4].fill(0),
@@ -86,7 +87,8 @@ impl Datagrams {
         }
     }
 
-    /// Returns the length of the next datagram, and how to reply to it.
+    /// Receives the next datagram into `buffer`. Returns its length, and the path on which to reply
+    /// to it.
     pub async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, ReturnPath)> {
         let receive = || {
             // SAFETY: the type consists of numbers.

@@ -58,7 +58,8 @@ pub async fn forward(
             }
         };
         match resolver.ask(query, message, transport, suspect).await {
-            // RFC 1034, 5.3.3: a failure concerns the server, not the name.
+            // Try the next resolver after a failure response, because it means that this server has
+            // a problem, and says nothing about the name (RFC 1034, 5.3.3).
             Some(response) if is_failure(&response) => failure = Some(response),
             Some(response) => return Some(response),
             None => {}
@@ -163,7 +164,8 @@ async fn over_udp(
     Ok(buffer)
 }
 
-/// Over TCP, each message is preceded by its length.
+/// Reads one DNS message from a TCP stream, where each message is preceded by its length in two
+/// bytes.
 pub async fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut message = vec![0; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut message).await?;

@@ -17,13 +17,14 @@ pub fn label(name: &str) -> String {
     cut.trim_end_matches('-').to_owned()
 }
 
-/// Like [`label`], but dots separate labels.
+/// Converts `name` to a DNS name: each part between dots is converted with [`label`], and empty
+/// labels are dropped.
 pub fn dotted(name: &str) -> String {
     let labels = name.split('.').map(label).filter(|label| !label.is_empty());
     labels.collect::<Vec<_>>().join(".")
 }
 
-/// The label of one task: its name, a hash of its id, and the end of its agent's id.
+/// The DNS label of one task: its name, a hash of its id, and the end of its agent's id.
 pub fn of_task(name: &str, task_id: &str, agent_id: &str) -> String {
     const Z_BASE_32: &[u8; 32] = b"ybndrfg8ejkmcpqxot1uwisza345h769";
     let sum = digest(&SHA1_FOR_LEGACY_USE_ONLY, task_id.as_bytes());
@@ -38,7 +39,7 @@ pub fn of_task(name: &str, task_id: &str, agent_id: &str) -> String {
     label(&format!("{start}{end}"))
 }
 
-/// Whether a name without a final dot can be written into a message.
+/// Whether `name`, given without a final dot, meets the length limits for a name in a DNS message.
 pub fn is_valid(name: &str) -> bool {
     let mut labels = name.split('.');
     name.len() <= 253 && labels.all(|label| (1..=LABEL_BYTES_MAX).contains(&label.len()))

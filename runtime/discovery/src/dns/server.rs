@@ -19,7 +19,8 @@ use tokio::time::{sleep, timeout};
 /// often has only 1,024.
 const FORWARDS_MAX: usize = 256;
 const CONNECTIONS_MAX: usize = 256;
-/// A connection is closed if one query and its answer take longer.
+/// The time limit for one query and its answer on a TCP connection. After it, the connection is
+/// closed.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Server {
@@ -128,7 +129,8 @@ async fn serve_tcp(server: &Arc<Server>, listener: TcpListener) {
     let mut oldest_first: VecDeque<AbortHandle> = VecDeque::new();
     loop {
         let Ok((mut stream, _)) = listener.accept().await else {
-            // The process has run out of file descriptors. Connections end within seconds.
+            // Accepting fails when the process has run out of file descriptors. Wait and retry,
+            // because open connections close within seconds.
             sleep(Duration::from_millis(100)).await;
             continue;
         };

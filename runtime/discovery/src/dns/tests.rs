@@ -97,7 +97,8 @@ async fn over_tcp(server: SocketAddr, message: &[u8]) -> Vec<u8> {
     read_message(&mut stream).await.unwrap()
 }
 
-/// The code, and the sorted addresses and ports of all sections.
+/// Sends a DNS query over UDP. Returns the reply as text: its response code, and the sorted
+/// addresses and ports from all its sections.
 async fn ask(server: SocketAddr, name: &str, kind: TYPE) -> String {
     let reply = over_udp(server, &query(name, kind, None)).await;
     let packet = Packet::parse(&reply).unwrap();
@@ -191,7 +192,8 @@ async fn other_domains_are_forwarded_to_a_resolver_that_answers() {
     );
     let reply = over_tcp(server, &query("none.example", TYPE::A, None)).await;
     assert_eq!(Packet::parse(&reply).unwrap().rcode(), RCODE::NameError);
-    // Before the first snapshot, it is unknown which names exist.
+    // The server reports a failure until it has its first snapshot of the cluster, because it
+    // cannot know which names exist.
     assert_eq!(ask(server, "leader.mesos", TYPE::A).await, "ServerFailure");
 }
 
@@ -205,7 +207,7 @@ async fn a_failure_of_one_resolver_is_not_final() {
     assert_eq!(found, "NoError 10.0.0.2");
     let reply = over_tcp(server, &query("leader.example", TYPE::A, None)).await;
     assert_eq!(Packet::parse(&reply).unwrap().answers.len(), 1);
-    // The resolvers after the first would refuse this name.
+    // The server must not pass this query on to the later resolvers, which would refuse the name.
     assert_eq!(ask(server, "none.other", TYPE::A).await, "NameError SOA");
     assert_eq!(ask(server, "a.nowhere", TYPE::A).await, "Refused");
 }

@@ -20,7 +20,8 @@ const OPT_BYTES: usize = 11;
 const UDP_BYTES_MAX: u16 = 1232;
 const UDP_BYTES_PLAIN: u16 = 512;
 
-/// Bits of the header's second word.
+/// This constant and the following ones are bit masks for the flags in the second 16-bit word of a
+/// DNS header.
 const RESPONSE: u16 = 0x8000;
 const OPCODE: u16 = 0x7800;
 pub const AUTHORITATIVE: u16 = 0x0400;
@@ -80,7 +81,8 @@ fn name(bytes: &mut &[u8]) -> Option<String> {
         if length > 63 || name.len() + length > 253 {
             return None;
         }
-        // A dot inside a label must not match a dot between labels.
+        // Convert the label to lower case. Replace dots and unprintable bytes with `?`, so that a
+        // dot inside a label is not mistaken for a separator between labels.
         let letter = |byte: &u8| match byte.is_ascii_graphic() && *byte != b'.' {
             true => char::from(byte.to_ascii_lowercase()),
             false => '?',
@@ -91,7 +93,8 @@ fn name(bytes: &mut &[u8]) -> Option<String> {
 }
 
 impl Query {
-    /// Returns `None` for messages that must not be answered: responses, and incomplete headers.
+    /// Parses a DNS query. Returns `None` for messages that must not be answered: responses, and
+    /// messages with an incomplete header.
     pub fn parse(mut bytes: &[u8]) -> Option<Query> {
         let bytes = &mut bytes;
         let mut query = Query {
@@ -161,7 +164,7 @@ pub enum Section {
     Additional,
 }
 
-/// The content of a record. Names must be valid.
+/// The data of a DNS record. The caller must ensure that any name in it is a valid DNS name.
 pub enum Data<'a> {
     Address(IpAddr),
     Service(&'a str, u16),

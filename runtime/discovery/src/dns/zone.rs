@@ -32,7 +32,7 @@ pub struct Zone {
 }
 
 impl Zone {
-    /// The zone before the first snapshot.
+    /// Creates an empty DNS zone, which is used until the first snapshot of the cluster arrives.
     pub fn unloaded(settings: Settings) -> Zone {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         Zone {
@@ -73,7 +73,7 @@ impl Zone {
         self.names.get(name)
     }
 
-    /// The name with the domain, unless it is invalid.
+    /// Appends the zone's domain to `name`. Returns `None` if the result is not a valid DNS name.
     fn full(&self, name: &str) -> Option<String> {
         Some(format!("{name}.{}", self.settings.domain)).filter(|name| names::is_valid(name))
     }

@@ -1,4 +1,5 @@
-//! Keeps the configuration file and the running HAProxy in line with the snapshots.
+//! Updates HAProxy's configuration file and the running HAProxy process to match each new snapshot
+//! of the service catalog.
 
 use super::certificates::Certificates;
 use super::file;
@@ -18,7 +19,7 @@ use tokio::process::Command;
 /// How HAProxy is made to use a new file.
 pub enum Reload {
     Own(Box<Process>),
-    /// A shell command.
+    /// Reload HAProxy by running this shell command.
     Command(String),
     Never,
 }
@@ -31,12 +32,13 @@ pub struct Balancer {
     reload: Reload,
     /// The configuration that HAProxy has loaded, as far as it is known.
     loaded: Option<String>,
-    /// Each warning is logged once, for as long as it applies.
+    /// The warnings that were already logged and still apply. They are not logged again.
     warnings: BTreeSet<String>,
     lacks_port: bool,
     /// The certificates for HTTPS. `None` if the source has no secrets.
     pub certificates: Option<Certificates>,
-    /// What autoscaling needs. `None` if no traffic is reported.
+    /// The traffic meter and the waiting rooms for requests, which autoscaling needs. `None` if no
+    /// traffic is reported.
     pub scaling: Option<(Meter, WaitingRooms)>,
 }
 
@@ -121,8 +123,8 @@ impl Balancer {
         Ok(())
     }
 
-    /// Whether the same snapshot may give another configuration now, for example because a port
-    /// has become free.
+    /// Whether the configuration should be generated again even though the snapshot is unchanged,
+    /// for example because a port may have become free.
     pub fn is_due(&self) -> bool {
         self.lacks_port || self.certificates.as_ref().is_some_and(Certificates::is_due)
     }

@@ -24,8 +24,8 @@ use tokio::task::JoinSet;
 
 /// The file in which [`Certificates::served`] is saved, so that it survives a restart.
 const SERVED: &str = "served.json";
-/// How often everything is checked again, because certificates become valid or expire, and disks
-/// recover.
+/// How often the certificates are checked again, including those that failed a check. A certificate
+/// may have become valid or expired in the meantime, or a failing disk may have recovered.
 const RECHECK: Duration = Duration::from_secs(60);
 
 /// The last good certificate of a host name.

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Command;
 
-/// The timeout for a check or a reload.
+/// The timeout for a command that checks HAProxy's configuration or reloads HAProxy.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `path` with a suffix appended.
@@ -17,7 +17,7 @@ pub fn beside(path: &Path, ending: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// A short, collision-resistant name for `bytes`.
+/// A collision-resistant hash of `bytes`: the first 16 bytes of their SHA-256, in hexadecimal.
 pub fn digest(bytes: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     let digits = |byte: &u8| format!("{byte:02x}");

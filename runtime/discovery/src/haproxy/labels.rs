@@ -40,7 +40,8 @@ pub struct PortLabels<'a> {
     pub is_sticky: bool,
     pub hosts: Vec<&'a str>,
     pub paths: Vec<&'a str>,
-    /// The secret with the certificate. Its name never reaches the configuration.
+    /// The name of the secret that contains the port's certificate. This name is never written to
+    /// HAProxy's configuration.
     pub secret: Option<&'a str>,
     pub redirects: bool,
 }

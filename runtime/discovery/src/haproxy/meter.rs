@@ -23,7 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum size of a response, enough for 100,000 backends.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// The path of a socket has at most 107 bytes, and HAProxy appends `.PID.tmp`.
+/// The maximum length of the socket's path. Linux allows 107 bytes, which must include the suffix
+/// `.PID.tmp` that HAProxy appends.
 const PATH_BYTES_MAX: usize = 95;
 
 pub struct Meter {
@@ -48,7 +49,7 @@ pub(super) struct Workers {
 
 struct Worker {
     stream: UnixStream,
-    /// The requests of each backend at the last sample.
+    /// The request count of each backend when the last sample was taken.
     counted: BTreeMap<String, u64>,
 }
 
@@ -138,7 +139,7 @@ impl Workers {
             let stream = UnixStream::connect(socket).await.ok()?;
             let counted = BTreeMap::new();
             let mut worker = Worker { stream, counted };
-            // This keeps the connection open after each command.
+            // HAProxy's `prompt` command keeps the connection open after each further command.
             worker.ask("prompt\n").await?;
             let info = worker.ask("show info\n").await?;
             let pid = info.lines().find_map(|line| line.strip_prefix("Pid: "))?;
@@ -194,14 +195,17 @@ impl Worker {
         let mut counts_more = !self.ask("show info\n").await?.contains("\nStopping: 1");
         let backends = self.ask("show stat -1 2 -1\n").await?;
         for line in backends.lines().filter(|line| line.contains(",BACKEND,")) {
-            // These are pxname, scur and stot. HAProxy only ever appends columns.
+            // Extract HAProxy's columns `pxname` (the backend's name), `scur` (open sessions) and
+            // `stot` (total sessions). Their positions are stable, because HAProxy only ever
+            // appends columns.
             let [name, _, _, _, open, _, _, total, _] = Vec::from_iter(line.splitn(9, ','))[..]
             else {
                 return None;
             };
             let (open, total): (u64, u64) = (open.parse().ok()?, total.parse().ok()?);
             let before = self.counted.insert(name.to_owned(), total).unwrap_or(0);
-            // An operator may have cleared the counters.
+            // If the counter has decreased, an operator has cleared it, so all of `total` counts as
+            // new.
             let new = total.checked_sub(before).unwrap_or(total);
             let sum = sums.entry(name.to_owned()).or_default();
             sum.requests_per_second += new as f64 / seconds;

@@ -31,7 +31,7 @@ use template::Template;
 use tokio::time::{sleep, timeout};
 use waiting::WaitingRooms;
 
-/// How long `--once` waits for the source.
+/// How long `--once` waits for data from the discovery source.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum time between two reloads. Each reload leaves a process behind until its connections
 /// close.
@@ -94,7 +94,8 @@ pub struct Flags {
     user: Option<Account>,
 }
 
-/// Follows the source until the future is dropped, or writes the configuration once.
+/// Updates HAProxy's configuration as the cluster's tasks change, until the future is dropped. If
+/// the flags request it, writes the configuration only once instead.
 ///
 /// # Errors
 /// If a flag or the template is invalid, or if the first configuration cannot be used.
@@ -133,7 +134,8 @@ async fn serve(flags: Flags) -> Result<(), String> {
             .for_each(|text| tracing::warn!("{text}"));
         return print(&template.render(&model)?);
     };
-    // HAProxy may change its directory before it reads the file again.
+    // Use an absolute path, because HAProxy may change its working directory before it rereads the
+    // file.
     let path = std::path::absolute(path).map_err(|error| format!("invalid --output: {error}"))?;
     let haproxy = find(flags.haproxy);
     let reload = match flags.reload_command {
@@ -216,7 +218,8 @@ async fn follow(mut source: Source, mut balancer: Balancer, name: &str) -> Resul
     // Register before loading the first configuration, so that the scheduler already waits for this
     // load balancer before it kills tasks.
     source.confirm(name, &Catalog::default());
-    // Serve the file of an earlier run even if the source is unavailable.
+    // If an earlier run left a configuration file, keep HAProxy running with it, so that traffic is
+    // served even while the source of service data is unavailable.
     let is_serving = balancer.keep_running().await;
     let mut snapshot = source.next().await?;
     let mut result = balancer.apply(&snapshot).await;

@@ -12,7 +12,8 @@ use std::net::{IpAddr, SocketAddr};
 
 const HTTPS_PORT: &str = "--https_port";
 
-/// The flags that decide what is served.
+/// The settings, taken from flags, that shape HAProxy's configuration, such as the address and the
+/// ports on which it listens.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub ip: IpAddr,
@@ -37,12 +38,13 @@ pub struct Model {
     /// The HTTPS frontend. `None` unless a certificate is served.
     pub https: Option<Https>,
     https_port: u16,
-    /// The stats socket. `None` unless an app is autoscaled.
+    /// HAProxy's stats socket, which provides the traffic counters for autoscaling. `None` unless
+    /// an app is autoscaled.
     pub counters: Option<Counters>,
     /// The routes that request TLS, those of older apps first.
     #[serde(skip)]
     pub claims: Vec<Claim>,
-    /// What was left out, and why.
+    /// Warnings that say what was left out of the HAProxy configuration, and why.
     #[serde(skip)]
     pub warnings: BTreeSet<String>,
 }
@@ -50,12 +52,12 @@ pub struct Model {
 #[derive(Debug, Serialize)]
 pub struct Https {
     address: String,
-    /// The path of a `crt-list`.
+    /// The path of the file that lists the certificates, for HAProxy's `crt-list` option.
     certificates: String,
     routes: Vec<Route>,
 }
 
-/// The socket from which the traffic is read.
+/// HAProxy's stats socket, from which the traffic counters of autoscaled apps are read.
 #[derive(Debug, Serialize)]
 pub struct Counters {
     pub path: String,
@@ -63,7 +65,8 @@ pub struct Counters {
     pub uid: Option<u32>,
 }
 
-/// Where connections wait while a service has no instance.
+/// The socket at which connections are held while a service has no running instance, and for how
+/// many seconds they may wait.
 #[derive(Debug, Serialize)]
 pub struct Waiting {
     pub address: String,
@@ -85,7 +88,7 @@ pub struct Service {
     /// The service's unique name in the configuration.
     pub name: String,
     app: String,
-    /// The app's unmodified ID.
+    /// The app's ID exactly as its scheduler reports it.
     #[serde(skip)]
     pub id: String,
     pub index: usize,
@@ -127,7 +130,7 @@ struct Builder<'a> {
     settings: &'a Settings,
     snapshot: &'a Snapshot,
     can_listen: &'a dyn Fn(SocketAddr) -> Result<(), String>,
-    /// What each port is used for.
+    /// The ports that are already taken, each with a description of what uses it.
     ports: BTreeMap<u16, String>,
     names: BTreeSet<String>,
     routes: BTreeSet<(Option<String>, Option<String>)>,
@@ -190,7 +193,8 @@ impl Model {
         builder.finish()
     }
 
-    /// Drops all HTTPS claims with a warning, for a configuration that has no certificates.
+    /// Adds a warning for each app's request for HTTPS, saying that it cannot be met. Call this for
+    /// a configuration that has no certificates.
     pub fn leave_out_https(&mut self) {
         let text = |claim: &Claim| format!("{:?}: HTTPS needs --marathon and --output", claim.app);
         self.warnings.extend(self.claims.iter().map(text));
@@ -206,8 +210,9 @@ impl Model {
                 (seen.insert((&claim.host, &claim.route.path))).then(|| claim.route.clone()),
             );
         }
-        // Only warn about a path on an HTTPS host whose app lacks the certificate. If such a path
-        // were blocked instead, any app could make it unreachable for the app with the certificate.
+        // If an app serves a path on an HTTPS host but lacks that host's certificate, only warn,
+        // and do not block the path. Otherwise any app could claim a path and so block it for the
+        // app that has the certificate.
         let hosts = BTreeSet::from_iter(seen.iter().map(|(host, _)| *host));
         for Route { host, path, .. } in &self.routes {
             if let (Some(host), Some(text)) = (host, path)
@@ -266,7 +271,8 @@ impl Builder<'_> {
         self.model.warnings.insert(format!("{:?}: {text}", app.id));
     }
 
-    /// The labels of a port, if it is to be served.
+    /// Reads the HAProxy labels of the app's port `index`, and warns about unsupported labels.
+    /// `None` if this load balancer should not forward traffic to the port.
     fn read<'a>(&mut self, app: &'a App, index: usize) -> Option<(usize, PortLabels<'a>)> {
         if !self.settings.covers(app, index) {
             return None;
@@ -466,7 +472,9 @@ fn plain_name(app: &App, index: usize) -> String {
     format!("{}_{index}", word(app.id.trim_start_matches('/'), ""))
 }
 
-/// Replaces all but letters, digits, dots, hyphens and the characters of `also`.
+/// Converts `text` to a single word for HAProxy's configuration. Every character except ASCII
+/// letters, digits, dots, hyphens and those in `also` is replaced with `_`. Leading hyphens are
+/// removed, and the result has at most 200 characters.
 fn word(text: &str, also: &str) -> String {
     let convert = |letter: char| {
         let is_plain = letter.is_ascii_alphanumeric() || ".-".contains(letter);

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 const POLL: Duration = Duration::from_millis(5);
 
-/// Dropping it stops HAProxy.
+/// A handle to an HAProxy process. Dropping the handle stops HAProxy.
 pub struct Process {
     program: PathBuf,
     config: PathBuf,
@@ -26,7 +26,7 @@ pub struct Process {
     pid: Option<Pid>,
 }
 
-/// The master's line in the answer to `show proc`.
+/// The status of HAProxy's master process, parsed from its line in the response to `show proc`.
 struct Status {
     pid: Pid,
     reloads: u64,
@@ -34,7 +34,8 @@ struct Status {
 }
 
 impl Status {
-    /// The line is like `4711  master  3 [failed: 0]  0d00h01m02s  2.6.12`.
+    /// Parses the status of HAProxy's master process, from a line such as `4711  master  3 [failed:
+    /// 0]  0d00h01m02s  2.6.12`.
     fn parse(answer: &str) -> Option<Status> {
         let line = answer.lines().find(|line| line.contains(" master "))?;
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -57,7 +58,8 @@ impl Process {
         }
     }
 
-    /// Sends a command to the master's socket.
+    /// Sends a command to the socket of HAProxy's master process, and returns the response. `None`
+    /// if the exchange fails.
     pub async fn ask(&self, command: &str) -> Option<String> {
         let exchange = async {
             let mut stream = UnixStream::connect(&self.socket).await.ok()?;

@@ -27,7 +27,7 @@ pub struct Certificate {
     pub pem: String,
     /// The certificate's host names, in lower case.
     pub names: Vec<String>,
-    /// Seconds since 1970.
+    /// The start of the certificate's validity, in seconds since 1970. `until` is its end.
     pub from: i64,
     pub until: i64,
 }
@@ -92,7 +92,8 @@ async fn read(
         .await
         .map_err(|error| error.to_string())?;
     match answer.status.as_u16() {
-        // The parser's error could quote a key.
+        // Discard the parser's error message, because it could quote a private key from the
+        // response.
         200 => serde_json::from_slice(&answer.body).map_err(|_| format!("{master} sent no JSON")),
         404 => Err(format!("{master} has no certificates: upgrade the masters")),
         status => Err(format!("{master} returned {status}: {}", answer.excerpt())),

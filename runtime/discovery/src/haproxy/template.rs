@@ -1,4 +1,4 @@
-//! Renders a configuration.
+//! Renders HAProxy's configuration from a template.
 
 use super::model::Model;
 use minijinja::syntax::SyntaxConfig;

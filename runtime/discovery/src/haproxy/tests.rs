@@ -56,7 +56,8 @@ fn default_template() -> Template {
     Template::new(template::DEFAULT.to_owned()).unwrap()
 }
 
-/// The lines that begin with `word`, without it, and the number of warnings.
+/// Renders the HAProxy configuration for `apps`. Returns the lines that begin with `word`, with
+/// that prefix removed, and the number of warnings.
 fn lines(settings: &Settings, apps: &[App], word: &str) -> (Vec<String>, usize) {
     let model = Model::new(settings, &snapshot(apps), "", &|_| Ok(()));
     let text = default_template().render(&model).unwrap();
@@ -252,7 +253,7 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
         snapshot(&[other, app("/web", service_port, &labels, ports)])
     };
     let mut first = balancer(default_template());
-    // Nothing listens on the ports 1 and 2.
+    // Ports 1 and 2 simulate tasks that are down, because nothing listens on them.
     first.apply(&state(&[1, 2, old])).await.unwrap();
     for port in [service_port, service_port, http_port] {
         assert_eq!(get(port).await, "old");
@@ -320,7 +321,8 @@ async fn requests_are_counted_in_workers_that_were_replaced() {
     get(port).await;
     assert_eq!(workers.sample(&socket).await, None);
     get(port).await;
-    // No sample is taken while the second worker is the current one.
+    // Reload HAProxy twice without a sample in between, so that the second worker is replaced
+    // before it was ever sampled.
     for _ in 0..2 {
         workers.connect(&socket).await;
         process.load().await.unwrap();

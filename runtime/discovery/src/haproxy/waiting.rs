@@ -2,8 +2,9 @@
 //! the connections to it.
 //!
 //! Each service that can sleep has a socket in this process as its backup server in HAProxy, even
-//! while the service is running. So no request depends on a reload of HAProxy. Without one, a
-//! request can wait for the app, reach the new instance, or arrive just as the last instance stops.
+//! while the service is running. So HAProxy need not be reloaded for a request to succeed, whether
+//! the request waits for the app, goes to the new instance, or arrives just as the last instance
+//! stops.
 
 use super::file::digest;
 use super::model::{self, Model, Service, Waiting};
@@ -106,8 +107,8 @@ impl WaitingRooms {
         has_all
     }
 
-    /// Closes the sockets that `model` does not use. Call this once it is loaded. Accepted
-    /// connections stay open.
+    /// Closes the listening sockets that `model` does not use. Call this after HAProxy has loaded
+    /// `model`. Connections that were already accepted stay open.
     pub fn close_unused(&mut self, model: &Model) {
         let waiting = model.services.iter().filter(|one| one.waiting.is_some());
         let used: BTreeSet<String> = waiting.map(|one| self.socket_name(one)).collect();

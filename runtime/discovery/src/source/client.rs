@@ -1,4 +1,5 @@
-//! Requests to the servers of a source.
+//! The HTTP client with which service discovery queries its data source: the masters or a Marathon
+//! scheduler.
 
 use crate::catalog::Endpoint;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -9,7 +10,8 @@ use std::time::Duration;
 use tepui_http::secure::Expect;
 use tepui_http::{Http, Proxies, Request, Response, Timeouts, Url, connector};
 
-/// The largest answer or event. The state of 100,000 tasks has about 200 MB.
+/// The maximum size of a response or an event, in bytes. For comparison, the state of a cluster
+/// with 100,000 tasks is about 200 MB.
 pub const ANSWER_BYTES_MAX: usize = 1 << 30;
 /// How long a server may take to name its leader.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -127,13 +129,15 @@ pub(crate) fn successful(response: Response) -> Result<Response, String> {
     }
 }
 
-/// The next piece of a stream that should not end.
+/// Reads the next chunk of an event stream. The stream should stay open indefinitely, so its end is
+/// returned as an error.
 pub(crate) async fn chunk(stream: &mut Response) -> Result<hyper::body::Bytes, String> {
     let chunk = stream.chunk().await.map_err(|failure| failure.reason)?;
     chunk.ok_or_else(|| String::from("the event stream has ended"))
 }
 
-/// Limits the time of a request that a working server answers at once.
+/// Awaits `request`, and fails if it takes longer than `PROBE_TIMEOUT`. Use this for requests that
+/// a working server answers immediately.
 pub(crate) async fn with_probe_timeout<T>(
     request: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {

@@ -73,7 +73,8 @@ pub async fn resolve(
 }
 
 impl Resolver {
-    /// Drops the names that are not used any more, and lets the others be looked up again.
+    /// Drops the host names that were not requested since the last refresh, and allows the others
+    /// to be resolved again. Does nothing while lookups are in progress.
     fn refresh(&mut self) {
         if self.lookups.is_empty() {
             Arc::make_mut(&mut self.hosts).retain(|name, _| self.requested.contains(name));
@@ -98,7 +99,8 @@ impl Resolver {
         }
     }
 
-    /// Returns whether the host's addresses have changed.
+    /// Stores the resolved addresses of `host`, and returns whether they have changed. An empty
+    /// list, from a failed lookup, does not replace known addresses.
     fn store(&mut self, host: String, addresses: Vec<IpAddr>) -> bool {
         let known = self.hosts.get(&host);
         if known.is_some_and(|known| addresses.is_empty() || *known == addresses) {

@@ -24,7 +24,8 @@ const RETRY: Duration = Duration::from_millis(50);
 /// The pause after [`QUICK_RETRIES`] failures in a row.
 const RETRY_SLOW: Duration = Duration::from_millis(500);
 const QUICK_RETRIES: u32 = 200;
-/// How often the leader is checked. An unresponsive host does not close its connections.
+/// How often the current leader is probed. Probes are needed because an unresponsive host does not
+/// close its connections, so its failure would otherwise stay unnoticed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Where tasks are read from.
@@ -40,15 +41,17 @@ pub struct Flags {
     marathon: Vec<String>,
 }
 
-/// `None` until the source has answered.
+/// Receives the latest snapshot from a source. The value is `None` until the source has responded
+/// for the first time.
 pub type Snapshots = watch::Receiver<Option<Snapshot>>;
 type Publisher = watch::Sender<Option<Arc<Catalog>>>;
 type Confirmations = watch::Receiver<Option<Confirmation>>;
 
-/// The snapshots of a source. Dropping it ends the connection.
+/// A connection to the masters or to a scheduler, which delivers snapshots of the catalog. Dropping
+/// this value closes the connection.
 pub struct Source {
     snapshots: Snapshots,
-    /// The reason of the last failure.
+    /// The error message of the latest failure to read from the source.
     failure: watch::Receiver<String>,
     confirmation: watch::Sender<Option<Confirmation>>,
     /// The scheduler that is followed. `None` with `--master`.
@@ -97,14 +100,16 @@ impl Source {
         })
     }
 
-    /// Waits for a snapshot that was not returned yet. Snapshots in between are skipped.
+    /// Waits until there is a snapshot that this method has not returned yet, and returns the
+    /// newest one. Older unread snapshots are skipped.
     pub(crate) async fn next(&mut self) -> Result<Snapshot, String> {
         let ended = || String::from("the connection to the source has ended unexpectedly");
         self.snapshots.changed().await.map_err(|_| ended())?;
         self.snapshots.borrow_and_update().clone().ok_or_else(ended)
     }
 
-    /// The snapshots, for a reader that must not wait for the caller of [`Self::next`].
+    /// Returns a separate receiver of the source's snapshots, so that another reader can get them
+    /// without waiting for the code that calls [`Self::next`].
     pub fn snapshots(&self) -> Snapshots {
         self.snapshots.clone()
     }
@@ -181,7 +186,8 @@ async fn follow(
     }
 }
 
-/// Returns when `probe` fails, or names another leader than `leader`.
+/// Calls `probe` periodically to find the current leader. Returns a description of what happened
+/// once the call fails or finds a leader other than `leader`.
 async fn watch_leader<T: PartialEq, F>(leader: &T, probe: impl Fn() -> F) -> String
 where
     F: Future<Output = Result<T, String>>,

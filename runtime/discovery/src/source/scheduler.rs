@@ -21,7 +21,7 @@ pub struct Traffic {
 
 pub struct Scheduler {
     pub(super) client: Arc<Client>,
-    /// The instance that has answered last.
+    /// The instance of the scheduler that most recently answered a request.
     pub(super) server: Mutex<Option<Server>>,
     /// The traffic that has not been sent yet, by app ID.
     pub(super) traffic: Mutex<BTreeMap<String, Traffic>>,

@@ -78,7 +78,7 @@ async fn a_proxy_connects_or_refuses() {
         };
         let (connected, request) = tokio::join!(proxy.connect(&mut stream, &url), serve);
         assert!(request.starts_with("CONNECT example.com:443 "), "{request}");
-        // `user:p@ss`
+        // `dXNlcjpwQHNz` is `user:p@ss` in Base64.
         assert!(request.contains("Basic dXNlcjpwQHNz"), "{request}");
         assert_eq!(connected.err().map(|failure| failure.temporary), expected);
     }

@@ -1,4 +1,4 @@
-//! The handshakes of clients and servers.
+//! Performs the TLS handshakes of clients and servers.
 
 use super::turns::Turns;
 use super::wire::Stream;
@@ -41,12 +41,12 @@ pub struct Setup {
     pub allows_plain: bool,
 }
 
-/// What a connection carries.
+/// The application protocol of a connection: HTTP, or Tepui's native protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP/1.
     Http,
-    /// Tepui's frames.
+    /// Tepui's own protocol, which sends messages in frames.
     Native,
 }
 
@@ -81,7 +81,8 @@ pub struct Context {
 }
 
 impl Context {
-    /// Prepares handshakes.
+    /// Builds the TLS configuration for outgoing and incoming connections from the certificates in
+    /// `setup`.
     ///
     /// # Errors
     /// If a certificate or the key is invalid, or they do not belong together.
@@ -145,7 +146,7 @@ impl Context {
             .await
     }
 
-    /// Like [`super::connect_by`], but with this setup.
+    /// Like [`super::connect_by`], but uses the TLS settings of this context.
     ///
     /// # Errors
     /// The same as [`super::connect_by`].
@@ -269,7 +270,8 @@ fn server_config(
     Ok(Arc::new(config))
 }
 
-/// The name in a chain that the handshake has verified, if it is of the expected kind.
+/// Returns the peer's name from its certificate chain, which the TLS handshake has already
+/// verified. Fails unless `expect` admits that name.
 fn expected(chain: Option<&[CertificateDer<'_>]>, expect: &Expect) -> io::Result<Name> {
     let own = chain.and_then(|chain| EndEntityCert::try_from(chain.first()?).ok());
     let name = own.and_then(|own| own.valid_uri_names().find_map(Name::from_uri));

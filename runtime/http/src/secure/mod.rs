@@ -36,13 +36,14 @@ pub const FIRST_BYTE: u8 = 0x16;
 
 static CONTEXT: RwLock<Option<Arc<Context>>> = RwLock::new(None);
 static CREDENTIALS: RwLock<Option<Arc<dyn Credentials>>> = RwLock::new(None);
-/// The addresses that the user has written with `https://`.
+/// The addresses that the user gave with an `https://` prefix. Connections to them must use TLS.
 static TLS_ONLY: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
 
 /// Why [`Credentials`] could not produce a header. Each implementation has its own causes.
 pub type CredentialsError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The result of [`Credentials::authorization`]. An error fails the request.
+/// The future that [`Credentials::authorization`] returns. It yields the value of the
+/// `Authorization` header, if there is one. If it yields an error, the request fails.
 pub type Authorization<'a> =
     std::pin::Pin<Box<dyn Future<Output = Result<Option<String>, CredentialsError>> + Send + 'a>>;
 
@@ -62,7 +63,7 @@ pub fn install(setup: Setup) -> Result<(), SetupError> {
     Ok(())
 }
 
-/// Sets where the requests of this process get their `Authorization`.
+/// Sets the source of the `Authorization` header for the requests that this process sends.
 pub fn set_credentials(credentials: Arc<dyn Credentials>) {
     *CREDENTIALS.write() = Some(credentials);
 }
@@ -90,7 +91,8 @@ pub fn scheme() -> &'static str {
     if is_on() { "https" } else { "http" }
 }
 
-/// The pin of the cluster's CA. `None` in an insecure process.
+/// The pin (fingerprint) that identifies the cluster's CA. `None` if this process runs without
+/// security.
 #[must_use]
 pub fn pin() -> Option<Pin> {
     context()?.pin()

@@ -1,4 +1,5 @@
-//! Who is at the other end of a connection.
+//! Types that identify the peer at the other end of a connection, such as the name in its
+//! certificate.
 
 use super::Pin;
 use percent_encoding::percent_decode_str;
@@ -42,7 +43,8 @@ impl Name {
         }
     }
 
-    /// Reads exactly what [`Name::uri`] writes.
+    /// Parses a URI in exactly the form that [`Name::uri`] writes. Returns `None` for any other
+    /// text.
     #[must_use]
     pub fn from_uri(uri: &str) -> Option<Name> {
         let mut parts = uri.strip_prefix("tepui://")?.split('/');
@@ -69,15 +71,15 @@ impl Name {
 /// host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expect {
-    /// A master.
+    /// The client expects the server to be a master.
     Master,
     /// The agent of any host.
     Agent,
-    /// A server on the host with this id.
+    /// The server must be the master or the agent of the host with this id.
     Host(u64),
     /// An instance of any scheduler.
     Scheduler,
-    /// An instance of the scheduler with this name.
+    /// A server that is an instance of the replicated scheduler with this name.
     Instance(String),
 }
 
@@ -145,6 +147,6 @@ pub struct Arrival {
     pub to: SocketAddr,
     /// Whether the connection is encrypted.
     pub is_tls: bool,
-    /// `None` if the client has sent no certificate.
+    /// The client, as its certificate identifies it. `None` if the client has sent no certificate.
     pub peer: Option<Peer>,
 }

@@ -1,4 +1,4 @@
-//! Reads certificates.
+//! Parses certificates from PEM text.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -14,7 +14,7 @@ pub struct InvalidPem;
 /// If the text has no certificate, or a damaged one.
 pub fn from_pem(text: &str) -> Result<Vec<Vec<u8>>, InvalidPem> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    // The parser's errors quote the text, which may also contain a key.
+    // Discard the parser's error, because it quotes the text, which may contain a private key.
     let all = all.ok().filter(|all| !all.is_empty()).ok_or(InvalidPem)?;
     Ok(all.iter().map(|der| der.to_vec()).collect())
 }

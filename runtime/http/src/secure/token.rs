@@ -13,7 +13,7 @@ pub const PURPOSES: [&str; 4] = ["agent", "master", "user", "login"];
 /// The parts of a token. Only [`TokenText::reveal`] shows the secret.
 #[derive(Clone)]
 pub struct TokenText {
-    /// One of [`PURPOSES`].
+    /// What the token is for: one of the values in [`PURPOSES`].
     pub purpose: &'static str,
     /// The pin of the cluster's CA when the token was created.
     pub pin: Pin,
@@ -49,7 +49,7 @@ impl fmt::Debug for TokenText {
 )]
 pub struct InvalidToken;
 
-/// Ignores white space around the token. The error does not repeat the text.
+/// Parses a token, and ignores white space around it. The error does not include the input.
 impl FromStr for TokenText {
     type Err = InvalidToken;
 
@@ -69,7 +69,7 @@ impl FromStr for TokenText {
 }
 
 fn hexadecimal(text: &str, digits: usize) -> Option<u128> {
-    // `from_str_radix` also accepts a sign.
+    // Reject a leading `+` explicitly, because `from_str_radix` would accept it.
     if text.len() != digits || text.starts_with('+') {
         return None;
     }

@@ -41,7 +41,7 @@ impl Pin {
     }
 }
 
-/// 32 hexadecimal digits.
+/// Formats the pin as 32 hexadecimal digits.
 impl fmt::Display for Pin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", u128::from_be_bytes(self.0))

@@ -18,11 +18,13 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Turns {
     all: Semaphore,
     each_max: usize,
-    /// The limit per client address. It contains only addresses that currently have a [`Turn`].
+    /// A semaphore for each client address, which limits that address's concurrent handshakes. The
+    /// map contains only addresses that currently have a [`Turn`].
     each: Mutex<BTreeMap<IpAddr, Arc<Semaphore>>>,
 }
 
-/// A handshake that runs or waits.
+/// A TLS handshake's place in the limit on concurrent handshakes. The handshake is either running
+/// or waiting to run.
 pub(super) struct Turn<'a> {
     turns: &'a Turns,
     from: IpAddr,
@@ -40,7 +42,8 @@ impl Turns {
         }
     }
 
-    /// Waits until a handshake with `from` may begin. `None` if the server stays busy.
+    /// Waits until the limits on concurrent handshakes allow one with the address `from`. Returns
+    /// `None` if the wait for a server-wide permit exceeds `BUSY_TIMEOUT`.
     pub(super) async fn take(&self, from: IpAddr) -> Option<Turn<'_>> {
         let new = || Arc::new(Semaphore::new(self.each_max));
         let share = Arc::clone(self.each.lock().entry(from).or_insert_with(new));

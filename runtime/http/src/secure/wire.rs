@@ -24,7 +24,8 @@ pub(super) enum Stream {
 
 impl From<TcpStream> for Wire {
     fn from(tcp: TcpStream) -> Wire {
-        // The addresses are missing only if the connection is already closed.
+        // A placeholder for an address that cannot be read, which happens only if the connection is
+        // already closed.
         let unknown = SocketAddr::from(([0; 4], 0));
         let arrival = Arrival {
             from: tcp.peer_addr().unwrap_or(unknown),
@@ -86,7 +87,7 @@ impl Wire {
         })
     }
 
-    /// The socket, for its options.
+    /// Returns the underlying TCP socket, so that the caller can access its socket options.
     #[must_use]
     pub fn tcp(&self) -> &TcpStream {
         match &self.stream {
@@ -120,7 +121,7 @@ impl Wire {
     }
 }
 
-/// Omits the buffers.
+/// Shows only how the connection arrived, and omits the stream with its buffers.
 impl std::fmt::Debug for Wire {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Wire").field(&self.arrival).finish()

@@ -21,8 +21,8 @@ pub struct Bodies {
     room: Arc<Semaphore>,
 }
 
-/// A body and its share of the memory budget. The share is released with the last reference to the
-/// body.
+/// A request body, and the part of the memory budget that it occupies. That part is released when
+/// the last reference to the body is dropped.
 struct Held {
     bytes: Vec<u8>,
     taken: Option<OwnedSemaphorePermit>,
@@ -34,7 +34,8 @@ impl AsRef<[u8]> for Held {
     }
 }
 
-/// Longer bodies are processed on separate threads: 15 MB of JSON take half a second.
+/// The size of the largest body that is processed directly. Larger bodies are processed on separate
+/// threads, because 15 MB of JSON take half a second.
 const AT_ONCE_BYTES_MAX: usize = 64 << 10;
 
 /// How many threads process long bodies at once. There are few cores, and other requests need them,
@@ -54,7 +55,7 @@ pub async fn aside<T: Send + 'static>(
     if bytes <= AT_ONCE_BYTES_MAX {
         return Ok(work());
     }
-    // The semaphore is never closed.
+    // Acquiring a permit cannot fail in practice, because the semaphore is never closed.
     let permit = PERMITS.acquire().await.map_err(|_| super::ending())?;
     let working = tokio::task::spawn_blocking(move || {
         // Release the permit only when the work is done, even if the caller stopped waiting for it.
@@ -90,7 +91,8 @@ impl Bodies {
         self.read_within(body, self.bytes_max, timeout).await
     }
 
-    /// Like [`Bodies::read`], with another limit for this body.
+    /// Like [`Bodies::read`], but limits this body to `bytes_max` bytes instead of the usual size
+    /// limit.
     ///
     /// # Errors
     /// See [`Bodies::read`].

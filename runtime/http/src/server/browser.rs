@@ -31,7 +31,8 @@ const INTERFACE_POLICY: &str = "frame-ancestors 'none'";
 #[derive(Clone, Debug)]
 pub struct Guard {
     names: Arc<Names>,
-    /// Whether pages of masters may load answers as scripts (JSONP).
+    /// Whether web pages that the masters provide may load this node's responses as scripts
+    /// (JSONP).
     scripts: bool,
 }
 
@@ -186,7 +187,7 @@ fn changes(method: &Method) -> bool {
 
 fn value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     let value = headers.get(name)?;
-    // A value that is not text matches no known name.
+    // Replace a value that is not valid text with `?`, which matches no known name.
     Some(value.to_str().unwrap_or("?"))
 }
 

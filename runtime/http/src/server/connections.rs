@@ -107,7 +107,8 @@ impl Open {
     }
 }
 
-/// One connection. It is counted until its last clone is dropped.
+/// A handle for one open connection. The connection counts towards the server's limit until the
+/// last clone of the handle is dropped.
 #[derive(Clone, Debug)]
 pub struct Connection(Arc<State>);
 
@@ -148,7 +149,8 @@ impl Connection {
         Answering(self.clone())
     }
 
-    /// Called when bytes arrive.
+    /// Records that bytes have arrived. If the connection is waiting for a request, counts them
+    /// towards the size of the request head, and records when that head began.
     fn on_bytes(&self, bytes: usize) {
         if let Now::Silent {
             head_since,
@@ -164,7 +166,8 @@ impl Connection {
         }
     }
 
-    /// How many more bytes may be read now.
+    /// How many more bytes may be read from this connection now. While it waits for a request, this
+    /// is what is left of `head_bytes_max`. While it is busy with a request, there is no limit.
     fn room(&self, head_bytes_max: usize) -> usize {
         match *self.0.now.lock() {
             Now::Silent { head_bytes, .. } => head_bytes_max.saturating_sub(head_bytes),
@@ -208,7 +211,7 @@ impl Drop for State {
     }
 }
 
-/// While this guard exists, a request is being answered.
+/// A guard that marks its connection as busy while a request on it is being answered.
 #[derive(Debug)]
 pub struct Answering(Connection);
 
@@ -227,7 +230,8 @@ impl Drop for Answering {
     }
 }
 
-/// An answer's body that holds the guard of its request.
+/// A response body that owns its request's guard, so that the request counts as in progress until
+/// the body is dropped.
 #[derive(Debug)]
 pub struct AnswerBody {
     body: Body,
@@ -265,7 +269,8 @@ impl HttpBody for AnswerBody {
     }
 }
 
-/// A stream that notifies its connection when bytes arrive, and limits the size of heads.
+/// A stream that notifies its `Connection` when bytes arrive, and limits the size of each HTTP
+/// request's head (its request line and headers).
 #[derive(Debug)]
 pub struct Watched<S> {
     stream: S,

@@ -17,7 +17,7 @@ const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 /// Shorter answers are sent uncompressed, as in Mesos.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
-/// Longer answers are compressed on a separate thread.
+/// Responses longer than this many bytes are compressed on a separate thread.
 const AT_ONCE_BYTES_MAX: usize = 16 << 10;
 
 /// How many compressed bytes are decompressed in one step. The result is at most about 1000 times
@@ -48,7 +48,8 @@ pub fn is_read(headers: &HeaderMap) -> bool {
 /// Compresses an answer, unless it is short, a download or a stream.
 pub async fn compress(answer: Response) -> Response {
     let length = answer.body().size_hint().exact().unwrap_or(0);
-    // Downloads are read from disk while they are sent, so that the whole file is never in memory.
+    // Skip responses that are already encoded, and downloads. A download is read from disk while it
+    // is sent, and compressing it here would load the whole file into memory.
     let as_it_is = [header::CONTENT_ENCODING, header::CONTENT_DISPOSITION];
     let as_it_is = as_it_is
         .iter()
@@ -107,7 +108,7 @@ where
 struct Decompressing<B> {
     body: B,
     waiting: Bytes,
-    /// `None` after the end of the body.
+    /// The gzip decoder. `None` once the whole body has been read.
     decoder: Option<GzDecoder<Vec<u8>>>,
 }
 

@@ -14,7 +14,7 @@ impl Hangup {
         self.0.notify_one();
     }
 
-    /// Resolves once [`Hangup::now`] was called.
+    /// Waits until [`Hangup::now`] has been called to close the connection.
     pub async fn wanted(&self) {
         self.0.notified().await;
     }

@@ -30,7 +30,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 use tokio::io::{AsyncWriteExt, copy, sink};
 
-/// The usual limit for a request's first line and headers together.
+/// The usual limit on the combined size of an HTTP request's request line and headers.
 pub const HEAD_BYTES_MAX: usize = 512 << 10;
 
 /// How long a client may continue to send headers that were already rejected.

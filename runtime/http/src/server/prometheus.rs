@@ -1,4 +1,4 @@
-//! The text format of Prometheus.
+//! Formats metrics in Prometheus' text format.
 
 use std::fmt::Display;
 

@@ -41,7 +41,8 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         }
     }
 
-    /// Adds layers or a fallback. `change` must not add routes, because they would not be listed.
+    /// Applies `change` to the router, to add middleware layers or a fallback handler. `change`
+    /// must not add routes, because their paths would be missing from `paths`.
     pub fn map(self, change: impl FnOnce(Router<S>) -> Router<S>) -> Routes<S> {
         Routes {
             router: change(self.router),

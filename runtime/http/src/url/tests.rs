@@ -89,7 +89,7 @@ fn logins_are_removed_from_addresses() {
     for (address, without, login) in [
         ("https://a/x@y", "https://a/x@y", None),
         ("http://u:p@a:1/x?y@z", "http://a:1/x?y@z", Some("dTpw")),
-        // `u@v:p%w`
+        // The decoded login is `u@v:p%w`.
         ("http://u%40v:p%w@a", "http://a", Some("dUB2OnAldw==")),
         ("http://u@a", "http://a", Some("dTo=")),
         ("/a:b@c", "/a:b@c", None),

@@ -33,13 +33,13 @@ const CLASSES: [&str; 12] = [
 /// stacks.
 const STACK_BYTES: usize = 8 << 20;
 
-/// How many references one callback needs at a time.
+/// The maximum number of JNI local references that one callback needs at a time.
 const REFERENCES_MAX: usize = 32;
 
 /// The Java objects that callbacks need. These references keep a running driver from being garbage
 /// collected.
 pub struct Receiver {
-    /// `Scheduler` or `Executor`.
+    /// The name of the Java interface that receives the callbacks: `Scheduler` or `Executor`.
     interface: &'static str,
     driver: Global<JObject<'static>>,
     user: Global<JObject<'static>>,
@@ -135,7 +135,8 @@ impl Receiver {
             .map(drop)
     }
 
-    /// An argument's type in a signature, and its value.
+    /// Converts an argument of a callback to Java. Returns its type as written in a JNI signature,
+    /// and its Java value.
     fn value<'a>(&self, env: &mut Env<'a>, of: &Argument) -> Result<(String, JValueOwned<'a>)> {
         let (kind, object): (String, JObject<'a>) = match of {
             Argument::Number(number) => return Ok(("I".into(), JValueOwned::Int(*number))),

@@ -61,7 +61,7 @@ export! { "MesosSchedulerDriver", env, this, as_it_is -> ();
 
 export! { "MesosSchedulerDriver", env, this, status -> JObject<'a>;
     "start"() => natives::start_scheduler(env, &this)?;
-    // Java's boolean is a byte.
+    // `failover` is a `u8`, because JNI passes a Java boolean as a byte.
     "stop"(failover: u8) => driver(env, &this)?.stop(failover == 0);
     "abort"() => driver(env, &this)?.abort();
     "join"() => driver(env, &this)?.join();

@@ -62,7 +62,7 @@ fn optional<M: Message>(env: &mut Env<'_>, object: &JObject<'_>) -> Result<Optio
         .transpose()
 }
 
-/// Reads each element of a `Collection`.
+/// Iterates over a Java `Collection`, converts each element with `read`, and returns the results.
 fn each<T>(
     env: &mut Env<'_>,
     collection: &JObject<'_>,

@@ -1,4 +1,5 @@
-//! The implementations of the native methods that need more than one line.
+//! Implements the native (JNI) methods of the Java drivers, except for those that are simple enough
+//! to be one-liners.
 
 use super::callbacks::Receiver;
 use super::{Result, each, message, optional, text, throw};
@@ -19,7 +20,7 @@ use tepui_mesos_v1::reflect::Message;
 use tepui_mesos_v1::v1::offer::Operation;
 use tepui_mesos_v1::v1::scheduler::Call;
 
-/// The release of Mesos whose native methods are all here.
+/// The Mesos release for which this library implements all native methods.
 const VERSION: [i64; 3] = [1, 11, 0];
 
 /// The maximum size of a call: the default of `--max_request_bytes`, minus space for IDs.
@@ -65,7 +66,7 @@ pub(super) fn driver(env: &mut Env<'_>, this: &JObject<'_>) -> Result<Arc<Driver
     )
 }
 
-/// The constant of `Protos.Status`.
+/// Returns the Java constant of the enum `Protos.Status` that corresponds to `status`.
 pub(super) fn status<'a>(env: &mut Env<'a>, status: Status) -> Result<JObject<'a>> {
     let name = match status {
         Status::NotStarted => jni_str!("DRIVER_NOT_STARTED"),
@@ -172,7 +173,8 @@ fn start(
     }
 }
 
-/// Sends a call if there is one.
+/// Sends `call` through the driver of the Java object `this`, and returns the driver's status. If
+/// `call` is `None`, only returns the status.
 pub(super) fn send(
     env: &mut Env<'_>,
     this: &JObject<'_>,
@@ -232,7 +234,8 @@ pub(super) fn version<'a>(env: &mut Env<'a>) -> Result<JObject<'a>> {
     env.new_object(&class, jni_sig!("(JJJ)V"), &VERSION.map(JValue::Long))
 }
 
-/// Keeps the jar from loading a library again, and lets `MesosNativeLibrary.version` work.
+/// Sets the Java field `MesosNativeLibrary.loaded`, so that Mesos' jar does not try to load the
+/// native library again, and so that `MesosNativeLibrary.version` works.
 pub(super) fn loaded(env: &mut Env<'_>) -> Result<()> {
     let class = env.find_class(jni_str!("org/apache/mesos/MesosNativeLibrary"))?;
     env.set_static_field(

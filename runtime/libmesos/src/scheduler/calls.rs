@@ -9,10 +9,10 @@ use tepui_mesos_v1::v1::{
     AgentId, ExecutorId, Filters, FrameworkInfo, OfferId, Request, TaskId, TaskInfo, TaskStatus,
 };
 
-/// How many declined offers share one call.
+/// The maximum number of declined offers that are merged into one `DECLINE` call.
 const DECLINES_MAX: usize = 1_000;
 
-/// A call from the driver's queue.
+/// Decodes a call that was stored in encoded form in the driver's queue.
 pub(super) fn read(call: &[u8]) -> Call {
     decode(call).expect("the parts of a call were decoded before")
 }

@@ -1,4 +1,5 @@
-//! What a scheduler's driver remembers, and how events become callbacks.
+//! The state that a scheduler driver stores about its framework, and the conversion of the master's
+//! events to callbacks.
 
 use super::{Settings, calls};
 use crate::driver::{Argument, Callback, Driver};
@@ -15,14 +16,16 @@ use tepui_mesos_v1::v1::{
     AgentId, FrameworkInfo, OfferId, TaskId, TaskInfo, TaskState, TaskStatus,
 };
 
-/// How many launches are remembered until their first update.
+/// The maximum number of launched tasks that the driver remembers while it waits for their first
+/// status updates.
 const LAUNCHES_MAX: usize = 100_000;
 
 pub struct Framework {
     info: FrameworkInfo,
     suppressed: BTreeSet<String>,
     constraints: Option<OfferConstraints>,
-    /// Whether the three fields above have changed since the last subscription was built.
+    /// Whether `info`, `suppressed` or `constraints` has changed since the last subscription was
+    /// built.
     has_changed: bool,
     acknowledges: bool,
     has_registered: bool,
@@ -36,7 +39,8 @@ pub struct Framework {
 impl Framework {
     pub(crate) fn new(settings: Settings) -> Result<Framework, String> {
         let mut info = completed(settings.info)?;
-        // Some schedulers store an empty id until they have one.
+        // Treat an empty framework id as missing. Some schedulers store an empty id until the
+        // master has assigned one.
         info.id = info.id.filter(|id| id.value.as_deref() != Some(""));
         Ok(Framework {
             info,
@@ -56,7 +60,7 @@ impl Framework {
         all.any(|one| one.r#type == Some(capability))
     }
 
-    /// The encoded call that subscribes.
+    /// Builds and encodes the `SUBSCRIBE` call from the framework's current settings.
     pub fn subscription(&mut self) -> Vec<u8> {
         self.has_changed = false;
         encode(&Call {
@@ -195,7 +199,8 @@ impl Framework {
         [suppress].into_iter().chain(self.unwanted()).collect()
     }
 
-    /// Declines the offers of an aborted driver.
+    /// If the driver was aborted, returns a call that declines all outstanding offers. `None` if it
+    /// was not aborted or has no offers.
     pub fn unwanted(&mut self) -> Option<Call> {
         if !self.has_aborted || self.offers.is_empty() {
             return None;
@@ -277,7 +282,8 @@ fn task_id(task: &TaskInfo) -> Option<String> {
 fn completed(mut info: FrameworkInfo) -> Result<FrameworkInfo, String> {
     if info.user.as_deref().is_none_or(str::is_empty) {
         let own = User::from_uid(Uid::current()).ok().flatten();
-        // In a container, the user's number often has no name.
+        // Fall back to `$USER`, because in a container the process's uid often has no entry in the
+        // user database.
         let name = own.map(|user| user.name).or_else(|| variable("USER"));
         info.user = Some(name.ok_or("this process' user has no name: set FrameworkInfo.user")?);
     }

@@ -1,4 +1,5 @@
-//! The session of a scheduler's driver: it keeps a subscription, and sends the calls in order.
+//! The session of a scheduler's driver: it stays subscribed to the master, and sends the
+//! scheduler's calls in order.
 
 pub mod calls;
 mod framework;
@@ -25,7 +26,7 @@ const HEARTBEATS_MISSED_MAX: f64 = 5.0;
 /// event.
 const LAST_LOOK: Duration = Duration::from_millis(100);
 
-/// The fields of a `MesosSchedulerDriver`.
+/// The settings of a scheduler session, taken from the fields of a `MesosSchedulerDriver`.
 pub struct Settings {
     pub info: FrameworkInfo,
     pub suppressed: Vec<String>,
@@ -34,7 +35,7 @@ pub struct Settings {
     pub credential: Option<Credential>,
 }
 
-/// A session that has not started.
+/// A scheduler driver's session with the masters, set up but not yet running.
 pub struct Session {
     search: Search,
     framework: RefCell<Framework>,
@@ -118,7 +119,8 @@ async fn wait(driver: &Driver, framework: &RefCell<Framework>) {
     }
 }
 
-/// Passes events on, and returns the text of an error event.
+/// Reads the master's events and passes them to the framework, until an error event arrives.
+/// Returns the message of that error.
 async fn read(
     driver: &Driver,
     framework: &RefCell<Framework>,
@@ -137,7 +139,8 @@ async fn read(
     }
 }
 
-/// Sends `first`, and then the calls of the user, until the driver stops.
+/// Sends the calls in `first` to the master, and then the calls that the user's scheduler makes,
+/// until the driver stops.
 async fn write(
     driver: &Driver,
     framework: &RefCell<Framework>,

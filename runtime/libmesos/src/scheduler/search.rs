@@ -1,4 +1,4 @@
-//! Finds the leading master, and subscribes there.
+//! Finds the leading master, and subscribes the scheduler to it.
 
 use super::login::Login;
 use crate::http::{ANSWER_TIMEOUT, Client, Endpoint, Events, text, within};
@@ -13,29 +13,32 @@ use tepui_mesos_v1::v1::scheduler::{Event, event::Subscribed};
 
 const STREAM_ID: &str = "mesos-stream-id";
 
-/// Sets how long a new driver waits for the first answer of any master.
+/// The environment variable that sets how long a new driver waits for the first answer of any
+/// master.
 const TIMEOUT_VARIABLE: &str = "TEPUI_LIBMESOS_PATIENCE";
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
 
-/// How long a master may take in the first round before the next one is asked.
+/// In the first round of the search for the leader, how long to wait for a master's response before
+/// asking the next master.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause between two rounds is a tenth of the time that the search has taken so far, within
-/// these limits.
+/// The lower and upper limits of the pause between two rounds of querying the masters. Within them,
+/// the pause is a tenth of the time that the search for the leader has taken so far.
 const PAUSE_MIN: Duration = Duration::from_millis(40);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// How often to log why the search is still in progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How many masters are remembered, or asked in one round, beside those that the user has named.
+/// The maximum number of masters that the search remembers, or asks in one round, in addition to
+/// the masters that the user has named.
 const LEARNT_MAX: usize = 16;
 
 /// A subscription that the leader has accepted.
 pub struct Subscription {
     pub subscribed: Subscribed,
     pub events: Events,
-    /// Where its calls go.
+    /// The endpoint to which the scheduler's calls are sent during this subscription.
     pub endpoint: Endpoint,
 }
 
@@ -49,11 +52,12 @@ enum Answer {
 /// A driver's state for finding the leading master.
 pub struct Search {
     masters: Masters,
-    /// The masters that redirects or ZooKeeper have named, the latest one first.
+    /// The master addresses that the driver has learned from redirects or from ZooKeeper, the most
+    /// recent first.
     learnt: VecDeque<String>,
     login: Login,
-    /// How long to wait for the first response. `None` once a master has responded, which proves
-    /// the address.
+    /// How long to wait for the first response from any master. `None` once a master has responded,
+    /// because the configured address is then known to be correct.
     first_contact_timeout: Option<Duration>,
 }
 
@@ -111,7 +115,7 @@ impl Search {
         }
     }
 
-    /// Asks each master once.
+    /// Tries each master once, in search of the leader.
     async fn round(
         &mut self,
         call: &impl Fn() -> Vec<u8>,
@@ -199,7 +203,8 @@ impl Search {
                         events,
                         endpoint,
                     })),
-                    // Schedulers compare this text with Mesos' own, so nothing is added.
+                    // Pass on the master's error message unchanged, because schedulers compare it
+                    // with the messages of Mesos.
                     (None, Some(error)) => Answer::Refused(error.message.unwrap_or_default()),
                     (None, None) => return Err(io::Error::other("its first event is wrong")),
                 }

@@ -15,8 +15,8 @@ message! {
         optional subscribe: Subscribe = 3;
     }
 
-    /// Unlike this message, v1's `Subscribe` has no `force`, and numbers the subsequent fields
-    /// differently.
+    /// The body of a `SUBSCRIBE` call. It differs from v1's `Subscribe`, which has no `force` field
+    /// and numbers the subsequent fields differently.
     Subscribe {
         required framework_info: FrameworkInfo = 1;
         optional force: bool = 2;
@@ -24,7 +24,8 @@ message! {
         optional offer_constraints: OfferConstraints = 4;
     }
 
-    /// Also used for `FrameworkReregistered`.
+    /// Tells a driver that its framework is registered. The message `FrameworkReregistered` has the
+    /// same fields, and is also encoded with this type.
     FrameworkRegistered {
         required framework_id: FrameworkId = 1;
         required master_info: MasterInfo = 2;
@@ -49,7 +50,8 @@ message! {
         optional uuid: Vec<u8> = 6;
     }
 
-    /// Also used for `FrameworkToExecutor`.
+    /// A message from an executor to its framework. `FrameworkToExecutor` messages use this type
+    /// too.
     ExecutorToFramework {
         required agent_id: AgentId = 1;
         required framework_id: FrameworkId = 2;
@@ -68,7 +70,8 @@ message! {
         required message: String = 2;
     }
 
-    /// Also used for the other login messages: each has one string as its first field, or is empty.
+    /// One step of a login. This type is also used for the other login messages, because each of
+    /// them has one string as its first field, or is empty.
     AuthenticationStep {
         optional data: String = 1;
     }

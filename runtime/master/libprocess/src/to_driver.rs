@@ -38,7 +38,8 @@ impl ToDriver {
         ToDriver::new("FrameworkError", &FrameworkError { message })
     }
 
-    /// A message of a login, such as `AuthenticationStep`.
+    /// Builds a message of the authentication exchange with a driver. `name` is the message's type,
+    /// such as `AuthenticationStep`, and `text` is its data.
     #[must_use]
     pub fn login(name: &'static str, text: Option<&str>) -> ToDriver {
         let data = text.map(str::to_owned);

@@ -8,10 +8,10 @@ use tepui_core::ids::MasterId;
 use tepui_core::master::MasterNode;
 use tepui_node::driver::Handle;
 
-/// The pause between two checks.
+/// The pause between two comparisons of `--masters` with the membership in the log.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The result of one check.
+/// The result of comparing `--masters` with the membership in this master's log.
 enum CheckResult {
     /// The result is unknown, because this master's log is not up to date.
     Unknown,

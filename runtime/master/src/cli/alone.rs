@@ -1,5 +1,5 @@
-//! A master whose disk is empty must not create a new cluster alone if it was one of several
-//! masters.
+//! Prevents a master with an empty disk from creating a new cluster on its own, if it was one of
+//! several masters before.
 
 use super::{Flags, Member, member};
 use tepui_node::cli::Failure;

@@ -5,22 +5,22 @@ use std::net::IpAddr;
 use tepui_node::cli::Failure;
 use tepui_node::net::address;
 
-/// One master of the list.
+/// One master in the list that `--masters` specifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The master's number.
     pub id: u32,
-    /// `host:port`.
+    /// The master's address, as `host:port`.
     pub address: String,
 }
 
 /// Why a string is not `ID=HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMember {
-    /// The `=` is missing.
+    /// The string has no `=` between the ID and the address.
     #[error("'{0}' must be ID=HOST:PORT")]
     Format(String),
-    /// The ID is not a number.
+    /// The master's ID is not a number.
     #[error("'{0}' is not a master's number")]
     Id(String),
     /// The address is invalid.
@@ -138,10 +138,10 @@ impl Flags {
         )))
     }
 
-    /// The address under which others reach this master.
+    /// The address at which other nodes reach this master.
     ///
     /// # Errors
-    /// As [`Flags::members`].
+    /// The same errors as [`Flags::members`].
     pub(crate) fn address(&self) -> Result<String, Failure> {
         let members = self.members()?;
         let me = members.into_iter().find(|member| member.id == self.id);

@@ -14,7 +14,8 @@ use tepui_security::token::is_password;
 const FIX: &str = "this cluster is insecure, so every client may do everything. Secure it first: \
     see `tepui security --help`, or `tepui init` for a new one";
 
-/// The delay before storing the principals is retried.
+/// The delay before the master tries again to store the principals that it imports from Mesos'
+/// credentials file.
 const RETRY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Args)]
@@ -53,13 +54,15 @@ impl MesosAccess {
             let text = format!("--credentials and --acls would have no effect: {FIX}");
             return Err(Failure::usage(text));
         }
-        // Only warn, because earlier releases started with these variables set.
+        // Only warn instead of failing, because earlier releases could be started with these
+        // environment variables set.
         tracing::warn!("the variables for --credentials and --acls have no effect: {FIX}");
         Ok(None)
     }
 }
 
-/// Returns when all principals of `files` are stored.
+/// Stores the principals from the Mesos credentials and ACL files in the cluster's access state.
+/// Returns once all of them are stored.
 pub(super) async fn store(files: Option<Arc<MesosFiles>>, manager: AccessManager, leader: Leader) {
     let Some(files) = files else {
         return;

@@ -1,4 +1,4 @@
-//! `tepui master`.
+//! The command `tepui master`, which parses its flags and runs a master.
 
 mod agreement;
 mod alone;
@@ -353,7 +353,8 @@ impl Flags {
         Ok(Guard::new(names, self.webui_dir.is_some()))
     }
 
-    /// Stores the timeline on disk, even while another master leads.
+    /// Opens the file in which the timeline of events is stored, and starts a tokio task that keeps
+    /// the timeline up to date even while another master leads.
     fn keep_timeline(&self, ports: &MasterPorts, serving: &Runtime) {
         let timeline = ports.mirror.timeline();
         let started = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Numbers the masters of a `--masters` without numbers, and finds this master among them.
+//! Assigns ids to the masters if `--masters` lists only their addresses, and determines which entry
+//! of the list is this master.
 
 use super::{Flags, Member, member};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -27,7 +28,8 @@ pub(super) fn listed(text: &str) -> Result<Listed, String> {
 }
 
 impl Flags {
-    /// These flags, with a number for each master and for this one.
+    /// Returns a copy of these flags in which every master in `--masters`, and this master itself,
+    /// has a number. Masters that were listed without numbers are numbered in order, from 1.
     pub(super) fn numbered(&self) -> Result<Flags, Failure> {
         let is_plain = |listed: &Listed| matches!(listed, Listed::Plain(_));
         let has_plain = self.listed.iter().any(is_plain);

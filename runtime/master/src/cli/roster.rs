@@ -30,14 +30,15 @@ use tepui_node::zookeeper::{Address, Node, PREFIX};
 use tokio::time::{sleep, timeout};
 use zookeeper_client::{Client, CreateMode, Error};
 
-/// The roster's node below the path of `--zk`, and the directory of the candidates' nodes.
+/// The names of two ZooKeeper nodes below the path of `--zk`: `ROSTER` stores the list of masters,
+/// and `CANDIDATES` is the parent of the candidates' nodes.
 const ROSTER: &str = "tepui_masters";
 const CANDIDATES: &str = "tepui_candidates";
 
-/// A cluster has at most 32 masters.
+/// The largest allowed quorum size. It follows from the limit of 32 masters in a cluster.
 const QUORUM_MAX: usize = 16;
 
-/// The pause between two rounds of requests, and how long a round may take.
+/// The pause between two rounds of requests. `ROUND_TIMEOUT` limits how long each round may take.
 const PAUSE: Duration = Duration::from_millis(500);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -75,7 +76,7 @@ impl Roster {
     }
 }
 
-/// This master's requests to ZooKeeper.
+/// Sends this master's requests to ZooKeeper, and holds the state that they need.
 struct Registrar {
     flags: Flags,
     zk: Address,
@@ -170,8 +171,9 @@ impl Flags {
         let mut registrar = Registrar::new(self);
         while let Some(own) = node.inspect(Roster::of).await {
             if !has_roster {
-                // Look for a rival only while this is the only master. Once masters have been
-                // added, another published leader may be a member of the same cluster.
+                // Look in ZooKeeper for a rival cluster only while this master is the only member
+                // of its own cluster. Once masters have been added, another published leader may be
+                // a member of the same cluster.
                 if own.masters.len() == 1
                     && let Some(theirs) = registrar.look_around().await?
                 {
@@ -350,7 +352,8 @@ impl Registrar {
             }
         };
         self.warn(format!("{leader} leads at {}", self.zk));
-        // The rival may be a previous address of this master, whose session has not expired yet.
+        // Fail only after the same rival has been published for two session timeouts. It may be
+        // this master itself at a previous address, whose ZooKeeper session has not expired yet.
         let rival = self
             .rival
             .take()
@@ -369,8 +372,9 @@ impl Registrar {
         loop {
             match self.look_around().await? {
                 Some(theirs) if !is_new => return Err(self.is_second(&theirs.list())),
-                // Wait for the other leader to disappear only if this master is new. An existing
-                // master may be in the same cluster as that leader, which only its log can show.
+                // Another leader exists. If this master is new, wait for that leader to disappear.
+                // A master with an existing log does not wait, because it may belong to the same
+                // cluster as that leader, and only its log can show that.
                 None if is_new && self.rival.is_some() => sleep(PAUSE).await,
                 roster => return Ok(roster),
             }
@@ -397,7 +401,8 @@ impl Registrar {
     fn enter(&self, roster: Roster) -> Result<(u32, Roster), Failure> {
         let own = roster.masters.iter().find(|(_, at)| **at == self.me);
         let id = *own.ok_or_else(|| self.is_spare(&roster))?.0;
-        // This master's own log has no membership yet.
+        // Rebuild the roster from only its list of masters, because this master's own log has no
+        // membership yet.
         let roster = Roster::new(roster.masters);
         self.flags.store_roster(id, &roster)?;
         Ok((id, roster))
@@ -484,8 +489,9 @@ impl Registrar {
             if !is_same_cluster && !is_listed {
                 return Ok(Some(theirs));
             }
-            // A roster with another cluster ID dates from before the log was created, or before all
-            // disks were emptied.
+            // Overwrite the roster in ZooKeeper with this master's own. If it has another cluster
+            // ID, it is outdated: it dates from before the log was created, or before all disks
+            // were emptied.
             self.write(own, Some(version)).await?;
         }
         Ok(None)

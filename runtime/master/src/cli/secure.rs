@@ -12,8 +12,8 @@ use tepui_node::cli::Failure;
 use tepui_node::cli::security::{Applicant, Part, Security};
 use tepui_node::net::find::Masters;
 
-/// The shortest allowed lifetime. Certificate validity has a resolution of one second, and a
-/// renewal takes up to a second.
+/// The shortest allowed lifetime of a certificate. Certificate validity has a resolution of one
+/// second, and a renewal takes up to a second.
 const LIFETIME_MIN: Duration = Duration::from_secs(4);
 
 /// Reads `--certificate_lifetime`.

@@ -154,8 +154,9 @@ fn exit_code(flags: &Flags, ended: Ended) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Returns only if the cluster never had the masters `given`, or if another cluster owns the path
-/// of `--zk`.
+/// Watches for signs that this master has joined the wrong cluster, and returns the failure if it
+/// finds one: the cluster never had the masters `given`, or another cluster owns the path of
+/// `--zk`. Otherwise it never returns.
 #[cfg_attr(not(feature = "zookeeper"), allow(unused_variables))]
 async fn wrong_cluster(
     flags: &Flags,
@@ -174,7 +175,8 @@ async fn wrong_cluster(
     Failure::usage(mismatch.await)
 }
 
-/// Builds the handler of native connections.
+/// Builds the handler for connections that use Tepui's native protocol instead of HTTP. They come
+/// from agents, schedulers and other masters.
 fn peers(
     flags: &Flags,
     ports: &MasterPorts,
@@ -218,7 +220,7 @@ struct HttpParts<'a> {
     files: Option<Arc<MesosFiles>>,
 }
 
-/// Everything that the master serves over HTTP.
+/// Builds all the HTTP endpoints that the master serves.
 fn served(
     flags: &Flags,
     config: &Config,

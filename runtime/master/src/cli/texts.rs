@@ -8,7 +8,8 @@ use tepui_core::allocator::Options;
 use tepui_core::master::Config;
 use tepui_mesos::duration;
 
-/// Flags of Mesos that Tepui does not have. Their values describe how Tepui behaves.
+/// Flags of the Mesos master that cannot be set in Tepui, each with the fixed value that describes
+/// how Tepui behaves.
 const ALWAYS: [(&str, &str); 27] = [
     ("allocator", "hierarchical"),
     ("authenticate_agents", "false"),
@@ -37,7 +38,8 @@ const ALWAYS: [(&str, &str); 27] = [
     ("require_agent_domain", "false"),
     ("role_sorter", "drf"),
     ("root_submissions", "true"),
-    // These name modules of Mesos. A secure cluster authenticates without them.
+    // In Mesos, these flags select authentication and authorization modules. Tepui has no such
+    // modules: a secure cluster authenticates without them.
     ("authenticators", "none"),
     ("http_authenticators", "none"),
     ("authorizers", "none"),
@@ -47,7 +49,7 @@ const ALWAYS: [(&str, &str); 27] = [
     ("offer_constraints_re2_max_program_size", "0"),
 ];
 
-/// All flags with their values.
+/// Returns the name and the value, as text, of each of the master's flags.
 pub(super) fn of(flags: &Flags, config: &Config) -> BTreeMap<String, String> {
     let mut all = given(flags);
     let always = ALWAYS.iter();

@@ -1,4 +1,4 @@
-//! Timeouts and bounds of a master that few clusters change.
+//! The flags for the master's timeouts and limits. Few clusters need to change their defaults.
 
 use clap::Args;
 use std::time::Duration;
@@ -142,7 +142,7 @@ fn set<T: Copy>(place: &mut T, flag: Option<T>) {
     *place = flag.unwrap_or(*place);
 }
 
-/// Reads a rate as Mesos writes it.
+/// Parses a rate limit in Mesos' format `PERMITS/DURATION`, such as `1/10mins`.
 fn rate_limit(text: &str) -> Result<RateLimit, String> {
     let wrong = || format!("'{text}' is not a rate: write 1/10mins");
     let (permits, per) = text.split_once('/').ok_or_else(wrong)?;

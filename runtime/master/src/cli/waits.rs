@@ -32,7 +32,9 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    /// Call this after the flags for pings are applied.
+    /// Copies the agent failover timeout and the mass failure timeout from the flags to `config`.
+    /// Call this after the flags for pings are applied, because the automatic failover timeout
+    /// depends on them.
     pub(super) fn apply(&self, config: &mut Config, has_reregister_timeout: bool) {
         config.agent_failover_timeout = match self.agent_failover_timeout {
             Some(FailoverTimeout::Fixed(timeout)) => Some(timeout),

@@ -13,7 +13,7 @@ use tepui_core::master::{Input, MasterNode};
 use tepui_node::cli::Failure;
 use tepui_node::driver::Handle;
 
-/// The time between two reads.
+/// How often the master rereads the whitelist file.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum size of the file, enough for 50,000 names of 80 characters.
@@ -51,7 +51,8 @@ pub(super) async fn watch(flag: Option<&OsStr>, node: &Handle<MasterNode>) -> Re
     thread.spawn(follow).map(drop).map_err(failed)
 }
 
-/// `None` if the flag allows all agents.
+/// Returns the path of the file that `--whitelist` names, or `None` if the flag is empty or `*`,
+/// which allows all agents.
 fn path_of(flag: &OsStr) -> Option<&Path> {
     let flag = flag.as_bytes();
     let path = flag.strip_prefix(b"file://").unwrap_or(flag);
@@ -76,7 +77,7 @@ fn read(path: &Path) -> Contents {
 }
 
 fn parse(text: &str) -> Whitelist {
-    // Editors on Windows write a byte order mark and carriage returns.
+    // Strip the byte order mark and the carriage returns that editors on Windows write.
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     Arc::new(
         lines

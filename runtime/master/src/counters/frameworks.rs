@@ -194,7 +194,8 @@ impl Frameworks {
         }
     }
 
-    /// Counts a valid accept.
+    /// Updates a framework's counters of accepted offers and of operations for a valid `ACCEPT`
+    /// call.
     pub fn accepted(&mut self, id: &FrameworkId, offers: u64, operations: &[usize]) {
         if let Some(framework) = self.by_id.get_mut(id) {
             framework.offers_accepted += offers;
@@ -269,7 +270,7 @@ impl Frameworks {
         }
     }
 
-    /// One framework's counts.
+    /// The metrics counters of the framework `id`, if it is still tracked.
     #[must_use]
     pub fn get(&self, id: &FrameworkId) -> Option<&Framework> {
         self.by_id.get(id)

@@ -15,7 +15,7 @@ use tepui_node::histogram::{ALLOCATION, INPUT, REGISTRY_STORE, TASK_LAUNCH};
 /// The maximum number of launches that are timed at once. Further ones are not measured.
 const LAUNCHES_MAX: usize = 100_000;
 
-/// An accept that is being handled.
+/// An `ACCEPT` call of a framework that the leader is currently handling.
 #[derive(Clone, Debug)]
 pub(super) struct Accepting {
     framework_id: FrameworkId,
@@ -62,7 +62,8 @@ impl LeaderStatistics {
     /// Starts to measure an input.
     pub(super) fn begin(&mut self, now: Now) {
         self.now = now;
-        // Only an input that arrives when a cycle is due can run one.
+        // Time this input as an allocation cycle only if a cycle is due, because no other input can
+        // run one.
         let is_due = self.allocation_due.is_some_and(|due| due <= now.mono);
         let began = Instant::now();
         self.begun = is_due.then_some(began);
@@ -145,7 +146,8 @@ impl LeaderStatistics {
         self.launched.clear();
     }
 
-    /// Measures how long a task takes from its acceptance until it is running.
+    /// Handles a task's change of state, in order to measure the time from the master's acceptance
+    /// of the task until it is running.
     fn launch(
         &mut self,
         framework_id: &FrameworkId,

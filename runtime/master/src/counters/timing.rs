@@ -21,7 +21,8 @@ const PERCENTILES: [(&str, f64); 6] = [
 ];
 
 impl Timings {
-    /// Adds a duration.
+    /// Records a measured duration. If `KEPT_MAX` durations are already stored, the oldest is
+    /// dropped.
     pub fn note(&mut self, milliseconds: f64) {
         if self.milliseconds.len() == KEPT_MAX {
             self.milliseconds.pop_front();

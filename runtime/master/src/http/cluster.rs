@@ -1,6 +1,8 @@
-//! Sums over a leader's snapshot by agent, framework and role, for pages and tools.
+//! Computes totals by agent, framework and role from a snapshot of the leader's state, for HTTP
+//! pages and tools.
 //!
-//! They are computed on a separate thread. Taking the snapshot costs the node next to nothing.
+//! The totals are computed on a separate thread. Only taking the snapshot uses the master's state
+//! machine, and that is very cheap.
 
 use super::roles::RoleSums;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -10,16 +12,16 @@ use tepui_core::model::{ExecutorInfo, MasterInfo, TaskState};
 use tepui_core::registry::OperatorState;
 use tepui_core::resources::{Resources, Role};
 
-/// A snapshot with its sums.
+/// A snapshot of the leader's state, with the usage totals of each agent and framework.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// The leader's state.
+    /// A snapshot of the leading master's state.
     pub snapshot: Snapshot,
-    /// What operators have set.
+    /// The settings that operators have stored in the registry, such as quotas and weights.
     pub settings: OperatorState,
-    /// The sums of each agent, in the snapshot's order.
+    /// The resource usage totals of each agent, in the same order as the snapshot's agents.
     pub agents: Vec<UsageSums>,
-    /// The sums of each framework, in the snapshot's order.
+    /// The total usage of each framework, in the order of the snapshot's frameworks.
     pub frameworks: Vec<UsageSums>,
     /// The sums for each role, computed before the snapshot was filtered for a caller. Set only for
     /// a filtered snapshot, which lacks the data to compute them.
@@ -30,12 +32,12 @@ pub struct Cluster {
     executors: HashMap<FrameworkId, Vec<(usize, usize)>>,
 }
 
-/// What is in use on one agent, or by one framework.
+/// Sums of the used and offered resources, and task counts, for one agent or one framework.
 #[derive(Clone, Debug, Default)]
 pub struct UsageSums {
-    /// Used by tasks and executors.
+    /// The resources that tasks and executors use.
     pub used: Resources,
-    /// Offered to frameworks.
+    /// The resources that are currently offered to frameworks.
     pub offered: Resources,
     /// How many tasks are in each state, in the order of [`TaskState::ALL`].
     pub tasks: [usize; TaskState::COUNT],
@@ -65,7 +67,8 @@ pub fn include(sum: &mut Resources, part: &Resources) {
 }
 
 impl Cluster {
-    /// Computes the sums of a snapshot.
+    /// Wraps a snapshot of the leader's state, and computes the resource usage totals of its agents
+    /// and frameworks.
     #[must_use]
     pub fn new(snapshot: Snapshot, settings: OperatorState) -> Cluster {
         let places = snapshot.agents.iter().enumerate();

@@ -14,7 +14,7 @@ use tepui_http::server::Routes;
 use tepui_node::access::Caller;
 use tepui_node::http::ending;
 
-/// Applies a caller's permissions to an export.
+/// Decides which parts of a cluster's export a caller may see, based on the caller's permissions.
 pub struct Reader<'a>(pub &'a Caller);
 
 impl Viewer for Reader<'_> {
@@ -31,7 +31,7 @@ impl Viewer for Reader<'_> {
     }
 }
 
-/// The route of the export.
+/// Creates the HTTP route that returns an export of the cluster's state.
 pub fn router(master: MasterHttp) -> Routes {
     Routes::new().route(PATH, get(export)).with_state(master)
 }
@@ -42,7 +42,7 @@ async fn export(State(master): State<MasterHttp>, caller: Caller) -> Response {
     }
     let source = match master.node.inspect(Source::of).await {
         Some(Some(source)) => source,
-        // This master stopped leading a moment ago.
+        // This master has stopped leading since the check above, so respond as a follower would.
         Some(None) => return to_leader(None, PATH),
         None => return ending(),
     };

@@ -16,7 +16,7 @@ pub enum LeaderView {
     Unknown,
     /// This master leads.
     ThisMaster,
-    /// The given master leads.
+    /// Another master, described here, is the leader.
     Other(MasterInfo),
 }
 
@@ -31,7 +31,7 @@ impl Leader {
         self.0.borrow().clone()
     }
 
-    /// Which master leads now, and each change of it.
+    /// Returns a receiver that tells which master leads now, and is notified whenever that changes.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<LeaderView> {
         self.0.subscribe()

@@ -38,7 +38,7 @@ pub struct About {
     pub started_at: f64,
 }
 
-/// The state that all handlers share.
+/// The state that all of the master's HTTP handlers share.
 #[derive(Clone, Debug)]
 pub struct MasterHttp {
     /// The master's state machine.
@@ -47,7 +47,7 @@ pub struct MasterHttp {
     pub leader: Leader,
     /// Tracks which masters respond while there is no leader.
     pub absence: super::ui::absence::Absence,
-    /// Facts that never change.
+    /// Information about this master that is fixed at its start, such as its flags.
     pub about: Arc<About>,
     /// Counters for the metrics.
     pub counters: Counters,
@@ -61,7 +61,7 @@ pub struct MasterHttp {
     pub mirror: Mirror,
     /// The node's clock.
     pub clock: Clock,
-    /// How much is logged.
+    /// The master's logging verbosity.
     pub logging: Verbosity,
     /// How large the registry is.
     pub registry_size: RegistrySize,
@@ -78,7 +78,7 @@ pub struct MasterHttp {
 pub struct Taken {
     /// The leader's state.
     pub snapshot: Snapshot,
-    /// What operators have set.
+    /// The settings that operators have stored in the registry.
     pub settings: OperatorState,
 }
 
@@ -115,10 +115,11 @@ impl MasterHttp {
         Some(to_leader(leader.as_ref(), path_and_query))
     }
 
-    /// Takes a snapshot if this master is the leader.
+    /// Takes a snapshot of the cluster's state if this master is the leader.
     ///
     /// # Errors
-    /// The response that redirects to the leader.
+    /// If this master is not the leader. The error is the HTTP response that redirects the client
+    /// to the leader.
     pub async fn snapshot(&self, path_and_query: &str) -> Result<Taken, Response> {
         if let Some(elsewhere) = self.elsewhere(path_and_query) {
             return Err(elsewhere);
@@ -126,7 +127,8 @@ impl MasterHttp {
         match self.node.inspect(Taken::of).await {
             None => Err(ending()),
             Some(Some(taken)) => Ok(taken),
-            // This master stopped leading a moment ago.
+            // This master lost its leadership after the check above, so respond as if no leader
+            // were known.
             Some(None) => Err(to_leader(None, path_and_query)),
         }
     }

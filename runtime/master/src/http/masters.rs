@@ -35,13 +35,13 @@ pub struct Master {
     pub id: u32,
     /// The master's address, `host:port`.
     pub address: String,
-    /// Whether it is the leader.
+    /// Whether this master is the leader.
     pub leads: bool,
     /// Whether the master answered the leader recently.
     pub answers: bool,
 }
 
-/// All masters.
+/// The cluster's current set of masters, as the HTTP API reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Masters {
     /// How many times the set of masters has changed.
@@ -57,7 +57,7 @@ pub struct Masters {
     pub removed: Option<Vec<u32>>,
 }
 
-/// A requested change of the masters.
+/// An operator's request to change the set of masters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wanted {
@@ -75,7 +75,7 @@ pub enum Wanted {
     },
 }
 
-/// The state of a requested change.
+/// The progress of a requested change to the set of masters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Progress {
@@ -87,10 +87,10 @@ pub enum Progress {
     Refused,
 }
 
-/// The answer to a [`Wanted`].
+/// The answer to a request to add or remove a master (a [`Wanted`]).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
-    /// The state of the change.
+    /// How far the requested change of the set of masters has progressed.
     pub state: Progress,
     /// A human-readable reason for the state.
     pub message: String,
@@ -126,7 +126,7 @@ impl Masters {
     }
 }
 
-/// The routes of this module.
+/// Builds the routes for `/masters` and `/masters/registry`.
 pub fn router(master: MasterHttp) -> Routes {
     Routes::new()
         .route("/masters", any(serve))

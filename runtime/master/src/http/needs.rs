@@ -8,7 +8,8 @@ use tepui_core::access::Action;
 use tepui_node::access::Need;
 use tepui_page::{assets, login, routes};
 
-/// What the request's route requires. `None` restricts it to administrators.
+/// Returns the permission that a caller needs for the request's route. `None` means that only
+/// administrators may use the route.
 #[must_use]
 pub fn need(head: &Parts) -> Option<Need> {
     let path = head.uri.path();

@@ -1,4 +1,4 @@
-//! Roles for pages and tools: the frameworks and resources of each.
+//! Reports the frameworks and resources of each role, for web pages and tools.
 
 use super::cluster::Cluster;
 use std::collections::BTreeMap;

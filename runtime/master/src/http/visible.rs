@@ -74,8 +74,9 @@ fn filter_info(rights: &Rights, info: &mut Arc<AgentInfo>) {
     }
 }
 
-/// The cluster as a caller with these permissions sees it. The sums of agents and roles still count
-/// the hidden tasks, so that free resources and quotas are not overstated.
+/// Returns the cluster as seen by a caller with these permissions. The resource totals of agents
+/// and roles still include the tasks that are hidden from the caller, so that free resources and
+/// unused quotas are not overstated.
 #[must_use]
 pub fn filtered(rights: &Rights, whole: Cluster) -> Cluster {
     let mut sums = roles::all(&whole);
@@ -132,7 +133,8 @@ fn filter_frameworks(rights: &Rights, snapshot: &mut Snapshot) {
     }
 }
 
-/// Allocated resources, without the names of roles that the caller may not view.
+/// Returns the resources in `held` that the caller may view. Those that are allocated to a role
+/// that the caller may not view are shown as unallocated, to hide the role's name.
 fn without_roles(rights: &Rights, held: &Resources) -> Resources {
     let held = held.filter(|item| resource(rights, item));
     let is_own = |item: &Resource| item.kind.allocation.iter().all(|own| role(rights, own));

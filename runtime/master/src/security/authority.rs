@@ -61,7 +61,8 @@ pub(super) fn behind(access: &Access) -> impl Iterator<Item = (access::HostId, &
     hosts.filter(move |(_, host)| host.revoked.is_none() && host.authority < latest)
 }
 
-/// The nodes that would be refused in the secure mode.
+/// Lists the nodes that have no identity yet, and that would therefore be refused once the cluster
+/// is secure.
 async fn without_identity(call: &SecurityRequest) -> Outcome<Vec<String>> {
     let agents = call.master.node.inspect(|node: &MasterNode| {
         let agents = node

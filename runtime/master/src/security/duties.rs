@@ -20,7 +20,8 @@ use tepui_security::seal::secret_context;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-/// The longest pause between two rounds, and the shortest one.
+/// The longest pause between two rounds of the master's background security work. `PAUSE_MIN` is
+/// the shortest.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
@@ -35,10 +36,11 @@ const NUDGE_PAUSE: Duration = Duration::from_secs(5);
 /// The maximum total size of the secrets that one change reseals.
 const RESEAL_BYTES_MAX: usize = 256 << 10;
 
-/// The maximum number of renewals in one change.
+/// The maximum number of certificate renewals that are stored in one change of the access state.
 const RENEWALS_MAX: usize = 4_096;
 
-/// Performs the background work until the master stops.
+/// Runs the master's background security tasks, such as keeping its keys and its identity up to
+/// date, until the master stops.
 pub async fn perform_duties(manager: AccessManager) {
     let mut access = manager.subscribe();
     let mut leader = manager.parts.leader.subscribe();
@@ -123,11 +125,13 @@ async fn is_outdated(
         || !members.eq(own.masters.iter().cloned()))
 }
 
-/// Joins this master without a token, which is allowed while the cluster is being secured.
+/// Asks the leader for this master's certificate, without a join token. That is allowed only while
+/// the cluster is being switched to secure mode.
 async fn enrol(manager: &AccessManager, leader: &str) -> Result<(), Refusal> {
     let parts = &manager.parts;
     let joining = async {
-        // The identity is already stored, and the renewal thread is about to install it.
+        // If an identity is already stored, there is no need to join: the renewal thread is about
+        // to install it.
         if parts.directory.identity()?.is_some() {
             return Ok(());
         }
@@ -198,9 +202,9 @@ async fn lead(
     Ok(())
 }
 
-/// Stores many renewals in one change, because each change copies the table of hosts on all
-/// masters. If a renewal is lost, its host still counts as having an old certificate, and is told
-/// to renew again.
+/// Stores a batch of certificate renewals in one change, because each change copies the table of
+/// hosts on all masters. If the record of a renewal is lost, its host still counts as having an old
+/// certificate, and is told to renew again.
 async fn store_renewals(manager: &AccessManager) -> Result<(), Refusal> {
     let access = manager.access();
     let renewed = std::iter::from_fn(|| manager.renewed.lock().pop_first());

@@ -1,4 +1,5 @@
-//! Joins, renews and revokes hosts, and certifies instances of schedulers.
+//! Handles requests to add a host to a secure cluster, to renew its certificate, or to revoke it.
+//! Also issues certificates to scheduler instances.
 
 use super::AccessManager;
 use super::authenticator::check_token;
@@ -314,8 +315,8 @@ pub(super) async fn renew(call: &SecurityRequest) -> Outcome<HostIdentity> {
     }
     let id = host_id(&digest);
     let host = joined_host(call, &digest)?;
-    // A master that has missed a CA rotation may be needed to elect a leader, so it can renew
-    // without one.
+    // A master that has missed a CA rotation may renew its certificate even while no master leads,
+    // because its vote may be needed to elect one.
     let peer = call.arrival.peer.as_ref();
     let is_locked_out = peer.is_some_and(|peer| peer.name.is_err())
         && host.is_some_and(|host| host.master.is_some());

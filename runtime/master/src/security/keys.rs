@@ -215,7 +215,8 @@ impl AccessManager {
                  others, and that they can write to their --security_dir."
             )));
         }
-        // From here on the key may be in use, so a later rotation must not reuse it.
+        // Clear the prepared key: from here on it may be in use, so a later rotation must not reuse
+        // it.
         *next = None;
         let key = new.id();
         let mut changes = vec![Change::UseKey { former, key }];

@@ -44,8 +44,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Replica(Arc<watch::Sender<Access>>);
 
 impl Replica {
-    /// Updates the replica. It is called after every input of the node, so it compares before it
-    /// clones.
+    /// Copies the access state from the node's registry if it has changed. This is called after
+    /// every input of the node, so it compares revisions to avoid needless clones.
     pub fn observe(&self, node: &MasterNode) {
         let access = node.registry().access();
         if self.0.borrow().revision != access.revision {
@@ -67,7 +67,7 @@ pub struct AccessManagerParts {
     pub audit: Audit,
     /// This master.
     pub me: MasterInfo,
-    /// The names for this master's certificate.
+    /// The server names that this master's certificate must contain.
     pub names: Vec<String>,
     /// The lifetime of the certificates that this master issues.
     pub lifetime: Duration,
@@ -87,8 +87,8 @@ pub struct AccessManager {
     renewed: Arc<Mutex<BTreeMap<HostId, u64>>>,
     /// The cached names of the masters' hosts, and the revision from which they were read.
     masters_names: Arc<Mutex<(u64, Vec<String>)>>,
-    /// Held from the choice of a new master's number until it is stored, because several masters
-    /// may join at once.
+    /// A lock that is held from when a joining master's id is chosen until that id is stored, so
+    /// that masters that join at the same time get different ids.
     numbering: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -144,7 +144,7 @@ impl AccessManager {
         }
     }
 
-    /// The gate of this master.
+    /// The gate that checks the certificates and tokens of this master's callers.
     #[must_use]
     pub fn gate(&self) -> Gate {
         self.gate.clone()

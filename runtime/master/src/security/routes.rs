@@ -66,14 +66,14 @@ fn route(head: &Parts) -> Option<(&'static str, &'static [&'static str], Need)> 
     ROUTES.into_iter().find(|(own, ..)| *own == path)
 }
 
-/// What a request under `/security/` needs. `None` for an unknown route.
+/// The authorization that a request under `/security/` requires. `None` for an unknown route.
 #[must_use]
 pub fn need(head: &Parts) -> Option<Need> {
     let own = route(head).map(|(.., need)| need);
     own.or_else(|| crate::secrets::need(head.uri.path()))
 }
 
-/// All routes.
+/// Builds the router for the master's security endpoints, which are listed in `ROUTES`.
 pub fn router(master: MasterHttp) -> Routes {
     let add = |router: Routes<_>, (path, ..): (&str, _, _)| router.route(path, any(serve));
     let router = ROUTES.into_iter().fold(Routes::new(), add);
@@ -108,7 +108,8 @@ pub(super) fn conflict(why: impl Display) -> Declined {
     Refusal::Conflict(why.to_string()).into()
 }
 
-/// A request that has passed the gate.
+/// A request to one of the master's security endpoints that has passed the gate's authentication
+/// and permission checks.
 pub(super) struct SecurityRequest {
     pub(super) master: MasterHttp,
     pub(super) caller: Caller,
@@ -144,7 +145,8 @@ impl SecurityRequest {
         audit::record(&self.master.mirror, &audit::caller(&self.head), done);
     }
 
-    /// Refuses the caller, with a line in the audit log.
+    /// Records in the audit log that the caller was denied, and returns the `Forbidden` error with
+    /// the reason `why`.
     pub(super) fn forbid(&self, why: String) -> Declined {
         let what = format!("do this: {why}");
         drop(
@@ -155,7 +157,8 @@ impl SecurityRequest {
     }
 }
 
-/// Reads the body of a request below `/security/`, within these limits.
+/// Reads the JSON body of a request to a path below `/security/`. The body may have at most
+/// `bytes_max` bytes, and must arrive within `timeout`.
 pub(crate) async fn json_body(
     master: &MasterHttp,
     head: &Parts,
@@ -223,7 +226,8 @@ async fn answer(call: &SecurityRequest, path: &str, is_post: bool) -> Outcome<Re
         Ok(json(value, None))
     }
     let manager = &call.master.security;
-    // Until the log is loaded, the cluster would appear to be insecure.
+    // Refuse the request until this master has loaded its log. Before that, the cluster would
+    // wrongly appear to be insecure.
     if call.access.revision == 0 && security::identity().is_some() && path != api::KEYS {
         let why = "This master has not loaded the cluster's state yet. Try again.";
         return Err(Refusal::Busy(why.into()).into());

@@ -1,4 +1,4 @@
-//! Tokens, logins, tickets and principals.
+//! Handles the security API's requests about tokens, logins, tickets and principals.
 
 use super::AccessManager;
 use super::authenticator::{Ticket, check_token};
@@ -29,7 +29,7 @@ const WEB_UI_NOTE: &str = "login to the page"; // words: allow
 /// are kept per principal.
 const WEB_UI_TOKENS_MAX: usize = 64;
 
-/// The links and sessions of a principal, the newest first.
+/// The ids of a principal's web UI tokens (login links and sessions), the newest first.
 fn web_ui_tokens(access: &Access, name: &str) -> Vec<TokenId> {
     let mut own: Vec<_> = access.tokens.iter().collect();
     own.retain(|(_, one)| one.note == WEB_UI_NOTE && one.grant.principal() == Some(name));

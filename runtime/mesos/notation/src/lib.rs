@@ -1,4 +1,5 @@
-//! How Mesos writes a [`duration`], and the records of a stream ([`recordio`]).
+//! Two of Mesos' formats: the notation for a [`duration`], and the framing of records in a stream
+//! ([`recordio`]).
 
 pub mod duration;
 pub mod recordio;

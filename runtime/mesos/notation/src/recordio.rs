@@ -5,7 +5,7 @@ use thiserror::Error;
 /// How many digits a length may have. The largest number of 64 bits has this many.
 const HEADER_BYTES_MAX: usize = 20;
 
-/// A record with its length in front.
+/// Encodes one RecordIO record, by prefixing it with its length.
 #[must_use]
 pub fn encode(record: &[u8]) -> Vec<u8> {
     let length = record.len().to_string();
@@ -25,12 +25,12 @@ pub enum RecordError {
     /// The record is longer than the limit.
     #[error("A record of {length} bytes is too long: at most {limit}")]
     Long {
-        /// The length in the stream.
+        /// The length that the record's prefix announces, in bytes.
         length: u64,
-        /// The decoder's limit.
+        /// The maximum record length that the decoder accepts, in bytes.
         limit: usize,
     },
-    /// An earlier call has failed.
+    /// The decoder has already failed on earlier input, and cannot continue.
     #[error("Decoder is in a FAILED state")]
     Failed,
 }

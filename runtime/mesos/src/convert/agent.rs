@@ -1,4 +1,4 @@
-//! Agents and masters.
+//! Converts the descriptions of agents and masters between the core's types and Mesos' v1 messages.
 
 use super::resources::Form;
 use super::{ConvertError, attributes, ids, resources};
@@ -77,7 +77,8 @@ pub fn domain_to_core(info: &v1::DomainInfo) -> Option<Domain> {
     })
 }
 
-/// See [`domain_to_core`].
+/// Converts a fault domain (region and zone) to the v1 API's message. The inverse of
+/// [`domain_to_core`].
 #[must_use]
 pub fn domain_to_v1(domain: &Domain) -> v1::DomainInfo {
     v1::DomainInfo {
@@ -115,7 +116,7 @@ pub fn agent_url(host: &str, port: u16) -> v1::Url {
     }
 }
 
-/// Converts a master's description for schedulers and tools.
+/// Converts a master's description to Mesos' v1 `MasterInfo`, which schedulers and tools receive.
 #[must_use]
 pub fn master_to_v1(info: &MasterInfo) -> v1::MasterInfo {
     use master_info::capability::Type;

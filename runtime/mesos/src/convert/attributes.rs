@@ -1,4 +1,4 @@
-//! Attributes of agents.
+//! Converts the attributes of agents for Mesos' API.
 
 use super::ConvertError;
 use super::resources::{ranges_to_core, ranges_to_v1, scalar_to_core, scalar_to_v1};
@@ -37,7 +37,7 @@ pub fn to_core(list: &[v1::Attribute]) -> Result<Attributes, ConvertError> {
     Attributes::try_from(attributes?).map_err(|error| ConvertError::new(error.to_string()))
 }
 
-/// See [`to_core`].
+/// Converts an agent's attributes to their form in the v1 API. The inverse of [`to_core`].
 #[must_use]
 pub fn to_v1(attributes: &Attributes) -> Vec<v1::Attribute> {
     let one = |attribute: &Attribute| {

@@ -1,4 +1,5 @@
-//! The executor API.
+//! Converts the calls and events of the executor API between Mesos' v1 messages and the core's
+//! types.
 
 use super::{ConvertError, agent, framework, ids, status, task, time};
 use crate::v1;
@@ -13,7 +14,7 @@ use tepui_core::model::TaskState;
 pub struct Called {
     /// The framework of the executor.
     pub framework_id: FrameworkId,
-    /// The executor.
+    /// The id of the executor that sent the call.
     pub executor_id: ExecutorId,
     /// The call. `None` for a heartbeat, which only shows that the executor is alive.
     pub call: Option<Call>,

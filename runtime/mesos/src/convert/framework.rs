@@ -1,4 +1,4 @@
-//! Frameworks.
+//! Converts framework descriptions between Mesos' v1 messages and the core's types.
 
 use super::resources::role_to_core;
 use super::{ConvertError, filled, ids, restore, time, verbatim};
@@ -138,7 +138,8 @@ pub fn capabilities_to_core(list: &[Capability]) -> Capabilities {
     }
 }
 
-/// See [`capabilities_to_core`].
+/// Converts a framework's capabilities to Mesos' v1 list. This is the reverse of
+/// [`capabilities_to_core`].
 #[must_use]
 pub fn capabilities_to_v1(capabilities: Capabilities) -> Vec<Capability> {
     let all = [

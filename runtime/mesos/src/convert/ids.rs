@@ -1,4 +1,4 @@
-//! Ids.
+//! Converts ids between the Mesos v1 API's messages and the core's types.
 
 use super::ConvertError;
 use crate::v1;

@@ -1,4 +1,4 @@
-//! Offers, inverse offers and filters.
+//! Converts offers, inverse offers and filters between the Mesos v1 API and Tepui's own types.
 
 use super::resources::Form;
 use super::{agent, attributes, ids, resources, time};
@@ -21,7 +21,7 @@ pub fn to_framework(offer: &Offer, capabilities: Capabilities) -> v1::Offer {
     sent
 }
 
-/// Converts an offer with all its fields.
+/// Converts an offer to the v1 API's message, without omitting any field.
 #[must_use]
 pub fn to_v1(offer: &Offer, form: Form) -> v1::Offer {
     let role = offer.role.as_str().to_owned();
@@ -72,7 +72,8 @@ pub fn unavailability_to_v1(unavailability: Unavailability) -> v1::Unavailabilit
     }
 }
 
-/// See [`unavailability_to_v1`].
+/// Converts a period of unavailability from Mesos' v1 message to the core's model. The inverse of
+/// [`unavailability_to_v1`].
 #[must_use]
 pub fn unavailability_to_core(info: &v1::Unavailability) -> Unavailability {
     let start = info.start.as_ref().and_then(|start| start.nanoseconds);

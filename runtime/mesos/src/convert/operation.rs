@@ -223,7 +223,7 @@ pub fn resource_operation_to_v1(change: &ResourceOperation, form: Form) -> Opera
     out
 }
 
-/// Converts the report of an operation for operators.
+/// Converts an operation's report to the v1 `Operation` message that the operator API returns.
 #[must_use]
 pub fn report_to_v1(report: &OperationReport) -> v1::Operation {
     let status = status_to_v1(&report.status, Form::Refined);
@@ -242,7 +242,7 @@ pub fn report_to_v1(report: &OperationReport) -> v1::Operation {
     }
 }
 
-/// Converts the status of an operation.
+/// Converts the status of an operation to Mesos' v1 message.
 #[must_use]
 pub fn status_to_v1(status: &OperationStatus, form: Form) -> v1::OperationStatus {
     v1::OperationStatus {

@@ -21,11 +21,12 @@ use tepui_core::resources::{
 /// The format in which reservations are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// The format with `role` and `reservation`.
+    /// Mesos' older format, which describes a reservation with the fields `role` and `reservation`.
     Old,
-    /// The format with `reservations`.
+    /// The Mesos format that describes a resource's reservations in its `reservations` list.
     Refined,
-    /// Both formats at once, for operators.
+    /// Both the `Old` and the `Refined` format in the same message. Responses to operators use
+    /// this.
     Both,
 }
 
@@ -64,7 +65,7 @@ pub fn to_v1(resources: &Resources, form: Form) -> Vec<v1::Resource> {
     list
 }
 
-/// Converts one resource.
+/// Converts a resource from Mesos' v1 message to the core's type.
 ///
 /// # Errors
 /// If the resource is invalid.
@@ -137,7 +138,7 @@ pub fn scalar_to_core(scalar: &value::Scalar) -> Result<Scalar, ConvertError> {
     amount.map_err(|error| ConvertError::new(format!("Invalid scalar resource: {error}")))
 }
 
-/// See [`scalar_to_core`].
+/// Converts a scalar to Mesos' v1 message. This is the inverse of [`scalar_to_core`].
 #[must_use]
 pub fn scalar_to_v1(scalar: Scalar) -> value::Scalar {
     value::Scalar {
@@ -311,7 +312,7 @@ fn source_to_core(source: &disk_info::Source) -> Result<DiskSource, ConvertError
     })
 }
 
-/// Converts one resource.
+/// Converts a resource from the core's type to Mesos' v1 message, in the given `form`.
 #[must_use]
 pub fn resource_to_v1(resource: &Resource, form: Form) -> v1::Resource {
     let kind = &resource.kind;

@@ -1,4 +1,4 @@
-//! The scheduler API.
+//! Converts the messages of Mesos' scheduler API to and from the core's types.
 
 use super::resources::{Form, role_to_core};
 use super::{ConvertError, agent, framework, ids, offer, operation, status, task, wants};
@@ -16,7 +16,7 @@ use tepui_core::time::Wall;
 /// A call and the framework that sent it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Called {
-    /// `None` only if a new framework subscribes.
+    /// The id of the framework that sent the call. `None` only if a new framework subscribes.
     pub framework_id: Option<FrameworkId>,
     /// The call.
     pub call: Call,

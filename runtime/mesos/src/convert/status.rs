@@ -1,4 +1,4 @@
-//! Statuses of tasks.
+//! Converts task statuses between the Mesos v1 API's messages and the core's types.
 
 use super::{ConvertError, filled, ids, restore, task, time, verbatim};
 use crate::v1;
@@ -131,7 +131,8 @@ pub fn reason_to_core(reason: task_status::Reason) -> Option<Reason> {
     all.into_iter().find(|ours| ours.name() == reason.name())
 }
 
-/// See [`reason_to_core`].
+/// Converts a status reason to the v1 API's reason of the same name, if there is one. The inverse
+/// of [`reason_to_core`].
 #[must_use]
 pub fn reason_to_v1(reason: Reason) -> Option<task_status::Reason> {
     let all = task_status::Reason::ALL.iter();

@@ -1,4 +1,5 @@
-//! Tasks, executors and commands.
+//! Converts the descriptions of tasks, executors and commands between Mesos' v1 messages and the
+//! core's types.
 
 use super::resources::Form;
 use super::{ConvertError, filled, ids, resources, restore, time, verbatim};
@@ -237,7 +238,8 @@ fn without_secrets(info: &v1::CommandInfo) -> CommandInfo {
     command_to_core(&info)
 }
 
-/// See [`command_to_core`].
+/// Converts a command to the `CommandInfo` of Mesos' v1 API. [`command_to_core`] converts in the
+/// other direction.
 #[must_use]
 pub fn command_to_v1(command: &CommandInfo) -> v1::CommandInfo {
     let variable = |(name, value): &(String, String)| environment::Variable {
@@ -257,14 +259,15 @@ pub fn command_to_v1(command: &CommandInfo) -> v1::CommandInfo {
     }
 }
 
-/// The grace period: how long a task may take to exit before it is killed.
+/// Extracts the grace period from a kill policy: how long a task may take to exit before it is
+/// killed forcibly.
 #[must_use]
 pub fn grace_to_core(policy: Option<&v1::KillPolicy>) -> Option<std::time::Duration> {
     let grace = policy?.grace_period.as_ref()?;
     Some(time::duration_to_core(grace))
 }
 
-/// Labels of tasks.
+/// Converts a task's labels from Mesos' format to the core's.
 #[must_use]
 pub fn labels_to_core(labels: Option<&v1::Labels>) -> Vec<Label> {
     let labels = labels.map(|labels| labels.labels.as_slice());
@@ -275,7 +278,8 @@ pub fn labels_to_core(labels: Option<&v1::Labels>) -> Vec<Label> {
     labels.unwrap_or_default().iter().map(label).collect()
 }
 
-/// See [`labels_to_core`].
+/// Converts labels to the v1 API's message, or to `None` if there are no labels. The inverse of
+/// [`labels_to_core`].
 #[must_use]
 pub fn labels_to_v1(labels: &[Label]) -> Option<v1::Labels> {
     let label = |label: &Label| v1::Label {
@@ -293,13 +297,13 @@ pub fn bytes_to_core(bytes: Option<&[u8]>) -> Arc<[u8]> {
     bytes.map(Arc::from).unwrap_or_default()
 }
 
-/// Converts bytes; `None` if there are none.
+/// Converts a byte string to an optional field of the v1 API. Returns `None` if it is empty.
 #[must_use]
 pub fn bytes_to_v1(bytes: &[u8]) -> Option<Vec<u8>> {
     (!bytes.is_empty()).then(|| bytes.to_vec())
 }
 
-/// A task's state.
+/// Converts a task state from Mesos' v1 type to the core's type.
 #[must_use]
 pub const fn state_to_core(state: v1::TaskState) -> TaskState {
     use v1::TaskState as V;
@@ -321,7 +325,7 @@ pub const fn state_to_core(state: v1::TaskState) -> TaskState {
     }
 }
 
-/// See [`state_to_core`].
+/// Converts a task state to its form in the v1 API. This is the inverse of [`state_to_core`].
 #[must_use]
 pub const fn state_to_v1(state: TaskState) -> v1::TaskState {
     use v1::TaskState as V;

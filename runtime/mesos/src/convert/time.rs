@@ -1,4 +1,4 @@
-//! Times and durations.
+//! Converts times and durations between the Mesos v1 API's messages and the core's types.
 
 use crate::v1;
 use std::time::Duration;
@@ -14,7 +14,8 @@ pub fn duration_to_core(info: &v1::DurationInfo) -> Duration {
     Duration::from_nanos(nanos).min(DURATION_MAX)
 }
 
-/// See [`duration_to_core`].
+/// Converts a duration to Mesos' format, saturating at `i64::MAX` nanoseconds. The inverse of
+/// [`duration_to_core`].
 #[must_use]
 pub fn duration_to_v1(duration: Duration) -> v1::DurationInfo {
     v1::DurationInfo {
@@ -37,13 +38,15 @@ pub fn wall_to_seconds(wall: Wall) -> f64 {
     wall.0 as f64 / 1000.0
 }
 
-/// See [`wall_to_seconds`].
+/// Converts a Mesos timestamp, in seconds since the Unix epoch, to a wall clock time. The inverse
+/// of [`wall_to_seconds`].
 #[must_use]
 pub fn wall_of_seconds(seconds: f64) -> Wall {
     Wall((seconds * 1000.0).round() as i64)
 }
 
-/// A time in nanoseconds since the Unix epoch.
+/// Converts a wall clock time to the v1 API's message, which counts nanoseconds since the Unix
+/// epoch.
 #[must_use]
 pub fn wall_to_v1(wall: Wall) -> v1::TimeInfo {
     v1::TimeInfo {
@@ -51,7 +54,7 @@ pub fn wall_to_v1(wall: Wall) -> v1::TimeInfo {
     }
 }
 
-/// See [`wall_to_v1`].
+/// Converts Mesos' `TimeInfo` to a wall-clock time. This is the inverse of [`wall_to_v1`].
 #[must_use]
 pub fn wall_to_core(info: &v1::TimeInfo) -> Wall {
     Wall(info.nanoseconds.unwrap_or(0) / 1_000_000)

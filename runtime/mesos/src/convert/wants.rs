@@ -12,7 +12,8 @@ use std::sync::Arc;
 use tepui_core::model::{AgentRule, FrameworkInfo, Pattern, Property, Test};
 use tepui_core::resources::{Quantities, Role};
 
-/// How many constraints a framework may have. The master evaluates each of them for every agent.
+/// The maximum number of offer constraints of one framework. The limit is needed because the master
+/// evaluates each constraint for every agent.
 const CONSTRAINTS_MAX: usize = 1_000;
 
 /// Adds offer constraints and offer filters to a framework.
@@ -149,7 +150,7 @@ fn test(given: &Predicate) -> Result<Test, String> {
     }
 }
 
-/// A framework's offer constraints, for tools.
+/// Converts a framework's offer constraints to Mesos' v1 format, so that tools can read them.
 #[must_use]
 pub fn to_v1(info: &FrameworkInfo) -> OfferConstraints {
     let roles = info.wants.iter();

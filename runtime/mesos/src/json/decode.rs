@@ -150,13 +150,13 @@ fn syntax(error: &serde_json::Error, bytes: &[u8]) -> JsonError {
     JsonError::Syntax(format!("syntax error at line {line} near: {near}"))
 }
 
-/// The whole body, as one message.
+/// Decodes the top-level JSON value of a body into the single message `message`.
 struct Root<'a> {
     message: &'a mut dyn Reflect,
     context: &'a Context,
 }
 
-/// The whole body, as an array of messages.
+/// Decodes a JSON body that consists of an array of messages.
 struct List<'a> {
     messages: &'a mut dyn Field,
     context: &'a Context,
@@ -274,7 +274,7 @@ fn fill<'de, A: MapAccess<'de>>(
             map.next_value::<IgnoredAny>()?;
             continue;
         };
-        // If a name occurs twice, the last value counts.
+        // Clear the field first, so that the last value wins if its name occurs twice.
         field.clear();
         map.next_value_seed(Value {
             field,
@@ -312,7 +312,7 @@ impl Visitor<'_> for Name {
     }
 }
 
-/// The value of a field.
+/// Decodes a JSON value into one field of a message.
 struct Value<'a> {
     field: &'a mut dyn Field,
     info: &'a FieldInfo,

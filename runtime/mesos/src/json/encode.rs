@@ -31,7 +31,7 @@ pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     out
 }
 
-/// Writes a message within other JSON.
+/// Wraps a Mesos message so that serde can serialize it as part of a larger JSON document.
 #[derive(Clone, Copy, Debug)]
 pub struct Shown<'a>(pub &'a dyn Reflect);
 
@@ -53,7 +53,7 @@ impl Serialize for Shown<'_> {
     }
 }
 
-/// A field that is present.
+/// Serializes the value of one field that is set in `message` as JSON.
 struct Value<'a> {
     message: &'a dyn Reflect,
     info: &'static FieldInfo,

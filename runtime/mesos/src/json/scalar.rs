@@ -16,9 +16,9 @@ pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// A number in JSON.
 #[derive(Clone, Copy)]
 pub(super) enum Number {
-    /// Without a decimal point.
+    /// An integer: a number written without a decimal point or an exponent.
     Whole(i128),
-    /// With a decimal point or an exponent.
+    /// A number that was written with a decimal point or an exponent.
     Double(f64),
 }
 

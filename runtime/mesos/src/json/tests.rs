@@ -1,4 +1,4 @@
-//! Reading and writing JSON in the same way as Mesos.
+//! Tests that JSON is read and written in the same way as in Mesos.
 
 use super::*;
 use crate::v1::scheduler::{Call, Event, call, event};

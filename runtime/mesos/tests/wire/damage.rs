@@ -1,4 +1,4 @@
-//! No input causes a panic, or memory use without bound.
+//! Tests that no input makes the decoders panic or use unbounded memory.
 
 use crate::random;
 use proptest::prelude::*;

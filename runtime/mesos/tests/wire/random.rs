@@ -3,7 +3,8 @@
 use tepui_core::rng::SplitMix64;
 use tepui_mesos::reflect::{Kind, Label, Message, Reflect, Scalar};
 
-/// The random numbers of one message, which depends on its seed only.
+/// The random number generator for building one message. The message depends only on the
+/// generator's seed.
 struct Draw(SplitMix64);
 
 impl Draw {

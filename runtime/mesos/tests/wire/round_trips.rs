@@ -1,4 +1,4 @@
-//! What is written is read back as the same message.
+//! Tests that encoding a random Mesos message and decoding it again gives the same message.
 
 use crate::random;
 use proptest::prelude::*;
@@ -13,7 +13,8 @@ fn check<M: Message>(seed: u64) {
     assert_eq!(protobuf::decode::<M>(&bytes).unwrap(), message);
     let text = json::encode(&message);
     let back: M = json::decode(&text).unwrap();
-    // JSON contains the default values of missing fields, so they are present when it is read.
+    // Compare the JSON encodings instead of the messages: JSON contains the default values of
+    // missing fields, so those fields are set in the decoded message.
     let shown = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     assert_eq!(shown(&json::encode(&back)), shown(&text));
     assert!(!text.contains(&b'\n'), "a record is one line");
@@ -83,7 +84,7 @@ fn fields_that_we_do_not_know_are_skipped() {
         let both = [skipped, &known, skipped].concat();
         assert_eq!(protobuf::decode::<v1::TaskId>(&both).unwrap(), id);
     }
-    // The number of a known field, but with another type.
+    // A field that has a known number but the wrong wire type must be skipped too.
     let other = [&[0x08, 1], known.as_slice()].concat();
     assert_eq!(protobuf::decode::<v1::TaskId>(&other).unwrap(), id);
 }

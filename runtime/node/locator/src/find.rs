@@ -33,7 +33,7 @@ pub struct Masters {
 struct Last {
     /// The address of the last connection.
     called: Option<String>,
-    /// The last error that was logged since that connection.
+    /// The last error that was logged since the most recent connection to a master.
     logged: String,
 }
 
@@ -86,7 +86,8 @@ impl Masters {
         if text.starts_with("zk://") {
             return Masters::in_zookeeper(text);
         }
-        // People copy the address from their browser.
+        // Strip `http://` and trailing slashes, because users often copy the address from their
+        // browser.
         let bare = |one| str::trim_end_matches(str::trim_start_matches(one, "http://"), '/');
         let addresses = text.split(',').map(bare).map(|one| {
             let address = super::address::parse(one)?;
@@ -100,7 +101,7 @@ impl Masters {
             .map(Masters::known)
     }
 
-    /// Masters at these addresses.
+    /// Creates a fixed list of masters from their addresses, without ZooKeeper.
     #[must_use]
     pub fn known(addresses: Vec<String>) -> Masters {
         Masters {
@@ -126,13 +127,14 @@ impl Masters {
         Err(InvalidMasters::ZooKeeperUnsupported)
     }
 
-    /// The addresses that a node may choose from.
+    /// The addresses of the masters, from which a node chooses one to connect to.
     #[must_use]
     pub fn addresses(&self) -> &[String] {
         &self.addresses
     }
 
-    /// The target for an address that the node has chosen.
+    /// Builds the connection target for `address`, the master address that the node has chosen to
+    /// connect to.
     #[must_use]
     pub fn target(&self, address: String) -> Target {
         Target {

@@ -15,21 +15,24 @@ use std::sync::Arc;
 /// parameters are `principal`, `since` (milliseconds since the Unix epoch) and `limit`.
 pub const AUDIT: &str = "/security/audit";
 
-/// At this size a file is rotated to `NAME.1`.
+/// The size in bytes at which an audit log file is rotated to `NAME.1`.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The maximum number of lines in a response. A process without a directory also keeps this many
 /// changes and this many refusals in memory.
 pub(super) const LINES_MAX: usize = 10_000;
-/// Longer strings are truncated.
+/// The maximum number of characters of a string in an audit line. Longer strings are truncated.
 const TEXT_CHARS_MAX: usize = 400;
 
-/// Refusals have their own file, so that a flood of them cannot push changes out of the log.
+/// The file names of the audit log, for changes and for refusals. Refusals have their own file, so
+/// that a flood of them cannot push changes out of the log.
 const FILES: [&str; 2] = ["audit.jsonl", "refusals.jsonl"];
-/// Indexes into [`FILES`] and into the lines in memory.
+/// The indexes of the two logs (changes and refusals), both in [`FILES`] and in the lists of lines
+/// in memory.
 const CHANGES: usize = 0;
 const REFUSALS: usize = 1;
 
-/// One change or refusal. Fields are only ever added.
+/// One line of the audit log, which records a change or a refused request. Fields may be added to
+/// this format, but never removed or changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditLine {
     /// Milliseconds since the Unix epoch.
@@ -44,13 +47,14 @@ pub struct AuditLine {
     pub address: IpAddr,
     /// The method and the path, without the query; or the kind of a native connection.
     pub request: String,
-    /// Empty if the request was refused before its action was known.
+    /// The action that the request attempted. Empty if the request was refused before its action
+    /// was known.
     pub action: String,
     /// The object of the action.
     pub object: String,
     /// The HTTP status of the response.
     pub status: u16,
-    /// Why it was refused; `None` if it was allowed.
+    /// Why the request was refused; `None` if it was allowed.
     pub refusal: Option<String>,
 }
 

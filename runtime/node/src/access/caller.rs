@@ -78,7 +78,8 @@ impl Caller {
         }))
     }
 
-    /// A caller that has not come through a gate, such as the server itself.
+    /// Creates a caller for an identity that did not arrive through the HTTP access checks, such as
+    /// the server itself.
     #[must_use]
     pub fn of(identity: Identity) -> Caller {
         Caller::new(

@@ -144,7 +144,8 @@ pub struct Identity {
 static ALL: LazyLock<Arc<Rights>> = LazyLock::new(|| Arc::new(Rights::all()));
 
 impl Identity {
-    /// Any caller of an insecure cluster.
+    /// Returns the identity that every caller has in an insecure cluster. It has no name and all
+    /// permissions.
     #[must_use]
     pub fn open() -> Identity {
         Identity {

@@ -30,21 +30,22 @@ const RETIRED: &str = "The CA of this connection's certificate was retired. Conn
 /// What a route requires of its caller before the handler runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// Nothing, not even TLS.
+    /// The route requires nothing of its caller, not even TLS.
     Public,
-    /// Only TLS: the caller may be anonymous. The handler checks its own secret, or shows the login
-    /// form.
+    /// The route requires only TLS, so the caller may be anonymous. The handler itself checks a
+    /// secret in the request, or shows the login form.
     Anybody,
     /// Any authenticated caller, including agents. The handler checks the permissions.
     Named,
-    /// The certificate of a host or of an instance.
+    /// The caller must present the certificate of a host or of a scheduler instance.
     Node,
     /// The certificate of a master.
     Master,
     /// Permission for the action on at least one object. The handler filters its response, or
     /// checks the actual object.
     Partly(Action),
-    /// Permission for the action on the whole cluster.
+    /// The caller must have permission for this action on the whole cluster, not just on some
+    /// objects.
     Whole(Action),
     /// Permission for [`Action::GetEndpoints`] on this path of Mesos' ACLs, whichever alias the
     /// request used.
@@ -78,11 +79,12 @@ pub(super) struct Proof {
 pub(super) struct Admitted {
     pub(super) caller: Caller,
     pub(super) proof: Proof,
-    /// `None` if the request does not count towards a client's limit.
+    /// The permit by which this request counts towards its client's request limit. `None` if the
+    /// request is exempt from that limit.
     pub(super) permit: Option<Permit>,
 }
 
-/// A request that the gate refuses.
+/// The refusal of a request: who sent it, the HTTP status to respond with, and the reason.
 struct Rejected {
     caller: Caller,
     status: StatusCode,
@@ -348,7 +350,8 @@ impl Gate {
                 proof.credential = credential;
                 self.identify(arrival, proof.credential.as_ref()).await
             }
-            // Plain requests need no credential yet, so a malformed one is ignored.
+            // While the cluster is being secured, requests without TLS need no credential yet, so a
+            // malformed credential is ignored.
             Err(_) if mode == Mode::Securing && !arrival.is_tls => {
                 self.identify(arrival, None).await
             }

@@ -13,8 +13,9 @@ use tepui_core::resources::Role;
 pub struct Owner<'a> {
     /// The default user of the framework's tasks.
     pub user: &'a str,
-    /// In a secure cluster, the leader assigns `service/NAME` and `cron/NAME` only to elected
-    /// schedulers, so no other framework can impersonate them.
+    /// The framework's principal. In a secure cluster, the leader assigns the principals
+    /// `service/NAME` and `cron/NAME` only to elected schedulers, so no other framework can
+    /// impersonate them.
     pub principal: Option<&'a str>,
 }
 
@@ -84,15 +85,16 @@ impl<'a> Owner<'a> {
         }
     }
 
-    /// One of the framework's tasks.
+    /// Returns the object on which permissions for `task`, one of this framework's tasks, are
+    /// checked.
     #[must_use]
     pub fn task(self, task: &'a TaskInfo) -> Work<'a> {
         let user = user_of(task).map(String::as_str);
         self.work(task.task_id.as_str(), role_of(&task.resources), user)
     }
 
-    /// One of the framework's executors. Prefer checking its tasks if they are known, which is more
-    /// precise.
+    /// Describes one of the framework's executors as the object of a permission check. If the
+    /// executor's tasks are known, check those instead, because that is more precise.
     #[must_use]
     pub fn executor(self, executor: &'a ExecutorInfo) -> Work<'a> {
         let id = executor.executor_id.as_str();
@@ -100,8 +102,8 @@ impl<'a> Owner<'a> {
         self.sandbox(id, role_of(&executor.resources), user.as_deref())
     }
 
-    /// As [`Owner::work`], for an id that may be that of an executor. Executors of apps and jobs
-    /// have the ids of their tasks.
+    /// Like [`Owner::work`], but for a sandbox, whose `id` may belong to an executor instead of a
+    /// task. The executors of apps and jobs have the same ids as their tasks.
     #[must_use]
     pub fn sandbox(self, id: &'a str, role: Option<&'a str>, user: Option<&'a str>) -> Work<'a> {
         let mut work = self.work(id, role, user);

@@ -9,7 +9,8 @@ use std::sync::Arc;
 /// The maximum number of concurrent requests of one client, including its open streams.
 pub const PERMITS_MAX: usize = 512;
 
-/// The key under which requests are counted.
+/// Identifies a client for the limit on concurrent requests: by its principal or, before
+/// authentication, by its IP address.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Client {
     /// A client that is not authenticated yet.

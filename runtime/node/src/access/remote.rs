@@ -1,4 +1,5 @@
-//! Agents and schedulers let a master check credentials, so that they store no digests of secrets.
+//! Lets agents and schedulers check a caller's credentials by asking a master. This way, they do
+//! not have to store digests of secrets themselves.
 
 use super::credential::{Credential, Denied, Identifying, Identity, IdentityProvider};
 use crate::http::client;
@@ -28,7 +29,7 @@ const LAST_MASTER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The body of a request to [`WHOIS`]. A master returns 200 with a `Result<Identity, Denied>`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Whois {
-    /// What the caller has presented.
+    /// The credential that the caller has presented, and that the master is asked to identify.
     pub credential: Credential,
     /// As in [`IdentityProvider::identify`].
     pub plain_from: Option<IpAddr>,
@@ -39,7 +40,7 @@ pub struct Whois {
 pub struct Remote {
     masters: Masters,
     mode: fn() -> Mode,
-    /// The index of the master that has answered last.
+    /// The index in `masters` of the master that answered most recently.
     latest: AtomicUsize,
     cache: Mutex<HashMap<Whois, (Instant, Identity)>>,
     queries: Semaphore,

@@ -81,7 +81,8 @@ async fn is_unchanged(gate: &Gate, caller: &Caller, proof: &Proof) -> bool {
         .identify(&proof.arrival, proof.credential.as_ref())
         .await
     {
-        // The request was forwarded, and the forwarding server watches the original caller.
+        // Keep the stream of a forwarded request open: the server that forwarded it checks the
+        // original caller's permissions itself.
         Ok(now) if now.node().is_some() && caller.node().is_none() => true,
         Ok(now) => now.rights() == caller.rights(),
         // Keep streams open while no master is available.

@@ -9,7 +9,8 @@ use tepui_core::access::Mode;
 /// it without authentication.
 pub const VERSION_KEY: &str = "tepui_exposed";
 
-/// The label that an exposed scheduler adds to its framework.
+/// The label that a scheduler adds to its framework if it is exposed, meaning that other hosts can
+/// use it without authentication.
 pub const LABEL: &str = "tepui.exposed";
 
 static IS_EXPOSED: AtomicBool = AtomicBool::new(false);

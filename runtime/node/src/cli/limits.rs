@@ -1,4 +1,4 @@
-//! Flags for how much clients may send at once.
+//! The flags that limit how much a master or an agent accepts from its clients at once.
 
 use crate::http::browser::Guard;
 use crate::http::connections::Connections;
@@ -43,7 +43,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Reads the bodies of all requests to this process, within these limits.
+    /// Creates the reader for the request bodies of this process, which enforces the limits on the
+    /// size of one body and of all bodies together.
     #[must_use]
     pub fn bodies(&self) -> Bodies {
         Bodies::new(self.body_bytes, self.bodies_bytes)

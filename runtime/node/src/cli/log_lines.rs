@@ -30,7 +30,8 @@ pub(super) struct LogLines {
 struct Shared {
     waiting: Mutex<Vec<u8>>,
     first: Condvar,
-    /// When both mutexes are needed, `waiting` is locked first. So the lines stay in order.
+    /// The destination of the log lines. Code that needs both mutexes locks `waiting` before this
+    /// one, which keeps the lines in order.
     target: Mutex<Box<dyn Write + Send>>,
 }
 

@@ -67,8 +67,8 @@ impl Write for LogFile {
     }
 }
 
-/// Whether standard error is systemd's journal. The variable alone does not tell: child processes
-/// inherit it even if their output goes elsewhere.
+/// Whether standard error is connected to systemd's journal. It is not enough that `JOURNAL_STREAM`
+/// is set, because child processes inherit that variable even if their output goes elsewhere.
 fn stderr_is_journal() -> bool {
     let file = rustix::fs::fstat(std::io::stderr());
     let name = file.map(|file| format!("{}:{}", file.st_dev, file.st_ino));

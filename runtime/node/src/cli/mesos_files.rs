@@ -7,18 +7,19 @@ use std::io::Read;
 use tepui_core::access::{Rights, Verb};
 use tepui_security::acls::{AclFile, repeated};
 
-/// The maximum size of each file.
+/// The maximum size of a Mesos credentials file or ACL file.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// The contents of both files. It has no `Debug`, because it holds secrets.
+/// The contents of Mesos' credentials file and ACL file. This type does not implement `Debug`,
+/// because it contains secrets.
 pub struct MesosFiles {
     /// The secret of each principal. `None` without a credentials file.
     secrets: Option<BTreeMap<String, String>>,
-    /// `None` without an ACL file.
+    /// The parsed ACL file. `None` if no ACL file was given.
     acls: Option<AclFile>,
 }
 
-/// What the files change in a cluster.
+/// The changes to a cluster that result from importing Mesos' credentials and ACL files.
 #[derive(Debug, Default)]
 pub struct Imported {
     /// The new permissions of each principal that the files affect.
@@ -148,7 +149,8 @@ fn content(place: &str) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Reads JSON, or the older form with `PRINCIPAL SECRET` on each line.
+/// Parses a Mesos credentials file into the secret of each principal. The file is either JSON, or
+/// in the older format with `PRINCIPAL SECRET` on each line.
 fn secrets(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
     // This skips byte order marks, and the zero bytes of UTF-16 and UTF-32.
     let first = bytes.iter().find(|byte| byte.is_ascii_graphic());

@@ -38,8 +38,8 @@ where
 /// The exit status of a process that Ctrl-C interrupted, as shells report it: 128 + SIGINT.
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// How long work may continue after SIGTERM. That signal comes from a program, which will not send
-/// a second one.
+/// How long the process may keep working after SIGTERM. A limit is needed because SIGTERM comes
+/// from a program, which, unlike a user, will not send a second signal to force the exit.
 const TERMINATE_GRACE: Duration = Duration::from_secs(3);
 
 /// Installs signal handlers: the first Ctrl-C or SIGTERM sets `interrupted`, and the second exits
@@ -71,7 +71,7 @@ pub fn watch_interrupts(interrupted: Arc<AtomicBool>) {
 /// while all of them are busy with requests, nothing else on their runtime is woken.
 ///
 /// # Errors
-/// When `node` fails, or when the host starts no threads.
+/// If `node` fails, or if the runtimes' threads cannot be started.
 pub fn block_on_apart<F>(
     threads: usize,
     node: impl FnOnce(Handle) -> F,
@@ -184,7 +184,7 @@ impl UnlessIgnored {
         Ok(UnlessIgnored(listening))
     }
 
-    /// Waits for the signal.
+    /// Waits until the process receives the signal. Never returns if the signal is ignored.
     pub async fn next(&mut self) {
         match &mut self.0 {
             Some(signal) => drop(signal.recv().await),
@@ -213,7 +213,7 @@ impl TerminalSignals {
         })
     }
 
-    /// Waits for the next signal.
+    /// Waits until the process receives SIGHUP or SIGQUIT.
     pub async fn next(&mut self) {
         tokio::select! {
             () = self.hangup.next() => {}

@@ -71,7 +71,7 @@ pub enum Part {
     Scheduler(String),
 }
 
-/// A process that needs an identity.
+/// Describes a process that needs to obtain its identity (a certificate) in a secure cluster.
 #[derive(Clone, Debug)]
 pub struct Applicant {
     /// The component that the process runs.
@@ -80,7 +80,7 @@ pub struct Applicant {
     pub work_dir: Option<PathBuf>,
     /// Where the process looks for the leader.
     pub masters: Masters,
-    /// The process' `HOST:PORT`.
+    /// The address of the process, as `HOST:PORT`.
     pub address: String,
     /// The IP addresses and DNS names for its certificate.
     pub names: Vec<String>,
@@ -189,20 +189,22 @@ fn read(path: &Path) -> Result<String, String> {
 }
 
 impl Security {
-    /// The gate of an agent or a scheduler, which lets the masters authenticate callers.
+    /// Returns the gate that checks incoming requests on an agent or a scheduler. It asks the
+    /// masters to authenticate each caller.
     #[must_use]
     pub fn gate(&self) -> Gate {
         self.gate.clone()
     }
 
-    /// The host's directory, which may not exist yet. A scheduler has none without
-    /// `--security_dir`.
+    /// The directory with this host's security files, which may not exist yet. `None` for a
+    /// scheduler that was started without `--security_dir`.
     #[must_use]
     pub fn directory(&self) -> Option<&Directory> {
         self.directory.as_ref()
     }
 
-    /// The route [`api::NUDGE`], which is for masters only.
+    /// A router with the single route [`api::NUDGE`], by which a master asks this host to renew its
+    /// certificate. Only masters may call it.
     pub fn router(&self) -> Routes {
         Routes::new().route(api::NUDGE, post(async || nudge()))
     }
@@ -220,7 +222,8 @@ pub fn mode() -> Mode {
     INSTALLED.read().as_ref().map_or(Mode::Open, |own| own.mode)
 }
 
-/// Triggers a check with the masters whether this process' identity is up to date.
+/// Triggers a check with the masters of whether this process's identity is still up to date. Does
+/// not wait for the result.
 pub fn nudge() {
     NUDGE.notify_one();
 }

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 /// The prefix of a journal file's name. It is followed by the file's generation.
 const PREFIX: &str = "journal-";
 
-/// The name of the next file while it is being prepared.
+/// The temporary name of the next journal file while it is being prepared.
 pub(super) const SPARE: &str = "spare";
 
 pub(super) fn file_path(directory: &Path, generation: u64) -> PathBuf {
     directory.join(format!("{PREFIX}{generation:010}"))
 }
 
-/// The generations in `directory`, ascending.
+/// The generation numbers of the journal files in `directory`, in ascending order.
 pub(super) fn generations(directory: &Path) -> Result<Vec<u64>, DiskError> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).map_err(tried("cannot list", directory))? {
@@ -27,7 +27,7 @@ pub(super) fn generations(directory: &Path) -> Result<Vec<u64>, DiskError> {
     Ok(found)
 }
 
-/// Creates a file full of zeros, and syncs it.
+/// Creates the spare file in `directory`, fills it with `bytes` zero bytes, and syncs it to disk.
 pub(super) fn prepare(directory: &Path, bytes: u64) -> Result<File, DiskError> {
     let path = directory.join(SPARE);
     let file = File::create(&path).map_err(tried("cannot create", &path))?;

@@ -22,32 +22,36 @@ use std::time::Duration;
 /// The file in a journal's directory that contains the journal's name.
 const IDENTITY: &str = "identity";
 
-/// The pause between two syncs of a mark.
+/// The pause between two disk syncs of a mark, which records the position of a journal's last
+/// durable record.
 const SYNC_PAUSE: Duration = Duration::from_secs(1);
 
-/// The size of a mark: a file generation, a record number and a checksum.
+/// The size in bytes of a mark, which identifies a journal's last durable record. It consists of a
+/// file generation, a record number and a checksum.
 const MARK_BYTES: usize = 20;
 
 /// The last record of a journal that was durable: the generation of its file, and its number in
 /// that file.
 pub(super) type Reached = (u64, u64);
 
-/// Where marks are kept.
+/// Where to store marks. A mark records the last durable record of a journal, separately from that
+/// journal.
 #[derive(Clone, Debug)]
 pub struct Marks {
-    /// The directory with the marks. It must not be copied together with a journal.
+    /// The directory with the mark files, which record up to which position each journal was
+    /// durable. It must not be copied together with a journal.
     pub directory: PathBuf,
     /// A random number that becomes the journal's name if the journal has none yet.
     pub drawn: u64,
 }
 
-/// The mark of one journal.
+/// The open mark file of one journal, which records up to which position the journal was durable.
 #[derive(Debug)]
 pub(super) struct Mark {
     path: PathBuf,
     file: Arc<File>,
     dirty: SyncSender<()>,
-    /// What the mark contained when it was opened.
+    /// The journal position that the mark's file contained when it was opened, if any.
     pub found: Option<Reached>,
 }
 
@@ -69,7 +73,7 @@ impl Mark {
         let mut bytes = [0; MARK_BYTES];
         let found = match file.read_exact_at(&mut bytes, 0) {
             Ok(()) => decode(&bytes),
-            // The file was just created.
+            // The file is too short to contain a mark, because it was just created.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             Err(error) => return Err(DiskError::new("cannot read", &path, &error)),
         };
@@ -94,12 +98,13 @@ impl Mark {
         })
     }
 
-    /// Stores that everything up to `reached` is durable.
+    /// Records in the mark file that the journal is durable up to `reached`.
     pub fn write(&self, reached: Reached) -> Result<(), DiskError> {
         self.file
             .write_all_at(&encode(reached), 0)
             .map_err(tried("cannot write to", &self.path))?;
-        // If the channel is full, the sync that is due will cover this write too.
+        // Request a sync. If the channel is full, a sync is already pending, and it will cover this
+        // write too.
         let _ = self.dirty.try_send(());
         Ok(())
     }
@@ -130,7 +135,9 @@ fn decode(bytes: &[u8; MARK_BYTES]) -> Option<Reached> {
     (encode(reached) == *bytes).then_some(reached)
 }
 
-/// The journal's name. A new journal is named `drawn`; a copy of a journal has the same name.
+/// Returns the journal's name, which is stored in `directory`. If there is no valid name yet,
+/// stores the number `drawn` in hexadecimal as the name. A copy of a journal therefore has the same
+/// name as the original.
 fn identity(directory: &Path, drawn: u64) -> Result<String, DiskError> {
     let path = directory.join(IDENTITY);
     match fs::read_to_string(&path) {

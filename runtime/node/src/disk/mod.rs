@@ -72,7 +72,7 @@ fn tried<'a>(what: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> Di
 
 /// Makes the creation and removal of names in `directory` durable.
 fn sync_directory(directory: &Path) -> Result<(), DiskError> {
-    // A path without a directory is in the current one.
+    // An empty path, which is the parent of a bare file name, means the current directory.
     let directory = match directory.as_os_str().is_empty() {
         true => Path::new("."),
         false => directory,

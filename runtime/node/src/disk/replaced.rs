@@ -1,4 +1,5 @@
-//! Files that are replaced as a whole, such as snapshots. A thread writes the versions of each.
+//! Files that are replaced as a whole, such as snapshots. Each such file has a thread that writes
+//! its new versions.
 
 use super::{DiskError, sync_directory, tried};
 use crate::format;
@@ -38,7 +39,7 @@ pub struct ReplacedFile {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What a replaced file contains.
+/// The result of reading a `ReplacedFile` from disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// There is no file.
@@ -88,7 +89,8 @@ impl ReplacedFile {
     /// Queues the next version for writing. The file's thread encodes it, because it may be large.
     pub fn replace<T: Serialize + Send + 'static>(&self, sequence: WriteSequence, value: T) {
         if let Some(versions) = &self.versions {
-            // If the thread has ended, `failed` contains the reason.
+            // Ignore errors: sending fails only if the writer thread has stopped, and `self.failed`
+            // then contains the reason.
             let _ = versions.send((sequence.0, Box::new(move || encode(&value))));
         }
     }
@@ -96,7 +98,7 @@ impl ReplacedFile {
     /// The last version that was written to disk since the file was opened.
     ///
     /// # Errors
-    /// Once a write failed; then nothing more becomes durable.
+    /// If any write has failed. After such a failure, no later version becomes durable.
     pub fn durable(&self) -> Result<WriteSequence, DiskError> {
         let failed = self.failed.lock();
         match &*failed {
@@ -190,7 +192,7 @@ fn write_with(
     sync_directory(path.parent().unwrap_or(Path::new(".")))
 }
 
-/// Reads a replaced file.
+/// Reads and decodes a file that is updated by atomic replacement.
 ///
 /// # Errors
 /// On an I/O error.
@@ -202,7 +204,8 @@ pub fn read(path: &Path) -> Result<Content, DiskError> {
     }
 }
 
-/// Decodes the content of a replaced file. `path` is for error messages.
+/// Decodes the bytes of a file that is always replaced as a whole: returns its payload, or reports
+/// it as damaged. `path` is used only in the error message.
 #[must_use]
 pub fn content(bytes: &[u8], path: &Path) -> Content {
     let mut scan = journal::scan(bytes, FILE);

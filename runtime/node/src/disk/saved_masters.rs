@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
-/// The masters as of their last change, in the format of `--masters`.
+/// A file with the list of masters as of the last membership change, in the format of `--masters`.
 #[derive(Debug)]
 pub struct SavedMasters {
     path: PathBuf,
@@ -17,7 +17,8 @@ pub struct SavedMasters {
 }
 
 impl SavedMasters {
-    /// The list in `directory` for the master with this `work_dir`.
+    /// Returns a handle for the list of masters that the master with this `work_dir` saves in
+    /// `directory`.
     #[must_use]
     pub fn new(directory: &Path, work_dir: &Path) -> SavedMasters {
         let place = fs::canonicalize(work_dir).unwrap_or_else(|_| work_dir.to_owned());
@@ -42,7 +43,8 @@ impl SavedMasters {
         Some(text.trim().to_owned())
     }
 
-    /// Writes the list, if it has changed.
+    /// Saves the list of masters to disk in the background, unless the list of this `epoch` was the
+    /// last one saved.
     pub fn note(&mut self, epoch: u64, masters: impl FnOnce() -> String) {
         if self.epoch == Some(epoch) {
             return;

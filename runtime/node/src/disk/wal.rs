@@ -25,7 +25,7 @@ use tepui_core::durable::WriteSequence;
 use tepui_core::journal::{self, ALIGN_BYTES, Record, Scan, Tail};
 use tokio::sync::Notify;
 
-/// How much a full file grows.
+/// The number of bytes by which a journal file is extended when it is full.
 const GROWTH_BYTES: u64 = 8 << 20;
 
 /// How many bytes may wait for the disk before the node is blocked.
@@ -34,24 +34,27 @@ const PENDING_BYTES_MAX: usize = 256 << 20;
 /// What a journal contained when it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WalContents {
-    /// The payloads, in order, up to the first damage.
+    /// The payloads of the journal's records, in order, up to the first damaged record.
     pub payloads: Vec<Vec<u8>>,
-    /// Acknowledged bytes that cannot be read: where in the file, and what is wrong.
+    /// Set if bytes that were acknowledged as durable cannot be read: their offset in the file, and
+    /// what is wrong with them.
     pub damage: Option<(u64, String)>,
     /// The readable payloads after the damage, in order: one list for each contiguous run of
     /// readable records.
     pub behind: Vec<Vec<Vec<u8>>>,
     /// Describes the loss, if acknowledged records are missing after the last readable one.
     pub cut: Option<String>,
-    /// Set if the file is shorter than when it was created. Only the journal's mark shows whether
-    /// the lost part contained records.
+    /// Describes the problem if the file is shorter than when it was created. The file itself does
+    /// not show whether the lost part contained records; only the journal's separately stored mark
+    /// does.
     pub(super) short: Option<String>,
     /// How many bytes of a torn tail were cut off.
     pub torn_bytes: u64,
 }
 
 impl WalContents {
-    /// Describes what is wrong with a file. The payloads are left empty.
+    /// Returns a `WalContents` that describes any damage or truncation that `scan` and `length`
+    /// reveal in a journal file. It contains none of the records' payloads.
     pub(super) fn of(scan: &Scan, length: u64, initial_bytes: u64, path: &Path) -> WalContents {
         let mut found = WalContents::default();
         let shown = path.display();
@@ -209,10 +212,11 @@ impl Wal {
         }
     }
 
-    /// The last write up to which everything is on disk, counted since the journal was opened.
+    /// Returns the sequence number up to which all writes are on disk. Writes are numbered from the
+    /// time the journal was opened.
     ///
     /// # Errors
-    /// Once a write failed; then nothing more becomes durable.
+    /// If any write has failed. No later write becomes durable after that.
     pub fn durable(&self) -> Result<WriteSequence, DiskError> {
         match self.shared.failure() {
             Some(error) => Err(error),
@@ -283,7 +287,7 @@ impl Shared {
     }
 }
 
-/// The file and where its next record goes.
+/// Appends records to the current journal file, and tracks the offset of the next record.
 #[derive(Debug)]
 struct Writer {
     directory: PathBuf,
@@ -295,7 +299,8 @@ struct Writer {
     offset: u64,
     /// The number of the last record in the file.
     number: u64,
-    /// The next file, which a thread prepares.
+    /// The background thread that prepares the next journal file, and returns that file when it is
+    /// joined.
     spare: Option<JoinHandle<Result<File, DiskError>>>,
     mark: Option<Mark>,
 }
@@ -384,12 +389,13 @@ impl Writer {
         Ok((writer, found))
     }
 
-    /// The last record on disk.
+    /// The position of the last record on disk: the journal's generation and the record's number.
     fn reached(&self) -> Reached {
         (self.generation, self.number)
     }
 
-    /// Writes one group and returns when it is on disk and its mark is written.
+    /// Writes one batch of records and waits until it is on disk. Then updates the mark, a separate
+    /// record of the journal's last position that reveals if the journal later loses its end.
     fn commit(&mut self, group: &mut [u8], starts_over: Option<usize>) -> Result<(), DiskError> {
         self.write(group, starts_over)?;
         self.write_mark();
@@ -408,8 +414,8 @@ impl Writer {
         let Some(start) = starts_over else {
             return self.append(group);
         };
-        // The record replaces everything before it, so the earlier part of the group is not
-        // written.
+        // The record at `start` replaces all earlier records, so begin a new journal file, and do
+        // not write the part of `group` before `start`.
         let spare = self.spare.take().map(JoinHandle::join);
         let file = match spare {
             Some(Ok(Ok(file))) => file,

@@ -10,7 +10,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Starts counting.
+    /// Creates a clock whose monotonic time starts at zero now.
     #[must_use]
     pub fn start() -> Clock {
         Clock {
@@ -32,7 +32,7 @@ impl Clock {
         }
     }
 
-    /// The host's time of `deadline`.
+    /// Converts `deadline` from the node's monotonic time to an `Instant` of the host's clock.
     #[must_use]
     pub fn instant(&self, deadline: Time) -> Instant {
         /// Deadlines are capped at a year from now, because the host's clock cannot represent times

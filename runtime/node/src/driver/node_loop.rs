@@ -24,7 +24,8 @@ const BATCH_MAX: usize = 64;
 
 /// A state machine that the loop can drive.
 pub trait Driven: Machine {
-    /// The most effects that one input may cause. More are a bug, and panic.
+    /// The maximum number of effects that one input may cause. Exceeding it is a bug, and causes a
+    /// panic.
     const EFFECTS_MAX: usize;
 
     /// The input that signals an expired deadline.
@@ -87,7 +88,7 @@ impl<M: Machine> fmt::Debug for Event<M> {
     }
 }
 
-/// Counts an inspection that waits in the queue, for as long as this value exists.
+/// A guard that counts one queued inspection as pending until it is dropped.
 struct PendingInspection(Arc<AtomicUsize>);
 
 impl PendingInspection {
@@ -125,7 +126,8 @@ impl<M: Machine> fmt::Debug for Handle<M> {
 }
 
 impl<M: Machine + 'static> Handle<M> {
-    /// A queue and the handle that fills it.
+    /// Creates the queue of a node's inputs. Returns the handle that sends to the queue, and the
+    /// queue's receiving end.
     #[must_use]
     pub fn queue() -> (Handle<M>, mpsc::Receiver<Event<M>>) {
         let (queue, inputs) = mpsc::channel(INPUTS_MAX);
@@ -166,20 +168,20 @@ impl<M: Machine + 'static> Handle<M> {
         self.queue.max_capacity() - self.queue.capacity()
     }
 
-    /// How many inspections wait in the queue.
+    /// The number of queued requests to read the state machine (inspections).
     #[must_use]
     pub fn inspections(&self) -> usize {
         self.inspections.load(Ordering::Relaxed)
     }
 
-    /// Ends the loop after everything that is in its queue.
+    /// Tells the node's loop to stop once it has handled all events that are already in its queue.
     pub async fn stop(&self) {
-        // If this fails, the loop has ended already.
+        // Ignore an error: sending fails only if the loop has already stopped.
         let _ = self.queue.send(Event::Stop).await;
     }
 }
 
-/// One state machine with its ports.
+/// The event loop of one state machine, with the ports that perform the machine's effects.
 #[derive(Debug)]
 pub struct NodeLoop<M: Machine, P> {
     machine: M,
@@ -246,22 +248,24 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
         (self.machine, self.ports)
     }
 
-    /// The machine.
+    /// The state machine that this loop drives.
     pub fn machine(&self) -> &M {
         &self.machine
     }
 
-    /// The ports.
+    /// The ports through which the node's effects are carried out.
     pub fn ports(&self) -> &P {
         &self.ports
     }
 
-    /// The ports, to take something out of them between two inputs.
+    /// Mutable access to the node's I/O ports, so that the caller can take data out of them between
+    /// two inputs.
     pub fn ports_mut(&mut self) -> &mut P {
         &mut self.ports
     }
 
-    /// Runs until the node ends. `progress` is notified when [`Ports::persisted`] has something.
+    /// Runs the event loop until the node stops. `progress` must be notified whenever
+    /// [`Ports::persisted`] has newly durable writes to report.
     pub async fn run(
         &mut self,
         clock: Clock,

@@ -123,7 +123,7 @@ fn count_milli(count: u64) -> i64 {
         .saturating_mul(1000)
 }
 
-/// Attributes by name.
+/// Serializes attributes as a map from each attribute's name to its value.
 #[derive(Clone, Copy, Debug)]
 pub struct Named<'a>(pub &'a Attributes);
 
@@ -173,7 +173,8 @@ pub fn by_role(resources: &Resources) -> Vec<(Role, Resources)> {
         .collect()
 }
 
-/// The user in the task's command, or in that of its executor.
+/// Returns the user that the task's command names. For a task without a command, returns the user
+/// that its executor's command names.
 #[must_use]
 pub fn user_of(info: &TaskInfo) -> Option<&String> {
     let executor = info.executor.as_ref();

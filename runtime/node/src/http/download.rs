@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::task::JoinHandle;
 
-/// How many bytes are read in one step.
+/// How many bytes of a downloaded file are read from disk at a time.
 const STEP_BYTES: u64 = 256 << 10;
 
 /// The content of `file` from byte `from` on, as a download with this name.
@@ -50,13 +50,15 @@ pub fn as_range(download: Response, from: u64, size: u64) -> Response {
     answer
 }
 
-/// The bytes of a file of `size` bytes from `from` on.
+/// Builds a download response with the content of `file` from the offset `from` to its end. `size`
+/// is the size of the whole file.
 fn rest(mut file: File, from: u64, size: u64, name: &str) -> io::Result<Response> {
     let from = file.seek(SeekFrom::Start(from.min(size)))?;
     Ok(stream(Box::new(file), size - from, name))
 }
 
-/// The next `bytes` of `source`, as a download with this name. Reads of `source` may block.
+/// Builds a response that streams the next `bytes` bytes of `source` as a file download named
+/// `name`. Reads of `source` are allowed to block.
 #[must_use]
 pub fn stream(source: Source, bytes: u64, name: &str) -> Response {
     let body = FileBody {

@@ -1,4 +1,5 @@
-//! The parameters of `/files/read` and `/files/download`, for masters and agents alike.
+//! Parses the query parameters of `/files/read` and `/files/download`. Both masters and agents use
+//! this module.
 
 use super::reply::Parameters;
 use std::fs::File;
@@ -60,7 +61,8 @@ impl Portion {
         Ok((bytes, size))
     }
 
-    /// The response of `/files/read` for these bytes.
+    /// Builds the JSON response of `/files/read` from the `bytes` that were read. `size` is the
+    /// size of the whole file.
     #[must_use]
     pub fn shown(self, bytes: &[u8], size: u64) -> serde_json::Value {
         let (data, at) = match self.offset {
@@ -142,7 +144,8 @@ mod tests {
         let text = "aé".as_bytes();
         assert_eq!(whole_text(&text[..2], 0, 3), "a");
         assert_eq!(whole_text(&text[1..], 1, 3), "é");
-        // At the end of the file, there is no next portion.
+        // At the end of the file, no later read can complete a cut character, so it becomes a
+        // replacement character.
         assert_eq!(whole_text(&text[..2], 0, 2), "a\u{fffd}");
     }
 }

@@ -18,7 +18,8 @@ pub fn amount(resources: &Resources, name: &str, revocable: bool) -> f64 {
         .sum()
 }
 
-/// The host's load and memory.
+/// Reports the host's CPU count, load averages and memory as `system/` metrics, by calling `add`
+/// for each.
 pub fn of_host(add: &mut impl FnMut(&str, f64)) {
     let host = Host::read();
     add("system/cpus_total", host.cpus as f64);

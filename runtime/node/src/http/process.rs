@@ -35,7 +35,7 @@ pub fn shown_flags(flags: &BTreeMap<String, String>) -> BTreeMap<String, String>
     flags
 }
 
-/// Handles `GET_FLAGS`.
+/// Builds the response to the API call `GET_FLAGS`, which lists the flags of this process.
 #[must_use]
 pub fn flags(flags: &BTreeMap<String, String>) -> GetFlags {
     let flags = shown_flags(flags).into_iter().map(|(name, value)| Flag {
@@ -55,7 +55,7 @@ pub fn version() -> GetVersion {
     }
 }
 
-/// Handles `GET_METRICS`.
+/// Converts the process's metrics to the response to `GET_METRICS`.
 #[must_use]
 pub fn metrics(metrics: BTreeMap<String, f64>) -> GetMetrics {
     let metrics = metrics.into_iter().map(|(name, value)| Metric {

@@ -21,7 +21,8 @@ const LABELS: [(&str, &[&str]); 5] = [
 /// role may itself contain slashes.
 const AFTER_ROLES: [&str; 4] = ["/resources/", "/shares/", "/active", "/suppressed"];
 
-/// Mesos' summary statistics of durations, which histograms replace here.
+/// The name suffixes of Mesos' summary statistics for durations. The Prometheus output has
+/// histograms instead of these metrics.
 const STATISTICS: [&str; 9] = [
     "/p50", "/p90", "/p95", "/p99", "/p999", "/p9999", "/min", "/max", "/count",
 ];

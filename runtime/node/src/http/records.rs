@@ -7,12 +7,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 
-/// The body ends when all senders are dropped.
+/// A streaming HTTP body whose records come from a channel. The body ends when all senders of the
+/// channel are dropped.
 #[derive(Debug)]
 pub struct Records(mpsc::Receiver<Bytes>);
 
 impl Records {
-    /// A body of the records that `records` receives.
+    /// Creates a streaming HTTP response body that sends each record as it arrives on the channel
+    /// `records`.
     #[must_use]
     pub fn new(records: mpsc::Receiver<Bytes>) -> Records {
         Records(records)

@@ -8,7 +8,7 @@ use tepui_mesos::media::{Headers, Refusal};
 /// Converts a refusal to an HTTP response. The refusal types come from other crates, so Rust's
 /// orphan rule prevents implementing axum's `IntoResponse` for them.
 pub trait IntoAnswer {
-    /// The HTTP response.
+    /// Converts this value to an HTTP response.
     fn into_answer(self) -> Response;
 }
 

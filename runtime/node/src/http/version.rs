@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 use tepui_mesos::convert::agent::MESOS_VERSION;
 use tepui_mesos::v1;
 
-/// What precedes the version of Tepui in `git_branch`.
+/// The prefix before Tepui's version in the `git_branch` field of Mesos' version information.
 pub const BRANCH_PREFIX: &str = "tepui-";
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
@@ -51,7 +51,7 @@ pub fn info() -> v1::VersionInfo {
     }
 }
 
-/// The same information, with the field names of the classic pages.
+/// The version and build information, under the field names that Mesos' classic JSON endpoints use.
 #[must_use]
 pub fn fields() -> [(&'static str, Value); 6] {
     let info = info();
@@ -65,7 +65,7 @@ pub fn fields() -> [(&'static str, Value); 6] {
     ]
 }
 
-/// The JSON of `/version`.
+/// Builds the JSON body of the `/version` endpoint.
 #[must_use]
 pub fn page() -> Value {
     let fields = fields().into_iter();

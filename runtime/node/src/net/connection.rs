@@ -1,4 +1,5 @@
-//! One native connection: frames in, frames out, both bounded.
+//! Reads and writes the frames of one connection that uses Tepui's native protocol. Both directions
+//! are bounded.
 
 use super::framing::{FrameError, encode_frame};
 use super::{FrameReader, Wire};
@@ -36,7 +37,7 @@ pub enum Conversation {
 pub struct Stream {
     /// Frames that come in.
     pub reader: FrameReader<ReadHalf<Wire>>,
-    /// Where bytes go out. See [`write`].
+    /// The half of the connection to which outgoing bytes are written. See [`write`].
     pub writer: WriteHalf<Wire>,
 }
 
@@ -99,7 +100,7 @@ where
     }
 }
 
-/// Writes the messages of `queue`, many at once, until the queue ends.
+/// Writes the messages from `queue` to the connection in batches, until the queue is closed.
 async fn speak<Out: Serialize>(
     mut writer: WriteHalf<Wire>,
     mut queue: mpsc::Receiver<Out>,
@@ -138,7 +139,8 @@ async fn speak<Out: Serialize>(
     Ok(())
 }
 
-/// Writes all `bytes`, and flushes: TLS keeps what did not fit into the socket until the next call.
+/// Writes all `bytes` and flushes the writer. Without the flush, TLS would buffer the data that did
+/// not fit into the socket until the next call.
 ///
 /// # Errors
 /// When the connection breaks.

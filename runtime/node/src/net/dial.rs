@@ -28,9 +28,9 @@ const MASTER_CONNECT_TIMEOUT: Duration = Duration::from_millis(750);
 /// A connection to open, and the inputs that report on it to the state machine.
 #[derive(Clone, Debug)]
 pub struct Call<M: Machine, In> {
-    /// The kind of node that this side is.
+    /// The kind of the local node, which opens the connection.
     pub kind: Kind,
-    /// The state machine's name for the connection.
+    /// The id by which the state machine refers to this connection.
     pub peer: Peer,
     /// Builds the input for an opened connection.
     pub connected: fn(Peer) -> M::Input,
@@ -38,7 +38,7 @@ pub struct Call<M: Machine, In> {
     pub disconnected: fn(Peer) -> M::Input,
     /// Builds the input for a received message.
     pub to_input: fn(Peer, In) -> M::Input,
-    /// The memory for long frames that arrive, which all connections share.
+    /// The memory budget for large incoming frames, which all connections share.
     pub room: FrameRoom,
 }
 

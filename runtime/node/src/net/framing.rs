@@ -24,7 +24,8 @@ pub const PREFACE: [u8; 8] = *b"TEPUI\0\0\x01";
 /// How many bytes of the preface distinguish it from HTTP.
 pub const PREFACE_NAME_BYTES: usize = 5;
 
-/// The longest envelope. A re-registration with 100,000 tasks takes some 40 MB.
+/// The maximum size of one encoded message (envelope), in bytes. For comparison, a re-registration
+/// with 100,000 tasks takes about 40 MB.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
 
 /// How long a peer may take to send its hello.
@@ -51,7 +52,8 @@ pub enum FrameError {
     /// The envelope is invalid.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The preface is of another protocol or version.
+    /// The preface, which the peer sends at the start of a connection, belongs to another protocol
+    /// or another version.
     #[error("the preface is not that of this version: upgrade the older side first")]
     Preface,
     /// The peer's hello is in version 1 of the wire format.
@@ -63,7 +65,8 @@ pub enum FrameError {
     /// A frame began but did not arrive completely in time.
     #[error("a frame of {0} bytes did not arrive in time")]
     Late(usize),
-    /// The frames that are arriving already use all the memory that is reserved for them.
+    /// There is no memory for a frame of this many bytes, because other incoming frames use all the
+    /// memory that is reserved for frames.
     #[error("no memory for a frame of {0} bytes: too many large frames arrive at once")]
     NoRoom(usize),
     /// The peer rejected this node. The message gives the cause and the fix.

@@ -82,8 +82,8 @@ impl<Out> Links<Out> {
         }
     }
 
-    /// Sends a message, or drops it if the connection is gone. If too many messages wait already,
-    /// the connection is closed, and the node receives an input that it broke.
+    /// Sends a message, or drops it if the connection is gone. If too many messages are already
+    /// queued, the connection is closed, and the node is told that the connection broke.
     pub fn send(&self, peer: Peer, message: Out) {
         let mut table = self.table();
         let Some(link) = table.get_mut(&peer) else {

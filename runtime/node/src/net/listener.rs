@@ -1,4 +1,4 @@
-//! Accepts connections, and finds out whether they are native ones or HTTP.
+//! Accepts connections, and detects whether each one uses Tepui's own protocol or HTTP.
 
 use super::framing::{FrameError, HELLO_TIMEOUT, PREFACE, PREFACE_NAME_BYTES};
 use super::socket::TcpTimeouts;
@@ -14,7 +14,8 @@ use tepui_core::ids::Peer;
 use tepui_http::secure::{self, Protocol};
 use tokio::net::{TcpListener, TcpStream};
 
-/// How long to wait when the host cannot open more connections.
+/// How long a listener pauses before it accepts connections again, after the host was unable to
+/// open any more.
 pub const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
 
 /// What a node without TLS logs when it connects to a secure cluster.
@@ -25,7 +26,8 @@ const PLAIN_REFUSED: &str = "this cluster is secure, and the connection has no T
 /// An accepted connection.
 #[derive(Debug)]
 pub enum Incoming {
-    /// A native connection, whose hello has arrived. The reader has its `arrival()`.
+    /// A connection in Tepui's native protocol, with the hello that it has sent. The reader's
+    /// `arrival()` returns the connection's addresses and TLS state.
     Native(Hello, FrameReader<Wire>),
     /// A node with version 1 of the wire format, and its address. The connection is already closed.
     Version1(Kind, SocketAddr),
@@ -75,7 +77,8 @@ pub fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, ListenError> {
 /// # Errors
 /// When the port is taken, or the host does not have the address.
 pub fn for_many_clients(address: SocketAddr) -> io::Result<std::net::TcpListener> {
-    /// The kernel lowers this to `net.core.somaxconn`.
+    /// The maximum number of connections that wait to be accepted. The kernel caps it at
+    /// `net.core.somaxconn`.
     const BACKLOG: i32 = 16_384;
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
@@ -90,7 +93,7 @@ pub fn for_many_clients(address: SocketAddr) -> io::Result<std::net::TcpListener
 pub struct InboundNames(Arc<AtomicU64>);
 
 impl InboundNames {
-    /// An ID that was never used before in this process.
+    /// Returns an ID for an inbound connection that was never used before in this process.
     #[must_use]
     pub fn next(&self) -> Peer {
         Peer::Inbound(self.0.fetch_add(1, Ordering::Relaxed) + 1)
@@ -154,7 +157,8 @@ async fn introduce(stream: TcpStream, room: FrameRoom) -> Result<Incoming, Frame
     Ok(Incoming::Native(hello, reader))
 }
 
-/// How a connection begins.
+/// What a client sent first on a new connection: nothing, the preface of Tepui's native protocol,
+/// or something else.
 #[derive(Debug, PartialEq, Eq)]
 enum Opening {
     Nothing,
@@ -177,7 +181,8 @@ async fn opening(stream: &TcpStream, limit: Duration) -> Result<Opening, FrameEr
     })
 }
 
-/// Looks at the first bytes without removing them from the stream.
+/// Whether the client speaks Tepui's own protocol, judging by the first bytes that it sends. These
+/// bytes are not removed from the stream.
 async fn is_ours(stream: &TcpStream) -> Result<bool, FrameError> {
     let mut seen = [0; PREFACE_NAME_BYTES];
     loop {

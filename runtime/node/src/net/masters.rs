@@ -1,5 +1,6 @@
 //! The links between masters: one connection in each direction, each written by the side that
-//! opened it. What cannot be sent at once is dropped: the log sends again what it needs.
+//! opened it. A message that cannot be sent at once is dropped, because the log resends any message
+//! that is still needed.
 
 use super::connection::{Stream, write};
 use super::dial::{connect, halves};
@@ -42,13 +43,13 @@ pub struct ClusterIdentity {
 const REFUSED_MAX: usize = 64;
 
 impl ClusterIdentity {
-    /// This master's cluster; zero before its log belongs to a cluster.
+    /// The id of this master's cluster. It is zero until the master's log belongs to a cluster.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.own.load(Ordering::Relaxed)
     }
 
-    /// Sets this master's cluster.
+    /// Sets the id of the cluster that this master belongs to.
     pub fn set(&self, cluster: u64) {
         self.own.store(cluster, Ordering::Relaxed);
     }
@@ -61,7 +62,7 @@ impl ClusterIdentity {
         own == 0 || other == 0 || own == other
     }
 
-    /// Stores the cluster of another master.
+    /// Records which cluster another master belongs to.
     pub fn note(&self, master: MasterId, cluster: u64) {
         let mut others = self.others.lock();
         others.insert(master, cluster);
@@ -89,7 +90,7 @@ impl ClusterIdentity {
 pub struct LocalMaster {
     /// The master's number.
     pub id: MasterId,
-    /// Where others reach it.
+    /// The address at which other masters reach this master.
     pub address: String,
     /// The cluster that the master's log belongs to.
     pub cluster: ClusterIdentity,
@@ -230,7 +231,7 @@ impl LinkWriter {
                         return;
                     }
                 }
-                // `connect` has logged an error of this kind.
+                // Do not log this error, because `connect` has already logged it.
                 Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
                     reachable = false;
                 }

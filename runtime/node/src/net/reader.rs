@@ -18,20 +18,22 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// How many bytes are read at once while many arrive. Frames up to this size do not count towards
-/// the memory budget.
+/// How many bytes are read at once while a connection receives a lot of data. Frames up to this
+/// size do not count towards the memory budget.
 const READ_BYTES: usize = 64 << 10;
 
 /// The buffer space reserved before each read, unless many bytes are arriving.
 const IDLE_BYTES: usize = 2 << 10;
 
-/// The longest hello.
+/// The maximum size of the hello message that opens a connection, in bytes.
 const HELLO_BYTES_MAX: usize = 1 << 10;
 
-/// How long a frame may take to arrive, whatever its length.
+/// How long any frame may take to arrive, however short it is. Long frames get more time: see
+/// `FRAME_BYTES_PER_SECOND`.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The lowest speed for long frames, which may take longer accordingly: 4 Mbit/s.
+/// The lowest accepted transfer speed, 4 Mbit/s. The timeout for a frame is extended by the time
+/// that its bytes take at this speed.
 const FRAME_BYTES_PER_SECOND: usize = 512 << 10;
 
 /// The memory budget is given out in pieces of this size.
@@ -50,14 +52,14 @@ impl FrameRoom {
     }
 }
 
-/// A budget for eight frames of the maximum length.
+/// The default memory budget is large enough for eight frames of the maximum length.
 impl Default for FrameRoom {
     fn default() -> FrameRoom {
         FrameRoom::new(8 * FRAME_BYTES_MAX)
     }
 }
 
-/// Reads frames.
+/// Reads a byte stream from another node, and splits it into frames that each contain one message.
 #[derive(Debug)]
 pub struct FrameReader<R> {
     stream: R,
@@ -68,7 +70,7 @@ pub struct FrameReader<R> {
     flooded: bool,
     /// When the reader began to wait for the rest of the current frame.
     since: Option<Instant>,
-    /// The part of the budget that this reader uses.
+    /// The memory that this reader has reserved for a long frame, from the budget in `room`.
     held: Option<OwnedSemaphorePermit>,
     room: FrameRoom,
     timeout: Duration,
@@ -78,7 +80,8 @@ pub struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// A reader that has not read anything yet. Long frames take memory from `room`.
+    /// Creates a reader of frames from `stream`. The memory for long frames is taken from the
+    /// budget `room`.
     pub fn new(stream: R, room: FrameRoom) -> FrameReader<R> {
         FrameReader::within(stream, room, FRAME_TIMEOUT)
     }
@@ -289,7 +292,8 @@ impl FrameReader<Wire> {
         Ok(FrameReader { stream, ..self })
     }
 
-    /// The same reader on one half of its stream, and the other half.
+    /// Splits the connection into its read and write halves. Returns this reader on the read half,
+    /// together with the write half.
     pub fn split(self) -> super::connection::Stream {
         let (stream, writer) = tokio::io::split(self.stream);
         let reader = FrameReader {
@@ -346,7 +350,7 @@ mod tests {
         let refused = second.next::<Vec<u8>>().await;
         assert!(matches!(refused, Err(FrameError::NoRoom(_))), "{refused:?}");
         drop(second);
-        // Short messages need no budget.
+        // A short message can be read even if the memory budget for frames is zero.
         let short = frame(100);
         let none = FrameRoom::new(0);
         let mut third = FrameReader::within(&short[..], none, FRAME_TIMEOUT);
@@ -408,8 +412,8 @@ mod tests {
             reader.next::<Today>().await.unwrap(),
             Some(Today::Existing(2))
         );
-        // No build with this wire version can have sent this message, so it is an error instead of
-        // being skipped.
+        // The next frame is one that no build with this wire version could have sent, so the reader
+        // must return an error instead of skipping it.
         let refused = reader.next::<Today>().await;
         assert!(matches!(refused, Err(FrameError::Decode(_))), "{refused:?}");
     }

@@ -15,13 +15,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 /// Marks a refusal. It takes the place of a frame's length, and is larger than any valid one.
 pub(super) const MARK: u32 = u32::from_le_bytes(*b"NOPE");
 
-/// The longest text.
+/// The maximum length, in bytes, of the message that tells a peer why its connection was refused.
 pub(super) const BYTES_MAX: usize = 1_000;
 
 /// For how long, and for how many bytes, a rejected peer may continue to send.
 const LINGER: (Duration, u64) = (Duration::from_secs(2), 1 << 20);
 
-/// A node tries again several times a second, but logs each cause only this often.
+/// The minimum time between two warnings about the same cause of a refused connection. Without it,
+/// a node would log each of its retries, several times a second.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The maximum number of different causes that are logged per interval.
@@ -35,7 +36,8 @@ pub(super) async fn send(mut wire: Wire, why: &str) {
         wire.write_all(&[header.as_flattened(), text].concat())
             .await?;
         wire.shutdown().await?;
-        // Closing with unread bytes resets the connection, and the peer could lose the text.
+        // Read and discard what the peer has sent. Closing a socket with unread bytes resets the
+        // connection, and the peer could then lose the refusal message.
         copy(&mut wire.take(LINGER.1), &mut sink()).await
     };
     // An error means that the peer is gone.

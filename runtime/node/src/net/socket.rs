@@ -27,9 +27,9 @@ impl TcpTimeouts {
         unacknowledged: Duration::from_secs(1),
         idle: Duration::from_secs(1),
     };
-    /// For all other native connections. Longer, since losing a connection costs more: masters do
-    /// not offer the resources of a disconnected agent, and agents that return report all their
-    /// tasks.
+    /// The timeouts for all native connections that are not between masters. They are longer, since
+    /// losing such a connection costs more: masters do not offer the resources of a disconnected
+    /// agent, and agents that return report all their tasks.
     const NODES: TcpTimeouts = TcpTimeouts {
         unacknowledged: Duration::from_secs(20),
         idle: Duration::from_secs(10),

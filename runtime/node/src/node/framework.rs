@@ -1,5 +1,5 @@
-//! The ports of a framework that runs in one process and ends with it. Nothing is stored on disk,
-//! since such a framework is never resumed.
+//! Performs the effects of a framework that runs in a single process and does not outlive it.
+//! Nothing is stored on disk, since such a framework is never resumed.
 
 use crate::driver::{Ended, Handle, Ports};
 use crate::net::dial::{Call, dial};
@@ -16,11 +16,11 @@ use tokio::task::JoinHandle;
 /// Performs a framework's effects.
 #[derive(Debug)]
 pub struct FrameworkPorts<F: Logic> {
-    /// Where masters are found.
+    /// The source in which the framework looks up the masters' addresses.
     pub found: Masters,
     /// Connections to masters.
     pub masters: Links<scheduler::ToMaster>,
-    /// Where inputs go.
+    /// The handle through which inputs are sent to the framework's node.
     pub node: Handle<FrameworkNode<F>>,
     /// Where notices go. They are dropped while the queue is full.
     pub notices: mpsc::Sender<Notice>,
@@ -32,12 +32,12 @@ pub struct FrameworkPorts<F: Logic> {
     /// The last record that the state machine wrote. Nothing is stored, so it counts as durable at
     /// once.
     pub written: WriteSequence,
-    /// The last record that was reported to the state machine as durable.
+    /// The sequence number of the last write that was reported to the state machine as durable.
     pub told: WriteSequence,
 }
 
 impl<F: Logic> FrameworkPorts<F> {
-    /// Starts without connections.
+    /// Creates the ports, with no connection to any master yet.
     #[must_use]
     pub fn new(
         found: Masters,
@@ -85,7 +85,7 @@ where
             Effect::Persist { sequence, .. } => self.written = sequence,
             Effect::Notice(notice) => {
                 tracing::info!("{notice}");
-                // Notices may be dropped.
+                // The notice is already logged, so drop it if the channel is full or closed.
                 let _ = self.notices.try_send(notice);
             }
             Effect::Exit(exit) => {

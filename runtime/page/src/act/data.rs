@@ -10,7 +10,8 @@ use crate::schedulers::{Api, Calls, Connection, Stop};
 /// The maximum number of volumes listed for one scheduler.
 const NAMED: usize = 10;
 
-/// The maximum number of schedulers queried, since a handler gets only three rounds of calls.
+/// The maximum number of schedulers that are queried for their volumes. The limit is low because a
+/// request handler may make only three rounds of calls to schedulers.
 const SCHEDULERS_MAX: usize = 3;
 
 /// Adds the effects on volumes to a preview. Returns `Err` with the scheduler calls that must be

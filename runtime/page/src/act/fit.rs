@@ -20,7 +20,7 @@ const STEPS_MAX: u64 = 10_000_000;
 /// The capacity check that a preview needs.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RoomQuestion {
-    /// A change of one app or pod.
+    /// Whether the tasks of one app or pod fit in the cluster after `change` is applied to it.
     App {
         framework_id: String,
         id: String,
@@ -33,7 +33,7 @@ pub enum RoomQuestion {
         definition: Value,
         replaced: Vec<String>,
     },
-    /// One run of the job with this definition.
+    /// Whether one run of the job with this definition fits in the cluster.
     Run { framework_id: String, job: Value },
     /// Whether the tasks on the agents with these ids fit on other agents.
     Drain(Vec<String>),
@@ -48,7 +48,7 @@ pub enum AppQuestion {
     Restart,
     /// The app is created, or its instances are replaced.
     Define(Value),
-    /// The app gets this definition but keeps its instances.
+    /// The app's definition is changed to this one, without replacing its running instances.
     Adjust(Value),
 }
 
@@ -113,7 +113,8 @@ impl Preview {
 type Failure = Box<dyn std::error::Error>;
 
 impl RoomQuestion {
-    /// Runs the check. Apart from reading the export, its running time is bounded.
+    /// Answers the capacity question for the cluster in `export`. The search is limited to
+    /// `STEPS_MAX` steps, but the time to read the export is not limited.
     #[must_use]
     pub fn answer(&self, export: &Export) -> RoomAnswer {
         self.try_answer(export).unwrap_or_else(|why| {

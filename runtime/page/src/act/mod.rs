@@ -1,4 +1,5 @@
-//! The changes that operators can make: the request to the leader, and its preview.
+//! The changes that operators can make to the cluster. For each change, this module builds the
+//! request to the leading master, and a preview of its effects.
 
 mod data;
 mod fit;

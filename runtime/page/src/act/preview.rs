@@ -15,7 +15,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// The maximum number of names listed in one sentence.
 const NAMED: usize = 10;
 
-/// What a change will do.
+/// A preview of what an operator's change will do, which is shown before the operator confirms the
+/// change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Preview {
     /// A question, as in `Drain agent-0007?`
@@ -116,7 +117,8 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
     };
     (&preview.title, about).hash(&mut hasher);
     match act {
-        // These changes overwrite settings that another user may have changed since the preview.
+        // These actions overwrite settings, so include the current settings in the hash. Then the
+        // confirmation detects if another user has changed them since the preview.
         Act::Quota { role, .. } | Act::Weight { role, .. } => {
             let role = cluster.roles().get(&**role);
             let now = role.map(|role| (role.guarantee, role.limit, role.weight));
@@ -220,7 +222,8 @@ fn of_agents(
     })
 }
 
-/// Counts the agents' tasks, lists their frameworks, and sums their resources.
+/// Returns the number of live tasks on these agents, a list of those tasks' frameworks, and the sum
+/// of those tasks' resources.
 fn load(agents: &[&Agent], cluster: &Cluster) -> (usize, String, Amounts) {
     let mut tasks = 0;
     let mut used = Amounts::ZERO;
@@ -317,7 +320,8 @@ fn drain(
     Ok(preview)
 }
 
-/// The name or id that the user must type to confirm.
+/// The text that the user must type to confirm an action: `name`, or `id` if the name is empty or
+/// hard to type.
 fn typed(name: &str, id: &str) -> Option<String> {
     let can_type = name.len() <= 60 && name.chars().all(|c| c.is_ascii_graphic());
     Some(

@@ -21,7 +21,7 @@ pub enum Refusal {
     Failed(String),
     /// The leader did not apply a change. Holds the reason.
     Rejected(String),
-    /// A scheduler requires its user name and password.
+    /// A scheduler rejected the request because it requires a user name and password.
     Unauthenticated,
     /// The caller lacks this permission.
     Denied(Verb, Object),

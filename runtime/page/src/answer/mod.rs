@@ -38,7 +38,8 @@ pub struct Request<'a> {
     pub room: Option<&'a crate::act::RoomAnswer>,
 }
 
-/// What the server does next.
+/// The result of handling a web UI request: either a finished response, or an operation that the
+/// server must perform first.
 #[derive(Clone, Debug)]
 pub enum Answer {
     /// Send this response.

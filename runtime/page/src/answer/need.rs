@@ -16,9 +16,10 @@ pub enum Need {
     /// Send a whole file as a download. The file is the response, so the handler is not called
     /// again.
     Download(Place),
-    /// Ask the agents for sandboxes, and add their tasks to the cluster: [`Given::Recalled`].
+    /// Search the agents for sandboxes, and add the tasks that are found to the web UI's model of
+    /// the cluster. The result is [`Given::Recalled`].
     Sandboxes(SandboxSearch),
-    /// Have the leader apply this change: [`Given::Acted`].
+    /// Have the leader apply this change. The handler receives the result as [`Given::Acted`].
     Act(Act),
     /// Ask the leader's allocator why something is not being scheduled: [`Given::Why`].
     Why(WhyQuestion),
@@ -70,7 +71,7 @@ pub struct Place {
     pub path: String,
 }
 
-/// A part of a file.
+/// Which byte range of a file to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// The end of the file.
@@ -99,7 +100,7 @@ pub struct Text {
     /// The offset of the returned data. It is later than the requested offset if that output was
     /// already deleted.
     pub offset: u64,
-    /// How many bytes the part has.
+    /// The length of this part of the file, in bytes.
     pub length: u64,
     /// The size of the file.
     pub size: u64,

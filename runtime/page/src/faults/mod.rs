@@ -102,10 +102,10 @@ pub struct Condition {
 /// A problem: a condition that currently holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Fault {
-    /// The condition's id.
+    /// The id of the condition that this problem reports.
     pub id: String,
     pub severity: Severity,
-    /// How many things are affected.
+    /// How many objects, such as agents or tasks, this fault affects.
     pub count: usize,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Moment>,
@@ -134,7 +134,8 @@ impl Fault {
         }
     }
 
-    /// Points the problem's page and command at an app or job of the given scheduler.
+    /// Sets this fault's web UI link and suggested command so that they show the app or job `name`
+    /// of the given scheduler.
     pub(crate) fn about(self, api: Api, scheduler: &str, name: &str) -> Fault {
         let other = if scheduler == api.name() {
             ""
@@ -153,7 +154,7 @@ impl Fault {
     }
 }
 
-/// Collects the problems of one condition.
+/// Collects the problems that are found while the cluster is checked for one `Condition`.
 pub(crate) struct Finder {
     condition: Condition,
     found: Vec<Fault>,

@@ -1,7 +1,8 @@
 use askama::filters::{Escaper, Safe};
 use std::fmt::{self, Write};
 
-/// Longer strings are truncated on pages, with a note of their full length.
+/// The maximum number of characters of a string that the web UI shows. A longer string is
+/// truncated, with a note of its full length.
 const CHARS_MAX: usize = 300;
 
 /// The HTML escaper. Names, labels and messages come from untrusted tasks and frameworks, so it

@@ -43,7 +43,7 @@ pub fn role(name: &str) -> Safe<String> {
     to(&["roles", name])
 }
 
-/// The URL of a filtered list.
+/// The URL of the list page `page`, with `filter` as its query unless the filter is empty.
 #[must_use]
 pub fn list(page: &str, filter: impl AsRef<str>) -> Safe<String> {
     let filter = filter.as_ref();
@@ -59,7 +59,8 @@ pub fn list(page: &str, filter: impl AsRef<str>) -> Safe<String> {
 #[must_use]
 pub fn term(field: &str, value: &str) -> String {
     let value = value.replace('"', "");
-    // Filters have a length limit too. A prefix is enough to find the value.
+    // Shorten a long value, because filters also have a length limit. A prefix is enough to find
+    // the value.
     if value.len() > 200 {
         return format!("{field}:\"{}\"", start(&value, 200));
     }

@@ -3,7 +3,8 @@ use crate::time::{DAY, Moment, span};
 use askama::filters::Safe;
 use std::fmt;
 
-/// A relative time. On focus, a script shows the exact time in the user's time zone.
+/// A time that a page can show relative to the present. When its element gets the focus, a script
+/// shows the exact time in the user's time zone.
 #[derive(Clone, Copy, Debug)]
 pub struct When {
     at: Moment,
@@ -20,7 +21,8 @@ pub fn ago(at: impl Plain<Moment>, now: impl Plain<Moment>) -> Safe<When> {
     })
 }
 
-/// As in `for 4 min` or `since 9 Dec 14:06`.
+/// Formats how long something has lasted since `at`: as a duration (`for 4 min`) if that is less
+/// than a day, and otherwise as a date (`since 9 Dec 14:06`).
 pub fn since(at: impl Plain<Moment>, now: impl Plain<Moment>) -> Safe<String> {
     let at = at.plain();
     let now = now.plain();
@@ -62,7 +64,8 @@ impl fmt::Display for When {
     }
 }
 
-/// As in `14:06:41`, for events that follow one another quickly.
+/// Renders a time of day with seconds, as in `14:06:41`. Use this for events that follow one
+/// another quickly.
 pub fn exact(at: impl Plain<Moment>) -> Safe<String> {
     let at = at.plain();
     Safe(format!(

@@ -119,7 +119,7 @@ impl AgentState {
 pub struct Agent {
     pub id: Arc<str>,
     pub hostname: Arc<str>,
-    /// As in `10.0.1.7:5051`.
+    /// The agent's network address, such as `10.0.1.7:5051`.
     pub address: Arc<str>,
     /// The id of the host's key in a secure cluster.
     pub host_id: Option<u64>,
@@ -134,7 +134,7 @@ pub struct Agent {
     /// When the agent last registered again, for example after its upgrade.
     pub reregistered_at: Option<Moment>,
     pub total: Amounts,
-    /// Neither in use nor offered.
+    /// The agent's resources that are neither in use nor offered.
     pub free: Amounts,
     /// Reserved amounts of each role.
     pub reserved: Arc<[(Arc<str>, Amounts)]>,
@@ -172,7 +172,7 @@ pub struct Volume {
     pub role: Arc<str>,
     /// The path at which tasks see the volume.
     pub path: Arc<str>,
-    /// In MiB.
+    /// The size of the volume, in MiB.
     pub size: u64,
 }
 
@@ -199,7 +199,7 @@ pub struct Duplicate {
     /// A message with both addresses and what to do.
     pub text: String,
     pub since: Moment,
-    /// Set if the leader accepted the host: the time at which its volumes had last been used before
-    /// then.
+    /// If the leader accepted the duplicate host, the time at which that host's volumes were last
+    /// used before it was accepted. `None` otherwise.
     pub accepted_with_data_of: Option<Moment>,
 }

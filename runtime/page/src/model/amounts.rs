@@ -8,13 +8,14 @@ use std::ops::{AddAssign, SubAssign};
 pub struct Amounts {
     pub cpus: i64,
     pub gpus: i64,
-    /// In MiB.
+    /// The amount of memory, in MiB.
     pub mem: i64,
-    /// In MiB.
+    /// The disk space, in MiB.
     pub disk: i64,
 }
 
-/// [`Amounts`] in whole units, for JSON.
+/// The JSON form of [`Amounts`], which uses ordinary units (such as CPUs and MiB) instead of
+/// thousandths.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 struct Units {
@@ -60,7 +61,7 @@ impl Amounts {
         disk: 0,
     };
 
-    /// From CPUs, MiB of memory, MiB of disk, and GPUs.
+    /// Creates amounts from a number of CPUs, MiB of memory, MiB of disk, and a number of GPUs.
     #[must_use]
     pub fn new(cpus: f64, mem: f64, disk: f64, gpus: f64) -> Amounts {
         Amounts {

@@ -87,7 +87,7 @@ pub struct Cluster {
     pub about: About,
     /// The position of the newest change in the cluster's history, as in `1.2:48211`.
     pub at: Arc<str>,
-    /// When that change was received.
+    /// When the cluster's newest change, the one at position `at`, was received.
     pub as_of: Moment,
     pub masters: Vec<Master>,
     /// Planned and current maintenance, the earliest first.
@@ -122,7 +122,7 @@ pub struct Cluster {
     pub(super) totals: Totals,
 }
 
-/// Queries.
+/// Read-only queries about the cluster's state.
 impl Cluster {
     /// The measured usage of all tasks and executors on an agent, if available.
     #[must_use]
@@ -220,7 +220,7 @@ impl Cluster {
         &self.tasks
     }
 
-    /// The events, oldest first.
+    /// The events in the cluster's timeline, oldest first.
     #[must_use]
     pub const fn timeline(&self) -> &VecDeque<Event> {
         &self.timeline
@@ -278,7 +278,7 @@ impl Cluster {
     }
 }
 
-/// Updates.
+/// Methods that update the model of the cluster.
 impl Cluster {
     /// Adds an agent, or replaces the one with the same id.
     pub fn put_agent(&mut self, agent: Agent) {

@@ -3,13 +3,13 @@ use crate::time::{MINUTE, Moment};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-/// How long a failure is remembered.
+/// How long a task failure counts among its app's recent failures, in milliseconds.
 pub const WINDOW: u64 = 10 * MINUTE;
 
 /// The maximum number of failures counted for one app within [`WINDOW`].
 const KEPT: usize = 1000;
 
-/// The maximum number of apps tracked.
+/// The maximum number of apps whose recent failures are counted.
 const APPS: usize = 10_000;
 
 /// Counts the recent task failures of each app.
@@ -38,7 +38,8 @@ pub struct Failing<'a> {
 }
 
 impl Failures {
-    /// Counts the task if it failed.
+    /// Counts the task as a failure of its app if it failed. If it is a job's task that succeeded,
+    /// discards the job's earlier failures instead.
     pub(super) fn add(&mut self, task: &Task) {
         let has_job_succeeded = task.state == TaskState::Finished && job_of(&task.id).is_some();
         if task.state.family() != Family::Bad && !has_job_succeeded {
@@ -46,7 +47,8 @@ impl Failures {
         }
         let key = (task.framework_id.clone(), Box::from(task.app()));
         if has_job_succeeded {
-            // A job that has succeeded since then needs no operator.
+            // Forget the job's failures from before this successful run, because they no longer
+            // need an operator's attention.
             if let Some(recent) = self.0.get_mut(&key) {
                 recent.at.retain(|at| *at > task.changed_at);
             }
@@ -56,8 +58,8 @@ impl Failures {
             let since = Moment(task.changed_at.0.saturating_sub(WINDOW));
             self.0
                 .retain(|_, recent| recent.at.back().is_some_and(|last| *last > since));
-            // The table is full of recent failures. One more would not change what the operator has
-            // to do.
+            // If the table is still full after removing old entries, do not record this failure.
+            // With so many failing apps, one more would not change what the operator has to do.
             if self.0.len() >= APPS {
                 return;
             }

@@ -45,9 +45,9 @@ pub struct Framework {
     pub name: Arc<str>,
     pub user: Arc<str>,
     pub principal: Arc<str>,
-    /// Where its scheduler runs.
+    /// The name of the host on which the framework's scheduler runs.
     pub hostname: Arc<str>,
-    /// The address of its own web page; often empty.
+    /// The URL of the framework's own web UI. It is often empty.
     pub webui_url: Arc<str>,
     /// The API at `webui_url`. Only set for the schedulers whose leader the masters elect.
     pub api: Option<crate::schedulers::Api>,
@@ -59,7 +59,7 @@ pub struct Framework {
     pub roles: Arc<[Arc<str>]>,
     /// The roles in which it suppressed offers.
     pub suppressed: Arc<[Arc<str>]>,
-    /// Mesos' names, such as `GPU_RESOURCES`.
+    /// The framework's capabilities under their Mesos names, such as `GPU_RESOURCES`.
     pub capabilities: Arc<[Arc<str>]>,
     pub state: FrameworkState,
     /// When the framework entered this state.
@@ -77,7 +77,7 @@ pub struct OfferHistory {
     /// Offers that were used, at least in part.
     pub used: u64,
     pub refused: u64,
-    /// The newest offers, oldest first.
+    /// The last few offers that the framework received, in chronological order.
     pub newest: Arc<[PastOffer]>,
 }
 

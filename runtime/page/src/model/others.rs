@@ -24,7 +24,8 @@ pub struct Role {
     pub turn: Option<u32>,
 }
 
-/// The most that a role may have of each resource. Memory and disk in MiB.
+/// A role's quota limit: the maximum amount of each resource that the role may use. Memory and disk
+/// are in MiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Limit {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,19 +54,19 @@ pub struct Offer {
 pub struct Master {
     pub id: Arc<str>,
     pub hostname: Arc<str>,
-    /// As in `10.0.0.1:5050`.
+    /// The master's network address, such as `10.0.0.1:5050`.
     pub address: Arc<str>,
     pub leads: bool,
-    /// Whether it takes part in elections and writes.
+    /// Whether this master takes part in leader elections and in writes to the replicated log.
     pub votes: bool,
-    /// Whether it responds to the leader.
+    /// Whether this master responds to the leader.
     pub answers: bool,
     /// The position up to which this master has read the replicated log.
     pub position: u64,
     /// The 99th percentile of the time that a write to its disk takes, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fsync_p99_ms: Option<f64>,
-    /// The fraction of its disk that is used, from 0 to 1.
+    /// The fraction of this master's disk that is used, from 0 to 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_used: Option<f64>,
 }
@@ -74,7 +75,8 @@ pub struct Master {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Window {
     pub from: Moment,
-    /// `None` if the machines stay down until an operator brings them up.
+    /// The end of the maintenance window. `None` if the machines stay down until an operator brings
+    /// them up.
     pub until: Option<Moment>,
     pub machines: Arc<[Machine]>,
 }
@@ -100,7 +102,7 @@ pub struct Event {
     pub id: Arc<str>,
     pub at: Moment,
     pub kind: EventKind,
-    /// One sentence, without the time.
+    /// Describes the event in one sentence, which does not include its time.
     pub text: Arc<str>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent_id: Option<Arc<str>>,
@@ -108,7 +110,7 @@ pub struct Event {
     pub framework_id: Option<Arc<str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task_id: Option<Arc<str>>,
-    /// The operator who caused it.
+    /// The operator who caused the event, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Arc<str>>,
 }
@@ -164,7 +166,7 @@ impl EventKind {
 /// The build of Tepui that a master or an agent runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
-    /// As in `0.2.0`.
+    /// The version number, such as `0.2.0`.
     pub version: Arc<str>,
     /// The commit that the binary was built from. Empty if the build did not record it.
     pub commit: Arc<str>,

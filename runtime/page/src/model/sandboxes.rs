@@ -42,7 +42,8 @@ impl Cluster {
         };
         match self.agent(&task.agent_id) {
             _ if task.state.is_live() => true,
-            // An agent can rejoin under a new id and still have its old sandboxes.
+            // An absent agent may have rejoined under a new id, with its old sandboxes. So check
+            // that no present agent has the same address.
             Some(agent) if agent.state.is_away() => {
                 let mut others = self.agents.values().filter(|other| !other.state.is_away());
                 others.all(|other| other.address != agent.address)
@@ -51,7 +52,8 @@ impl Cluster {
         }
     }
 
-    /// Adds the task of a sandbox that an agent has found. Returns whether it is new.
+    /// Records a task whose sandbox an agent has found, or updates the task's agent if the task is
+    /// already known. Returns false, and changes nothing, if the task's sandbox was already known.
     pub fn recall(&mut self, sandbox: Sandbox) -> bool {
         let agent_id = Arc::clone(&sandbox.found_by);
         if self.has_sandbox(&sandbox.framework_id, &sandbox.task_id) {

@@ -136,7 +136,7 @@ impl TaskState {
 
 /// A description that is serialized only on demand, such as Mesos' `TaskInfo`.
 pub trait Describe: Send + Sync {
-    /// The description as JSON.
+    /// Serializes the task's description to JSON.
     fn json(&self) -> serde_json::Value;
 
     /// The user that the task runs as, if the description specifies one.
@@ -161,7 +161,8 @@ pub struct Task {
     pub former_agent_id: Option<Arc<str>>,
     pub name: Arc<str>,
     pub role: Arc<str>,
-    /// Empty for a command task, whose executor has the task's own id.
+    /// The id of the task's executor. Empty for a command task, whose executor has the same id as
+    /// the task.
     pub executor_id: Arc<str>,
     pub state: TaskState,
     /// When the task entered this state.
@@ -175,10 +176,10 @@ pub struct Task {
     pub labels: Arc<[(Arc<str>, Arc<str>)]>,
     /// The result of the newest health check.
     pub healthy: Option<bool>,
-    /// If the framework has not acknowledged the latest status update, the time since which it has
-    /// been waiting for that.
+    /// The time since which the latest status update has been waiting for the framework's
+    /// acknowledgement. `None` if it is not waiting.
     pub unacknowledged_since: Option<Moment>,
-    /// Oldest first.
+    /// The task's status updates, oldest first.
     pub statuses: Arc<[Status]>,
     pub info: Option<Arc<dyn Describe>>,
 }
@@ -197,7 +198,7 @@ pub struct Port {
 pub struct Status {
     pub state: TaskState,
     pub at: Moment,
-    /// Mesos' name, such as `REASON_COMMAND_EXECUTOR_FAILED`.
+    /// The reason for the update under its Mesos name, such as `REASON_COMMAND_EXECUTOR_FAILED`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Arc<str>>,
     #[serde(default, skip_serializing_if = "str::is_empty")]
@@ -222,7 +223,8 @@ impl Task {
         if let Some((_, pod)) = flat_pod_of(&self.id).and(name.split_once('.')) {
             return pod;
         }
-        // Keep the trailing number of an app or job: in `/web-2`, it is part of the name.
+        // For a task of an app or a job, do not strip a trailing number: the `2` in `/web-2` is
+        // part of the name.
         if job_of(&self.id).or(flat_app_of(&self.id)).is_some() {
             return name;
         }
@@ -241,7 +243,7 @@ impl Task {
         }
     }
 
-    /// The newest status that gives a reason or a message.
+    /// The task's newest status, if that status has a reason or a message.
     #[must_use]
     pub fn explanation(&self) -> Option<&Status> {
         let newest = self.statuses.last()?;

@@ -23,7 +23,7 @@ impl Tally {
         states.map(|state| self.of(state)).sum()
     }
 
-    /// How many tasks may still run.
+    /// The number of tasks that are in a live state, and so may still be running.
     #[must_use]
     pub fn live(&self) -> u32 {
         self.count(TaskState::is_live)

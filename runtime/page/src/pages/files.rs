@@ -173,7 +173,7 @@ pub fn directory(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// Downloads a whole file.
+/// Handles a request to download a whole file from a sandbox.
 pub fn download(context: &Context<'_>) -> Result<Answer, Refusal> {
     if let Some(search) = search_first(context) {
         return Ok(search);

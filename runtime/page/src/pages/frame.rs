@@ -23,7 +23,7 @@ pub struct Frame<'a> {
     pub at: &'a str,
     /// Breadcrumbs, each with its name and URL.
     pub crumbs: Vec<(String, Safe<String>)>,
-    /// The URL of this page as JSON.
+    /// The URL that returns this page's data as JSON.
     pub json: Safe<String>,
     /// This page's path and query.
     pub path: Safe<String>,
@@ -163,7 +163,8 @@ impl Listing<'_> {
         format!("{path}?q={filter}&amp;sort={}", link::encoded(sort))
     }
 
-    /// The heading of a column that can be sorted.
+    /// Renders the HTML heading of a sortable table column. It links to the list sorted by `field`,
+    /// or reverses the order if the list is already sorted by it.
     pub fn column(&self, name: &str, field: &str, class: &str) -> Safe<String> {
         let (order, next) = match self.sort.strip_prefix('-') {
             Some(sorted) if sorted == field => ("descending", field.to_string()),

@@ -24,7 +24,7 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// The filter for its tasks in one state.
+    /// The filter expression that selects this framework's tasks in the given state.
     fn filter(&self, state: &TaskState) -> String {
         let framework = h::link::term("framework", &self.view.row.name);
         format!("{framework} state:{}", state.names()[0])

@@ -1,4 +1,4 @@
-//! Offers, maintenance, masters, timeline, search and help.
+//! The web UI's pages for offers, maintenance, masters, the timeline, search and help.
 
 use super::{Button, Frame, Listing, listed};
 use crate::answer::{Answer, Context, Need, Refusal, Response, html};
@@ -43,7 +43,7 @@ struct Maintenance<'a> {
     buttons: Vec<Button>,
 }
 
-/// Planned and current maintenance.
+/// Renders the page that lists planned and current maintenance windows.
 pub fn maintenance(context: &Context<'_>) -> Result<Answer, Refusal> {
     let view = view::maintenance(context.cluster);
     let verb = Verb::UpdateMaintenanceSchedules;
@@ -69,7 +69,7 @@ struct MastersPage<'a> {
     elections: Vec<&'a Event>,
 }
 
-/// The masters.
+/// Renders the page that lists the masters and their latest events.
 pub fn masters(context: &Context<'_>) -> Result<Answer, Refusal> {
     let view = view::masters(context.cluster);
     let events = context.cluster.timeline().iter().rev();

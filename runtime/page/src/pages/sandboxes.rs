@@ -2,7 +2,7 @@
 
 use crate::answer::{Answer, Context, Given, Need, Refusal, SandboxSearch, json};
 
-/// Mesos limits ids to this length.
+/// The maximum length of an id in bytes, the same limit as in Mesos.
 pub const ID_BYTES_MAX: usize = 255;
 
 /// Returns a sandbox search for the task in the path, if one is needed and has not run yet.

@@ -15,7 +15,7 @@ struct WhyPage<'a> {
     frame: Frame<'a>,
     question: &'a WhyQuestion,
     view: Option<&'a Why>,
-    /// The frameworks offered in the form.
+    /// The frameworks that the user can choose from in the page's form.
     frameworks: Vec<FrameworkRow>,
 }
 

@@ -43,7 +43,7 @@ pub struct ResultPage<R> {
     pub rows: Vec<R>,
     /// The total number of matching rows, across all pages.
     pub total: usize,
-    /// The cursor of the next page.
+    /// The cursor for requesting the next page, if there is one.
     pub next: Option<String>,
 }
 
@@ -75,7 +75,7 @@ impl<T: AsRef<str>> Key<T> {
     }
 }
 
-/// The order of a list.
+/// The sort order of a list: the field to sort by, and the direction.
 #[derive(Clone, Copy)]
 struct Order {
     field: &'static str,
@@ -89,7 +89,8 @@ impl Place {
     }
 }
 
-/// Builds an error for a parameter other than the filter.
+/// Builds the error for an invalid request parameter other than the filter, such as `after`. The
+/// error marks the parameter's value, `text`, as invalid.
 fn wrong(text: &str, message: String) -> Problem {
     let filter = start(text, 200).to_string();
     Problem {
@@ -171,7 +172,8 @@ fn name<R: Row>(row: &R) -> &str {
     start(row.id()[1], BYTES / 8)
 }
 
-/// A hash that distinguishes rows whose names have the same prefix.
+/// Hashes a row's full id for the pagination cursor. The cursor contains only a prefix of the row's
+/// name, so the hash distinguishes rows that share that prefix.
 fn number<R: Row>(row: &R) -> u64 {
     let mut hasher = DefaultHasher::new();
     row.id().hash(&mut hasher);

@@ -43,7 +43,7 @@ enum Comparison {
 /// Why a filter is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// The whole filter.
+    /// The full text of the filter that contains the invalid term.
     pub filter: String,
     /// The byte range of the invalid term in `filter`.
     pub from: usize,
@@ -104,7 +104,8 @@ impl Query {
         Ok(Query(terms))
     }
 
-    /// Skips the fields in which no row contains the search word. `row` is any row of the list.
+    /// Speeds up word searches by removing the fields in which no row contains the word. `row` may
+    /// be any row of the list.
     pub(super) fn prepare<R: Row>(&mut self, row: &R) {
         for term in &mut self.0 {
             if let Test::Word(word, fields) = &mut term.test {

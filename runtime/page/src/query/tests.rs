@@ -2,7 +2,8 @@ use super::{Field, Kind, ListRequest, Query, Row, Value, contains, find, natural
 use crate::time::Moment;
 use std::cmp::Ordering;
 
-/// Name, state, CPUs, minutes since the last change.
+/// A row for the query tests. Its fields are the name, the state, the number of CPUs, and the
+/// minutes since the last change.
 #[derive(Clone, Copy)]
 struct Thing(&'static str, &'static [&'static str], f64, u64);
 
@@ -70,7 +71,8 @@ fn terms_match_as_the_help_says() {
         ("\u{c9}T\u{c9}", vec!["\u{e9}t\u{e9}"]),
     ] {
         let found = names(filter);
-        // Matching is case-insensitive only for ASCII letters.
+        // Accept any result for the non-ASCII filter, because matching is case-insensitive only for
+        // ASCII letters.
         let expected = if filter == "\u{c9}T\u{c9}" {
             found.clone()
         } else {

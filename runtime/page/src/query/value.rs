@@ -2,7 +2,7 @@ use crate::model::Port;
 use crate::time::Moment;
 use std::sync::Arc;
 
-/// What a field of a row contains.
+/// The value of one field in a row of a list, in the form that filters and sorting use.
 #[derive(Clone, Copy, Debug)]
 pub enum Value<'a> {
     Nothing,
@@ -27,7 +27,7 @@ pub enum Kind {
     Time,
 }
 
-/// A field of the rows of one list.
+/// A field by which the rows of a list can be filtered.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
     pub name: &'static str,
@@ -67,7 +67,7 @@ pub trait Row: Copy {
     /// first field of kind [`Kind::Time`].
     const FIELDS: &'static [Field];
 
-    /// The contents of one of the fields.
+    /// This row's value for the field with the name `field`.
     fn value(&self, field: &str) -> Value<'_>;
 
     /// The key that identifies the row within its list.

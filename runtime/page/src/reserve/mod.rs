@@ -56,7 +56,8 @@ struct Loss {
     apps: Vec<(AppName, usize)>,
 }
 
-/// The result of the latest check.
+/// The result of the latest check of spare capacity: whether the apps would still fit after the
+/// loss of a host or a rack, and during their rolling updates.
 #[derive(Clone, Debug, Default)]
 pub struct Reserve {
     /// Whether the first check is still running.
@@ -72,7 +73,7 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// The state before the first check.
+    /// The value to show until the cluster's spare capacity has been checked for the first time.
     #[must_use]
     pub fn pending() -> Reserve {
         Reserve {
@@ -81,7 +82,7 @@ impl Reserve {
         }
     }
 
-    /// The state of a cluster that cannot be checked.
+    /// Creates the result for a cluster whose spare capacity cannot be checked.
     #[must_use]
     pub fn unchecked() -> Reserve {
         Reserve {
@@ -174,7 +175,8 @@ fn of_upgrades(apps: &[AppName]) -> Option<Fault> {
 fn of_unchecked(cluster: &Cluster) -> Option<Fault> {
     let reserve = &cluster.reserve;
     let unread = schedulers(cluster).filter(|one| {
-        // A disconnected scheduler is already reported as a problem.
+        // Count only connected schedulers, because a disconnected one is already reported as a
+        // separate problem.
         one.state == FrameworkState::Connected && (reserve.is_pending || reserve.is_unchecked)
     });
     let parts = [
@@ -203,7 +205,8 @@ fn of_unchecked(cluster: &Cluster) -> Option<Fault> {
     })
 }
 
-/// Formats a count between `before` and `after`, or returns nothing if the count is 1.
+/// Formats `count` with the noun `thing`, and puts the strings `before` and `after` around it.
+/// Returns an empty string if `count` is 0 or 1.
 fn more(count: usize, thing: &str, [before, after]: [&str; 2]) -> String {
     match count {
         ..=1 => String::new(),

@@ -78,7 +78,8 @@ fn an_instance_needs_its_room_on_one_host() {
     // The small instance may take the offer of the only host that fits the large one.
     let by_order = Reserve::of(&run(site(3), &plain("/api", 1), &[0]).export());
     assert_eq!((by_order.hosts.len(), by_order.unchecked_hosts), (0, 1));
-    // Both apps would need the same free capacity.
+    // Each app alone could recover from the loss of `h0`, but both would need the same free
+    // capacity, so `h0` is reported.
     let tight = run(hosts(&[4, 3]), &plain("/web", 2), &[0]);
     assert_eq!(short(&run(tight, &plain("/api", 2), &[0])), "h0");
 }

@@ -23,7 +23,8 @@ impl From<Name> for AppName {
 }
 
 impl Reserve {
-    /// Runs the checks, with a bounded amount of work.
+    /// Checks whether the cluster in `export` has enough spare capacity for the loss of a host or a
+    /// rack, and for rolling updates. The checks use the default budget of search steps.
     #[must_use]
     pub fn of(export: &Export) -> Reserve {
         Reserve::within(export, STEPS_DEFAULT)

@@ -28,7 +28,8 @@ fn names() -> Vec<Arc<str>> {
     names
 }
 
-/// Adds a few of everything, with hostile names wherever a task or framework chooses them.
+/// Adds a few objects of every kind to the sample cluster. Every name that a task or framework can
+/// choose is hostile, such as an extremely long string.
 pub fn add(cluster: &mut Cluster) {
     let mut random = Random(7);
     agents::add(cluster, &mut random, 24, true);

@@ -20,7 +20,7 @@ pub const NOW: Moment = Moment(1_797_516_425_000);
 /// Which sample cluster to build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// A master that has just been started.
+    /// An empty cluster, whose master has just been started.
     Empty,
     /// One agent with one task.
     One,

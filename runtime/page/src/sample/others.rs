@@ -1,4 +1,4 @@
-//! Roles, offers, masters, maintenance and events.
+//! Adds sample roles, offers, masters, maintenance windows and events to a sample cluster.
 
 use super::{NOW, Size, ago};
 use crate::model::{

@@ -112,7 +112,8 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
     measure(cluster, agents);
 }
 
-/// The ports of a task. Only services have one.
+/// Generates the ports of a sample task. Tasks of the services framework (number 0) get one port,
+/// and all others get none.
 fn ports(framework: usize, number: usize) -> Arc<[Port]> {
     let port = Port {
         number: 31_000 + (number % 1000) as u16,
@@ -125,7 +126,8 @@ fn ports(framework: usize, number: usize) -> Arc<[Port]> {
     }
 }
 
-/// Reinserts the agents, with the measured usage of their tasks.
+/// Puts the agents back into the sample cluster, each with a made-up resource usage: a fixed
+/// fraction of what is allocated on it.
 fn measure(cluster: &mut Cluster, agents: Vec<Agent>) {
     for agent in agents {
         let given = agent.total.without(&agent.free);

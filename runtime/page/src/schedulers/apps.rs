@@ -27,7 +27,7 @@ const ENDPOINTS_MAX: usize = 8;
 /// other agents are shown as the scheduler last saw them.
 const SILENT_AGENTS_MAX: usize = 400;
 
-/// An app in a list.
+/// An app as it appears in a scheduler's list of apps.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct App {
@@ -82,7 +82,8 @@ const fn is_zero(count: &u32) -> bool {
 }
 
 impl App {
-    /// The severity of missing instances: critical if none is ready.
+    /// Returns how severe it is that the app lacks instances: critical if no instance is ready and
+    /// none of an earlier definition runs, otherwise a warning.
     #[must_use]
     pub const fn severity(&self) -> Severity {
         // The scheduler does not report whether instances of an earlier definition are ready.
@@ -104,7 +105,8 @@ impl App {
         }
     }
 
-    /// The note for a list: what the app is waiting for, or else its failed deployment.
+    /// The note that a list of apps shows for this app: what the app is waiting for, or else the
+    /// outcome of its last deployment, if that failed and needs attention.
     #[must_use]
     pub fn note(&self) -> Option<String> {
         let failed_deployment = self.progress.failed_deployment.as_ref();
@@ -185,7 +187,7 @@ pub struct Hint {
 pub struct Instance {
     pub id: String,
     pub host: String,
-    /// Mesos' name, such as `TASK_RUNNING`.
+    /// The task's state, by its name in Mesos, such as `TASK_RUNNING`.
     pub state: String,
     #[serde(alias = "stagedAt")]
     pub staged_at: Moment,
@@ -213,7 +215,7 @@ pub struct Service {
     pub ready: bool,
     /// `None` without health checks, or before their first result.
     pub healthy: Option<bool>,
-    /// `host:port` for each port.
+    /// The addresses of this instance, as `host:port`, one for each of its ports.
     pub endpoints: Vec<String>,
     /// The containers of a pod instance. Empty for an app.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -248,7 +250,7 @@ impl Instance {
     }
 }
 
-/// The app's most recent instance failure.
+/// The most recent failure of one of the app's tasks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Failure {
@@ -427,7 +429,8 @@ struct History {
     rollback_to: Option<String>,
 }
 
-/// Returns the versions in a response, newest first, and their history.
+/// Parses the scheduler's list of an app's versions. Returns the versions, newest first, and a
+/// `History` that says which of them never became ready and which one a rollback would restore.
 fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusal> {
     #[derive(Deserialize)]
     struct Listed {

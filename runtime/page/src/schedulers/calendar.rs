@@ -1,4 +1,4 @@
-//! When jobs ran and will run.
+//! Builds the calendar that shows when jobs have run and when they will run.
 
 use super::{Connection, Run, Scheduler, Stop, counted};
 use crate::time::Moment;

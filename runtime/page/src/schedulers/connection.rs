@@ -122,7 +122,7 @@ pub struct Calls {
 #[derive(Clone, Debug, Default)]
 pub struct Reply {
     pub status: u16,
-    /// The header `X-Total-Count`.
+    /// The total number of items in a list, from the header `X-Total-Count`.
     pub total: Option<usize>,
     pub body: Vec<u8>,
 }
@@ -291,7 +291,8 @@ impl<'a> Connection<'a> {
         self.framework.state == FrameworkState::Connected
     }
 
-    /// Returns a reply for each call, whatever its status.
+    /// Returns the scheduler's reply to each of `calls`, including replies with an HTTP error
+    /// status.
     pub fn ask<const N: usize>(&mut self, calls: [Call; N]) -> Result<[&'a Reply; N], Stop> {
         let replies = self.ask_all(calls.into())?;
         Ok(std::array::from_fn(|index| replies[index]))

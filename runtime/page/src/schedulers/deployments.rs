@@ -23,7 +23,8 @@ const ACTIONS: [(&str, &str); 4] = [
 #[serde(default)]
 pub struct Deployment {
     pub id: String,
-    /// The version being deployed, which is also the start time.
+    /// The version that is being deployed. A version is a timestamp, so this is also the
+    /// deployment's start time.
     pub version: String,
     /// What it does, as in `scaling /shop/web`.
     pub purpose: String,
@@ -40,7 +41,7 @@ pub struct Deployment {
     steps: Vec<Actions>,
 }
 
-/// One step of a plan.
+/// The actions in one step of a deployment's plan.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Actions {
     pub actions: Vec<Action>,
@@ -78,7 +79,7 @@ pub struct StepApp {
     pub every_agent: bool,
     pub serving: u32,
     pub outdated: u32,
-    /// See [`Progress::status`].
+    /// The app's status word, with the same values as [`Progress::status`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub status: String,
     pub why: Option<String>,
@@ -87,7 +88,7 @@ pub struct StepApp {
 }
 
 impl StepApp {
-    /// See [`App::summary`].
+    /// Formats the app's number of ready instances, such as `2 of 3 ready`. See [`App::summary`].
     #[must_use]
     pub fn summary(&self) -> String {
         let progress = Progress {
@@ -106,7 +107,8 @@ impl StepApp {
 }
 
 impl Deployment {
-    /// As in `scaling /shop/web`, or `creating 3 apps, step 1 of 2`.
+    /// A short description of the deployment, such as `scaling /shop/web` or `creating 3 apps, step
+    /// 1 of 2`.
     #[must_use]
     pub fn title(&self) -> String {
         match self.step_count {
@@ -122,7 +124,7 @@ impl Deployment {
         rollouts.any(|rollout| rollout.phase == phase)
     }
 
-    /// As in `the deployment of /shop/web`.
+    /// Names the deployment for use in a sentence, such as `the deployment of /shop/web`.
     pub(super) fn subject(&self) -> String {
         match &self.apps[..] {
             [app] => format!("the deployment of {app}"),
@@ -142,7 +144,8 @@ impl Deployment {
     /// Truncates the lists that the scheduler sent, and fills in `purpose`.
     pub(super) fn shown(mut self) -> Deployment {
         self.purpose = purpose(&self.steps);
-        // Marathon creates new apps in a separate step, which completes immediately.
+        // Leave steps that only create new apps out of the step count. Marathon creates apps in a
+        // separate step, which completes immediately.
         let is_start = |one: &Action| one.action == ACTIONS[0].0;
         for (index, step) in self.steps.iter().enumerate().rev() {
             if self.step_count > 1 && step.actions.iter().all(is_start) {
@@ -158,7 +161,8 @@ impl Deployment {
 }
 
 fn purpose(steps: &[Actions]) -> String {
-    // A new app is scaled after its start, so only the first action of each app counts.
+    // Use only the first action of each app to describe the deployment. A new app is started and
+    // then scaled, and should count as started.
     let mut first: BTreeMap<&str, &str> = BTreeMap::new();
     for one in steps.iter().flat_map(|step| &step.actions) {
         first.entry(&one.app).or_insert(&one.action);

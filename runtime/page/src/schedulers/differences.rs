@@ -10,7 +10,8 @@ pub(super) const COMPLETE: [&str; 4] = ["env", "environment", "labels", "secrets
 
 /// A setting with its old and new value. An absent value is null.
 pub(super) struct Difference<'a> {
-    /// Such as `container.portMappings[0].containerPort`.
+    /// The path of the setting in the definition, such as
+    /// `container.portMappings[0].containerPort`.
     pub path: String,
     pub old: &'a Value,
     pub new: &'a Value,

@@ -25,9 +25,10 @@ pub struct Graph {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Node {
     pub name: String,
-    /// See [`Job::word`].
+    /// The job's status as a short label; see [`Job::word`].
     pub status: String,
-    /// See [`Job::after`].
+    /// The text shown before the names of the job's parents, such as "after a failure of". See
+    /// [`Job::after`].
     pub after: String,
     pub column: usize,
     pub row: usize,
@@ -110,7 +111,9 @@ impl Graph {
         let earlier = &self.nodes[..start];
         let count = self.nodes.len() - start;
         let top = earlier.iter().map(|node| node.row + 1).max().unwrap_or(0);
-        // No path is longer than `count`. The bound also ends the loop if there is a cycle.
+        // Move each child to the right of its parents, in repeated passes. `count` passes are
+        // enough, because no path has more nodes than that. This limit also stops the loop if the
+        // graph has a cycle.
         for _ in 0..count {
             for &(parent, child) in links {
                 let right = (self.nodes[parent].column + 1).min(count);

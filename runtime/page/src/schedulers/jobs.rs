@@ -30,7 +30,7 @@ pub struct Job {
     #[serde(alias = "scheduleTimeZone")]
     pub zone: String,
     pub parents: Vec<String>,
-    /// Which results of its parents start it: `success`, `failure` or `any`.
+    /// Which results of its parent jobs start this job: `success`, `failure` or `any`.
     pub on: String,
     /// The time of the next run, with the UTC offset of the job's time zone. [`instant`] parses it.
     #[serde(alias = "nextRun")]
@@ -178,7 +178,8 @@ pub struct Run {
 pub struct Attempt {
     #[serde(alias = "taskId")]
     pub task_id: String,
-    /// The attempt's number, counted from 1. Zero in lists.
+    /// The attempt's number within its run, counted from 1. It is zero if the attempt was read as
+    /// part of a list.
     pub number: usize,
     pub launched: Option<Moment>,
     pub hostname: String,
@@ -313,7 +314,8 @@ pub(super) fn status_of(name: &str) -> Call {
     Call::get(format!("/scheduler/status/{}?next=5", encoded(name)))
 }
 
-/// Reads the reply to [`status_of`].
+/// Parses the scheduler's reply to the [`status_of`] request into a job's details. `None` if the
+/// job does not exist.
 pub(super) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<JobDetail>, Stop> {
     if reply.status == 404 {
         return Ok(None);

@@ -66,7 +66,7 @@ pub struct Rows<T> {
     pub items: Vec<T>,
     /// The total number of rows that match the filter, across all pages.
     pub total: usize,
-    /// The `offset` of the next page.
+    /// The `offset` with which to request the next page of rows. `None` on the last page.
     pub next: Option<usize>,
     /// The number of items with each status, among those that match the rest of the filter.
     #[serde(default)]
@@ -95,7 +95,7 @@ impl<T> Rows<T> {
 /// Which rows of a list the caller asks for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Wanted<'a> {
-    /// A substring of the name.
+    /// Only rows whose name contains this text are listed.
     pub name: &'a str,
     /// The statuses to list, separated by commas.
     pub status: &'a str,
@@ -140,7 +140,8 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// `path?a=1&b=2`, without the parameters that are empty.
+/// Appends `parameters` to `path` as a query string, as in `path?a=1&b=2`. Parameters with an empty
+/// value are left out.
 pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
     let mut address = path.to_string();
     for (name, value) in parameters.iter().filter(|(_, value)| !value.is_empty()) {

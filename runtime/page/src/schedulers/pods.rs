@@ -16,7 +16,7 @@ pub struct Container {
     pub name: String,
     #[serde(alias = "taskId")]
     pub task_id: String,
-    /// Mesos' name, such as `TASK_RUNNING`.
+    /// The state of the container's task, by its name in Mesos, such as `TASK_RUNNING`.
     pub state: String,
     pub healthy: Option<bool>,
     pub message: Option<String>,
@@ -34,7 +34,7 @@ pub(crate) fn is_pod(definition: &Value) -> bool {
     Kind::in_marathon(definition) == Kind::Pod
 }
 
-/// The request for a version of an app or a pod.
+/// Builds the GET request that fetches one version of an app or a pod from the scheduler.
 pub(super) fn version(id: &str, version: &str, is_pod: bool) -> Call {
     Call::get(match is_pod {
         true => format!("{}::versions/{}", path("pods", id), encoded(version)),
@@ -42,7 +42,8 @@ pub(super) fn version(id: &str, version: &str, is_pod: bool) -> Call {
     })
 }
 
-/// The JSON pointer of the number of instances.
+/// Returns the JSON pointer to the instance count in `definition`, which differs between pods and
+/// apps.
 pub(super) fn instances_at(definition: &Value) -> &'static str {
     match is_pod(definition) {
         true => "/scaling/instances",

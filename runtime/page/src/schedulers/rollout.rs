@@ -25,7 +25,7 @@ pub struct Rollout {
     pub canaries: u32,
     #[serde(alias = "canariesServing")]
     pub canaries_serving: u32,
-    /// Seconds until the deadline.
+    /// The number of seconds until the rollout's deadline.
     #[serde(alias = "secondsLeft")]
     pub seconds_left: Option<f64>,
     #[serde(alias = "promotesInSeconds")]
@@ -149,7 +149,8 @@ pub struct Autoscale {
 }
 
 impl Autoscale {
-    /// As in `3 instances, CPU at 61 %. The load is within its bounds.`
+    /// Describes the state of autoscaling for users, for example `3 instances, CPU at 61 %. The
+    /// load is within its bounds.`
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = match self.sleeping {

@@ -6,10 +6,11 @@ use serde_json::Value;
 /// The maximum number of items shown for one setting.
 const ITEMS_MAX: usize = 10;
 
-/// A label and a non-empty value.
+/// One setting as it is displayed: its label, and its value, which is never empty.
 pub type Setting = (&'static str, String);
 
-/// Formats a string without quotes, or a number. Empty for other values.
+/// Converts a JSON string (without its quotes) or a JSON number to text. Returns an empty string
+/// for any other value.
 fn word(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -54,14 +55,15 @@ fn volume(volume: &Value) -> String {
     }
 }
 
-/// A container of a pod, as in `web (nginx:1.27)`.
+/// Formats one container of a pod for display, such as `web (nginx:1.27)`.
 fn member(one: &Value) -> String {
     let runs = [&one["image"]["id"], &one["exec"]["command"]["shell"]];
     let runs = joined(runs.into_iter().map(word), ": ");
     format!("{} ({runs})", word(&one["name"]))
 }
 
-/// As in `canaries 1, deadlineSeconds 120`.
+/// Formats the non-null entries of a JSON object as a list of keys and values, as in `canaries 1,
+/// deadlineSeconds 120`.
 fn keys(settings: &Value) -> String {
     let all = settings
         .as_object()

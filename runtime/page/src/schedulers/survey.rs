@@ -21,10 +21,11 @@ use crate::view::Overview;
 /// The value of `status` for apps that may need an operator.
 pub const TROUBLED_APPS: &str = "waiting,delayed,deploying,degraded,setback";
 
-/// The value of `status` for jobs that may need an operator.
+/// The value of the `status` filter that selects the jobs that may need an operator's attention.
 pub const TROUBLED_JOBS: &str = "failure,missed";
 
-/// The maximum number of such apps or jobs that are read.
+/// The maximum number of apps, or of jobs, that are fetched with the status filters above because
+/// they may need an operator.
 pub const TROUBLED_MAX: usize = 50;
 
 /// The maximum number of apps, and of jobs, that are reported individually.
@@ -33,10 +34,11 @@ const LISTED: usize = 5;
 /// The maximum length of a scheduler's reason in a fault's text, in bytes.
 const REASON_BYTES_MAX: usize = 220;
 
-/// The maximum length of the text of a fault about an app's data, in bytes.
+/// The maximum length in bytes of a fault message that concerns an app's data.
 const DATA_TEXT_BYTES_MAX: usize = 1_000;
 
-/// A deployment that takes longer than this is reported.
+/// How long an app may stay unsettled, for example in a deployment, before it is reported as a
+/// fault. In milliseconds.
 const DEPLOYING_MAX: u64 = 2 * MINUTE;
 
 /// The apps and jobs of the default schedulers. A list is `None` if it is unavailable or the caller
@@ -78,7 +80,8 @@ impl Survey {
         of_apps: &Wanted<'_>,
         of_jobs: &Wanted<'_>,
     ) -> Result<Survey, Calls> {
-        // A disconnected scheduler is already reported as a problem.
+        // Skip a scheduler that is disconnected, because it is already reported as a problem, or
+        // whose data the caller may not view.
         let open = |api, verb| {
             let to = Connection::open(context, api, "");
             to.filter(|to| to.is_connected() && context.may(verb, &Object::All))
@@ -135,7 +138,8 @@ impl Survey {
 }
 
 impl Rows<App> {
-    /// Adds the faults and hints in a list of [`TROUBLED_APPS`] to an overview.
+    /// Adds the faults and hints of these apps to the overview `view`. The rows must be the
+    /// scheduler's response to [`TROUBLED_APPS`].
     pub fn report(&self, view: &mut Overview, now: Moment) {
         let warning = |id, text: &str, app: &str| {
             Fault::warning(id, text, &["apps"]).about(Api::Marathon, &self.scheduler.name, app)
@@ -159,7 +163,8 @@ impl Rows<App> {
             } else {
                 None
             };
-            // A running or suspended app is only listed because of its failed deployment.
+            // Skip a running or suspended app, which is in this list only because its deployment
+            // failed. Also skip an app that has been deploying for less than `DEPLOYING_MAX`.
             let is_settled = ["running", "suspended"].contains(&status);
             if is_settled || since.is_some_and(|since| now.since(since) < DEPLOYING_MAX) {
                 return None;
@@ -203,8 +208,9 @@ impl Rows<App> {
             "apps",
             which,
         ));
-        // Canaries that await promotion get a note immediately. Later they become a problem, like
-        // any long deployment.
+        // Add a note to the overview for each app whose canaries await promotion. After
+        // `DEPLOYING_MAX`, the app is reported as a problem instead, like any app with a long
+        // deployment.
         let held = self
             .items
             .iter()
@@ -319,7 +325,8 @@ impl<T> Rows<T> {
     }
 }
 
-/// Returns the first few problems, and one that summarizes the rest.
+/// Returns the first `LISTED` problems in order of severity, followed by one entry that counts the
+/// omitted ones.
 fn listed(mut faults: Vec<Fault>, unread: usize, id: &str, list: &str, which: &str) -> Vec<Fault> {
     let count = faults.len().saturating_sub(LISTED).saturating_add(unread);
     faults.sort_by_key(|fault| fault.severity);

@@ -12,7 +12,8 @@ const READ_MAX: usize = 8;
 /// The maximum number of changed settings listed for one version.
 const NAMED: usize = 5;
 
-/// Fills in [`AppDetail::changes`].
+/// Fetches the app's newest versions from the scheduler, and lists the settings that each version
+/// changed in [`AppDetail::changes`].
 pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Stop> {
     if view.versions.len() < 2 {
         return Ok(());
@@ -23,7 +24,8 @@ pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -
         .take(READ_MAX)
         .map(|version| pods::version(&view.app.id, version, view.app.progress.pod));
     let replies = to.ask_all(calls.collect())?;
-    // The scheduler may have removed the oldest version meanwhile.
+    // Stop at the first reply that cannot be read, instead of failing. The scheduler may have
+    // removed the oldest version since it listed the versions.
     let read = replies.iter().map_while(|reply| reply.read().ok());
     let read: Vec<Value> = read.map(definition).collect();
     let changes = read.windows(2).map(|pair| changes(&pair[1], &pair[0]));

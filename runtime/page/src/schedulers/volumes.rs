@@ -11,7 +11,7 @@ const LISTED_MAX: usize = 100;
 /// The maximum number of alerts read from a response.
 const ALERTS_MAX: usize = 1_000;
 
-/// The ids of the faults that are created from volume alerts.
+/// The ids of the faults that the web UI reports for problems with volumes and their data.
 pub const VOLUME_MISSING: &str = "volume_missing";
 pub const VOLUME_FULL: &str = "volume_full";
 pub const DATA_UNAVAILABLE: &str = "data_unavailable";
@@ -29,7 +29,7 @@ pub(crate) struct Volumes {
     pub volumes: Vec<Volume>,
 }
 
-/// All volumes of one instance.
+/// All persistent volumes of one app instance, described as one unit.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Volume {
@@ -75,7 +75,7 @@ impl VolumePath {
     }
 }
 
-/// A volume of an app that needs an operator.
+/// An alert about an app's volume that needs an operator's attention.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct VolumeAlert {
     pub app: String,
@@ -141,7 +141,7 @@ pub(crate) fn apps_with_alerts(
 }
 
 impl Volume {
-    /// As in `data (39 of 100 MiB used) on host-7`.
+    /// Describes the volume for display, such as `data (39 of 100 MiB used) on host-7`.
     #[must_use]
     pub fn text(&self) -> String {
         let paths = self.paths.iter().take(10).map(VolumePath::text);

@@ -51,12 +51,13 @@ pub struct AgentDetail {
     pub maintenance_at: Option<Moment>,
     /// The first few of the agent's live tasks.
     pub newest_tasks: Vec<TaskRow>,
-    /// The newest events about it, newest first.
+    /// The most recent events about this agent, newest first.
     pub events: Vec<Event>,
     pub at: Arc<str>,
 }
 
-/// An agent as a filterable row, with the cluster that holds its sums.
+/// An agent as a row that can be filtered. The cluster is included because it holds the agent's
+/// resource totals.
 #[derive(Clone, Copy)]
 pub(super) struct AgentEntry<'a>(pub &'a Agent, pub &'a Cluster);
 
@@ -147,7 +148,7 @@ pub fn agents(
     })
 }
 
-/// One agent; `None` if it is unknown.
+/// Builds the detail view of the agent with this id; `None` if the agent is unknown.
 #[must_use]
 pub fn agent(cluster: &Cluster, id: &str) -> Option<AgentDetail> {
     let agent = cluster.agent(id)?;
@@ -190,5 +191,5 @@ pub fn agent(cluster: &Cluster, id: &str) -> Option<AgentDetail> {
     })
 }
 
-/// The fields that filters of agents may name.
+/// The fields by which a list of agents can be filtered.
 pub const FIELDS: &[Field] = AgentEntry::FIELDS;

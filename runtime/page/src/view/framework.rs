@@ -19,7 +19,7 @@ pub struct FrameworkRow {
     /// When its tasks are killed unless its scheduler reconnects.
     pub ends_at: Option<Moment>,
     pub roles: Arc<[Arc<str>]>,
-    /// The roles in which it suppressed offers.
+    /// The roles in which the framework has suppressed offers.
     pub suppressed: Arc<[Arc<str>]>,
     /// The number of its tasks that may still be running.
     pub tasks: u32,
@@ -46,7 +46,7 @@ pub struct FrameworkDetail {
     /// How many of its tasks are in each state. States without tasks are absent.
     pub states: BTreeMap<TaskState, u32>,
     pub offers: OfferHistory,
-    /// The newest events about it, newest first.
+    /// The most recent events about this framework, newest first.
     pub events: Vec<Event>,
     pub at: Arc<str>,
 }

@@ -13,7 +13,7 @@ pub struct Map {
     pub groups: Vec<Group>,
     /// What the agents are grouped by: `zone`, `region`, or an attribute's name.
     pub by: String,
-    /// The available groupings.
+    /// The values that the user can choose for `by`.
     pub choices: Vec<String>,
 }
 
@@ -56,7 +56,8 @@ fn group_of<'a>(agent: &'a Agent, by: &str) -> &'a str {
     }
 }
 
-/// The agents in the order of the map, by group.
+/// Groups the agents as `by` specifies, leaving out gone agents. Groups are sorted by name and
+/// their agents by host name, which is the order in which the map shows them.
 fn groups<'a>(cluster: &'a Cluster, by: &str) -> Vec<(&'a str, Vec<&'a Agent>)> {
     let mut groups: HashMap<&str, Vec<&Agent>> = HashMap::new();
     for agent in cluster

@@ -78,7 +78,7 @@ fn list<R: Row, T>(
     })
 }
 
-/// The fields that filters of each list may name.
+/// The name of each list in the web UI, with the fields that its filters can refer to.
 pub const FIELDS: &[(&str, &[Field])] = &[
     ("Tasks", task::FIELDS),
     ("Agents", agent::FIELDS),

@@ -24,7 +24,7 @@ pub struct Overview {
     pub tasks: BTreeMap<TaskState, u32>,
     /// How many agents are in each state. States without agents are absent.
     pub agents: BTreeMap<AgentState, u32>,
-    /// Frameworks that have not ended.
+    /// The number of frameworks that have not been removed.
     pub frameworks: usize,
     pub offers: usize,
     /// The latest events, newest first.
@@ -48,9 +48,9 @@ pub struct MastersSummary {
 pub struct Resources {
     pub total: Amounts,
     pub used: Amounts,
-    /// In outstanding offers to frameworks.
+    /// The resources that are in outstanding offers to frameworks.
     pub offered: Amounts,
-    /// Free, and can be offered.
+    /// The resources that are free and can be offered to frameworks.
     pub idle: Amounts,
     /// Free but unusable: on disabled agents, or on agents with no CPUs or no memory left.
     pub stranded: Amounts,

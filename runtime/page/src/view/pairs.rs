@@ -4,7 +4,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::sync::Arc;
 
-/// Labels or attributes. An object in JSON.
+/// Labels or attributes as pairs of name and value. They are serialized as a JSON object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pairs(pub Arc<[(Arc<str>, Arc<str>)]>);
 

@@ -24,10 +24,10 @@ pub struct Search {
     pub scheduled: Vec<Scheduled>,
 }
 
-/// An app or a job.
+/// An app or a job that matches the search.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Scheduled {
-    /// `app` or `job`.
+    /// The kind of this search result: `app` or `job`.
     pub kind: String,
     pub name: String,
     pub status: String,
@@ -70,7 +70,7 @@ const PAGES: &[(&str, &str, &str)] = &[
 ];
 
 impl Search {
-    /// How many things match.
+    /// The total number of search results of all kinds.
     #[must_use]
     pub fn total(&self) -> usize {
         let others = self.roles.len() + self.scheduled.len();

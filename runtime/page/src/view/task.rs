@@ -5,7 +5,7 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// How many other runs of the same application a task's page lists.
+/// The maximum number of other tasks of the same application that a task's page lists.
 const RUNS: usize = 8;
 
 /// The filter names for the state of a task whose agent is unresponsive.
@@ -54,7 +54,7 @@ pub struct TaskDetail {
     #[serde(default)]
     pub used: Option<Amounts>,
     pub labels: Pairs,
-    /// Oldest first.
+    /// The task's status updates, oldest first.
     pub statuses: Arc<[Status]>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unacknowledged_since: Option<Moment>,
@@ -250,7 +250,7 @@ pub fn tasks(
     })
 }
 
-/// One task; `None` if it is unknown.
+/// Returns the detailed view of one task; `None` if the task is unknown.
 #[must_use]
 pub fn task(cluster: &Cluster, framework_id: &str, task_id: &str) -> Option<TaskDetail> {
     let task = cluster.tasks().get(framework_id, task_id)?;
@@ -282,5 +282,5 @@ pub fn task(cluster: &Cluster, framework_id: &str, task_id: &str) -> Option<Task
     })
 }
 
-/// The fields that filters of tasks may name.
+/// The fields by which a list of tasks can be filtered.
 pub const FIELDS: &[Field] = TaskEntry::FIELDS;

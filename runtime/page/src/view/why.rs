@@ -10,7 +10,7 @@ pub struct WhyQuestion {
     /// The framework's id or name.
     pub framework: String,
     pub role: String,
-    /// An application, or a task's id.
+    /// The name of the application, or the id of the task, that the question is about.
     pub app: String,
     /// The resources of a hypothetical task, such as `cpus=1,mem=2g,ports=80`.
     pub shape: String,

@@ -97,7 +97,8 @@ fn words_are_found_in_names_of_other_things() {
         count(&cluster, "framework=marathon")
     );
     assert_eq!(count(&cluster, "nowhere"), 0);
-    // Without the agent, its id stands in for its name.
+    // Once the agent is removed from the cluster, its tasks are found by the agent's id instead of
+    // its host name.
     cluster.remove_agent("d3f1-S3");
     assert_eq!(count(&cluster, "d3f1-S3"), tasks);
 }
@@ -235,7 +236,8 @@ fn offers_that_come_and_go_are_not_shown_as_used() {
     cluster.put_agent_with_offered(declined, offered.without(&offer.resources));
     assert_eq!(used_now(&cluster), used);
 
-    // The offer was made after the offers were read.
+    // Simulate an offer that was sent after the list of offers was read: it counts in the agent's
+    // offered resources, but is missing from the list.
     cluster.remove_offer(&offer.id);
     cluster.put_agent_with_offered(agent.clone(), offered);
     assert_eq!(used_now(&cluster), used);

@@ -17,7 +17,7 @@ use tepui_page::time::Moment;
 use tepui_page::view::{Fit, Why};
 use tepui_page::{Answer, Entry, Given, Need, Request, Response, Text, answer, sample};
 
-/// A request as tests write it.
+/// An HTTP request that a test sends to the web UI's handlers.
 #[derive(Clone, Copy)]
 struct TestRequest<'a> {
     method: Method,
@@ -89,7 +89,8 @@ impl<'a> TestRequest<'a> {
             Answer::Done(response) => response,
             Answer::Needs(need) => match self.send(cluster, given(&need).as_ref()) {
                 Answer::Done(response) => response,
-                // Streams and downloads need no second call.
+                // Return an empty response for requests such as streams and downloads. The server
+                // answers these itself, without calling the page a second time.
                 Answer::Needs(_) => Response::new(200, "text/plain", Vec::new()),
             },
         }

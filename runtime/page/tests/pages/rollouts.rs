@@ -1,4 +1,5 @@
-//! Rolling updates, volumes and autoscaling, with sample scheduler responses.
+//! Tests how the web UI shows rolling updates, volumes and autoscaling, using sample scheduler
+//! responses.
 
 use crate::schedulers::{encoded, exchange, hidden, send};
 use crate::{TestRequest, text};

@@ -1,4 +1,5 @@
-//! The capacity verdict of previews.
+//! Tests the capacity check in the preview of a change, which says whether the change fits into the
+//! cluster.
 
 use crate::schedulers::exchange;
 use crate::{TestRequest, text};

@@ -42,7 +42,7 @@ pub fn exchange(
 ) -> (Response, Vec<Call>) {
     let mut replies = Vec::new();
     let mut changes = Vec::new();
-    // A master calls a handler at most four times.
+    // Call the handler at most four times for one request, as a real master does.
     for _ in 0..4 {
         match asked.send(cluster, Some(&Given::Replies(replies.clone()))) {
             Answer::Done(response) => return (response, changes),

@@ -118,7 +118,8 @@ async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), R
         jobs.iter()
             .filter_map(missing)
             .for_each(|hint| hints.add(&hint));
-        // A job that already has secrets can still be updated.
+        // Find the first job that has no stored secrets yet. Only such a job may be refused below:
+        // a job that already has secrets can still be updated.
         let stored = |job: &Job| all.job(job.name.as_str());
         let is_new = |job: &Arc<Job>| stored(job).is_none_or(|one| one.job().secrets.is_empty());
         jobs.into_iter().find(is_new)

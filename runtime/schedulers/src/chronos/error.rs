@@ -6,7 +6,8 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tepui_jobs::Error;
 
-/// An answer with `{"status": "400 Bad Request", "message": ..}`.
+/// Builds an error response with a JSON body such as `{"status": "400 Bad Request", "message":
+/// ..}`.
 #[must_use]
 pub fn refuse(status: StatusCode, message: &str) -> Response {
     let body = json!({ "status": status.to_string(), "message": message });

@@ -44,7 +44,7 @@ use tepui_workload::DefaultUser;
 /// The paths below which Chronos 2.4 and Chronos 3.0 serve their APIs.
 pub const PREFIXES: [&str; 2] = ["/scheduler", "/v1/scheduler"];
 
-/// The settings of the API.
+/// The settings of the Chronos API.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The values of fields that a posted job leaves out.
@@ -68,7 +68,7 @@ impl Default for Settings {
     }
 }
 
-/// What all handlers need.
+/// The state that all HTTP handlers of the Chronos API need.
 #[derive(Clone)]
 struct Api {
     instance: Instance<Jobs>,

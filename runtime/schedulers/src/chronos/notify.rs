@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tepui_http::{Http, Proxies, Request, Timeouts, Url};
 use tepui_jobs::{Job, Jobs, Outcome, Output, Record, format_utc};
 
-/// How many notifications may wait for one receiver.
+/// The maximum number of notifications that may be queued for one receiver.
 const QUEUED_MAX: usize = 16_384;
 
 /// A notification is dropped after this many failed attempts, so that it cannot block later ones.
@@ -18,9 +18,9 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The message format that a notification receiver expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReceiverKind {
-    /// Chronos' JSON object with the message and the job's fields.
+    /// The receiver expects Chronos' format: a JSON object with the message and the job's fields.
     Http,
-    /// `{"text": ..}`, for a webhook of Slack or Mattermost.
+    /// A webhook of Slack or Mattermost, which receives each notification as `{"text": ..}`.
     Chat,
 }
 
@@ -40,10 +40,11 @@ impl fmt::Debug for Receiver {
 }
 
 impl Receiver {
-    /// `url` may contain `user:password@`.
+    /// Creates a receiver of notifications at `url`. If the URL contains `user:password@`, that
+    /// login is sent in the `Authorization` header.
     ///
     /// # Errors
-    /// If it is not an HTTP or HTTPS URL.
+    /// If `url` is not an HTTP or HTTPS URL.
     pub(crate) fn new(kind: ReceiverKind, url: &str) -> Result<Receiver, String> {
         let (url, login) = Url::with_login(url).map_err(|error| error.to_string())?;
         let json = HeaderValue::from_static("application/json");
@@ -76,7 +77,8 @@ impl Receiver {
     }
 }
 
-/// Starts one tokio task for the log, and one for each receiver.
+/// Starts the tokio tasks that report the scheduler's job events: one that logs them, and one for
+/// each receiver, which sends it notifications.
 pub fn start(instance: &Instance<Jobs>, receivers: &[Receiver]) {
     tokio::spawn(log(Outputs::new(instance)));
     for receiver in receivers {
@@ -177,7 +179,7 @@ impl Note<'_> {
         })
     }
 
-    /// All values are strings, as in Chronos.
+    /// The notification and its job as a JSON object. All values are strings, as in Chronos.
     fn fields(&self) -> Value {
         let job = self.job;
         json!({

@@ -2,7 +2,8 @@
 
 use crate::instance::Parameters;
 
-/// A parameter that is a number from 0 to `max`.
+/// Reads the URL parameter `key` as a number from 0 to `max`. Returns `default` if the parameter is
+/// missing or empty.
 pub(crate) fn parameter(
     asked: &Parameters,
     key: &str,

@@ -1,4 +1,4 @@
-//! Parses a method and path into a request.
+//! Parses the method and path of an HTTP request into a route of the Chronos API.
 
 use crate::chronos::PREFIXES;
 use crate::chronos::error::Refusal;

@@ -10,7 +10,7 @@ use tepui_node::access::Identity;
 
 const LATER: &str = "R5/2999-01-31T02:30:00Z/P1M";
 
-/// The API of a scheduler that has no offers.
+/// A test client for the API of a job scheduler that receives no offers.
 struct Client(Router);
 
 impl Client {

@@ -30,7 +30,8 @@ use tepui_node::net::socket::TcpTimeouts;
 /// one.
 const CONNECTIONS_MAX: u64 = 16_384;
 
-/// A connection is replaced only after it has been idle for this long.
+/// At the connection limit, an existing connection is closed in favour of a new one only if it has
+/// been idle for at least this long.
 const IDLE_MIN: Duration = Duration::from_secs(5);
 
 /// The polling interval while waiting for capacity to accept another connection.
@@ -124,7 +125,8 @@ fn need_of_cron(head: &Parts) -> Option<Need> {
     }
 }
 
-/// The permission for a request to `tepui service`, which forwards Chronos' paths to `tepui cron`.
+/// Returns the permission that a request to `tepui service` requires. Paths outside Marathon's API
+/// follow the rules of `tepui cron`, because `tepui service` forwards Chronos' paths there.
 fn need_of_service(head: &Parts) -> Option<Need> {
     match marathon::is_route(head.uri.path()) {
         true => marathon::need(head),
@@ -156,7 +158,8 @@ fn to_page(master: &str, page: &str, headers: &HeaderMap) -> Response {
 fn connections_max() -> usize {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
-    // If this fails, the previous limit still applies.
+    // Ignore a failure to raise the limit on open files: the previous limit then still applies, and
+    // is read below.
     let _ = setrlimit(Resource::Nofile, files);
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     (files / 3).min(CONNECTIONS_MAX) as usize

@@ -18,16 +18,17 @@ use tepui_workload::DefaultUser;
 /// The constants that differ between `tepui service` and `tepui cron`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// The subcommand.
+    /// The name of the `tepui` subcommand that runs this scheduler: `service` or `cron`.
     pub command: &'static str,
     /// The scheduler whose API is implemented: `marathon` or `chronos`. It is also the default
     /// framework name.
     pub api: &'static str,
-    /// The default port.
+    /// The port on which this kind of scheduler listens by default.
     pub port: u16,
     /// The path of this scheduler's page in the masters' web UI.
     pub page: &'static str,
-    /// The path that returns success while there is a leader.
+    /// The HTTP path of the scheduler's API that responds with a success status while the scheduler
+    /// has a leader.
     pub leader: &'static str,
 }
 
@@ -123,7 +124,8 @@ impl InstanceFlags {
     pub(super) fn ip(&self) -> IpAddr {
         let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let for_name = |name: String| match name.parse::<IpAddr>() {
-            // A task with its own network is unreachable through its loopback address.
+            // If this scheduler runs as a task with its own network, listen on all addresses,
+            // because its loopback address is unreachable from outside.
             _ if self.http_port.and_then(mapped_port).is_some() => Ipv4Addr::UNSPECIFIED.into(),
             Ok(ip) if ip.is_loopback() || ip.is_ipv6() => ip,
             _ if name == "localhost" => loopback,
@@ -192,7 +194,8 @@ impl InstanceFlags {
         })
     }
 
-    /// The framework's user.
+    /// The user name with which the framework subscribes: `--mesos_user`, or else the user that
+    /// runs this process.
     pub(super) fn user(&self) -> Result<String, Failure> {
         let user = self.mesos_user.clone().or_else(process::user_name);
         user.ok_or_else(|| {

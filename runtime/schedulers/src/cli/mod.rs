@@ -1,4 +1,5 @@
-//! `tepui service` and `tepui cron`: instances of the schedulers of services and of jobs.
+//! `tepui service` and `tepui cron`, which run one instance of the service scheduler and of the job
+//! scheduler, respectively.
 
 mod api;
 pub mod cron;
@@ -33,7 +34,7 @@ pub const SERVICE: Kind = Kind {
     leader: "/v2/leader",
 };
 
-/// The scheduler of jobs.
+/// The description of the job scheduler, `tepui cron`: its command, API, default port and paths.
 pub const CRON: Kind = Kind {
     command: "cron",
     api: "chronos",

@@ -1,4 +1,4 @@
-//! An instance without a cluster, for tests of an API.
+//! Runs a scheduler instance without masters or agents, so that tests can call the scheduler's API.
 
 use crate::instance::{Command, Hosted, Instance, Leader};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};

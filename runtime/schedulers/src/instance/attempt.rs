@@ -13,7 +13,7 @@ pub(crate) enum Trace {
     Nothing,
     /// A call failed, and changed nothing.
     Refused,
-    /// A call may have changed something.
+    /// A call to the scheduler may have changed its state, so the request is not safe to retry.
     Changed,
 }
 
@@ -21,12 +21,14 @@ tokio::task_local! {
     static TRACE: Cell<Trace>;
 }
 
-/// Records a call. Outside of [`traced`] this does nothing.
+/// Records what a call from the current handler did, so that [`traced`] can return it. Has no
+/// effect outside of `traced`.
 pub(crate) fn record(trace: Trace) {
     let _ = TRACE.try_with(|known| known.set(known.get().max(trace)));
 }
 
-/// Runs a handler. Returns its result, and what its calls did.
+/// Runs a request handler. Returns its result, and a trace of what its calls to the scheduler
+/// instance did.
 pub(crate) async fn traced<T>(handler: impl Future<Output = T>) -> (T, Trace) {
     let run = async { (handler.await, TRACE.with(Cell::get)) };
     TRACE.scope(Cell::new(Trace::Nothing), run).await

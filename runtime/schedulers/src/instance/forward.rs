@@ -24,14 +24,15 @@ use tepui_http::server::body::Bodies;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// The largest body of a request.
+/// The maximum size of a request's body, in bytes.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
 
 /// The total memory budget for large request bodies. Small bodies have a separate budget of the
 /// same size.
 const BODIES_BYTES_MAX: usize = 256 << 20;
 
-/// Bodies up to this size have a budget of their own, which a few large ones cannot exhaust.
+/// Request bodies up to this size use a separate memory budget, so that a few large bodies cannot
+/// block them.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -193,7 +194,7 @@ impl Forwarder {
         let mut statuses = self.statuses.clone();
         async move {
             let changed = statuses.wait_for(|status| status.leader != leader);
-            // If this instance has stopped, its status will never change.
+            // If this scheduler process has stopped, its status will never change, so wait forever.
             if changed.await.is_err() {
                 std::future::pending::<()>().await;
             }

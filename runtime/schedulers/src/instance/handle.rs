@@ -56,20 +56,20 @@ pub enum Unavailable {
     },
 }
 
-/// Which instance leads.
+/// Which replica of the scheduler is the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Leader {
     /// There is an election, or no master can be reached.
     #[default]
     Unknown,
-    /// This instance leads and has restored its state.
+    /// This scheduler replica is the leader, and has restored its state.
     This {
         /// Higher than the term of every earlier leader.
         term: u64,
     },
-    /// Another instance leads.
+    /// Another replica of the scheduler is the leader.
     Other {
-        /// `host:port` of its API.
+        /// The `host:port` of the leading instance's API.
         address: String,
     },
 }
@@ -91,7 +91,8 @@ pub struct Status {
 }
 
 impl Status {
-    /// Whether the leading master or another instance is older than the release 0.2.0.
+    /// Whether the leading master or another instance of this scheduler runs a release older than
+    /// 0.2.0.
     #[must_use]
     pub fn has_nodes_before_0_2(&self) -> bool {
         const WIRE_VERSION_OF_0_2: u16 = 6;
@@ -99,7 +100,8 @@ impl Status {
     }
 }
 
-/// A handle for sending requests to one instance and reading its state. Clones are cheap.
+/// A handle for sending requests to one replica of a scheduler and reading its state. Clones are
+/// cheap.
 pub struct Instance<L: Replicated>(Arc<Shared<L>>);
 
 struct Shared<L: Replicated> {
@@ -185,7 +187,8 @@ impl<L: Hosted> Instance<L> {
             // Skip the work if the caller has already given up.
             let state = if answer.is_closed() { None } else { state };
             let result = state.map(|(logic, now)| read(logic, now));
-            // The caller may have stopped waiting.
+            // Ignore a failure to send the result, because the caller may have stopped waiting for
+            // it.
             Box::new(move || drop(answer.send(result.ok_or(Unavailable::NotLeading))))
         });
         self.send(Command::Read(reading), answered).await
@@ -230,7 +233,8 @@ impl<L: Hosted> Instance<L> {
         let _place = queued.map_err(|_| Unavailable::Busy)??;
         match tokio::time::timeout(TIMEOUT, answered).await {
             Ok(Ok(result)) => result,
-            // When the term ends, the loop drops all requests that are waiting for the masters.
+            // The request timed out or was dropped, so its result is unknown. The loop drops all
+            // requests that are waiting for the masters when the leadership term ends.
             Ok(Err(_)) | Err(_) => Err(Unavailable::Unconfirmed),
         }
     }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 /// What a subscriber receives.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Update<O> {
-    /// This instance became the leader. This update precedes all outputs of the term.
+    /// This scheduler replica became the leader. This update precedes all outputs of the term.
     Elected,
     /// An output of the scheduler. It is delivered only after the masters have stored the writes
     /// that produced it.
@@ -53,7 +53,7 @@ impl<O> Subscriber<O> {
     }
 }
 
-/// All subscribers of an instance.
+/// All subscribers to the outputs of a scheduler instance.
 pub(crate) struct Subscribers<O>(Arc<Mutex<Vec<Subscriber<O>>>>);
 
 impl<O> Default for Subscribers<O> {

@@ -1,4 +1,5 @@
-//! The side of an instance handle that the scheduler's loop owns.
+//! The channel endpoints that the scheduler's loop owns. Through them, the loop receives commands
+//! from instance handles and publishes its status and outputs.
 
 use crate::instance::outputs::{Subscribers, Update};
 use crate::instance::{Leader, Status, Unavailable};
@@ -6,8 +7,8 @@ use tepui_core::scheduler::replicated::Replicated;
 use tepui_core::time::Now;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Sends a result to its caller. If it is dropped instead, the caller receives
-/// [`Unavailable::Unconfirmed`].
+/// A function that delivers a result to the caller that waits for it. If the function is dropped
+/// without being called, the caller receives [`Unavailable::Unconfirmed`].
 pub type Release = Box<dyn FnOnce() + Send>;
 
 /// Reads the state, which is `None` on a follower. It returns a function that delivers the result,
@@ -23,7 +24,7 @@ pub type Preparation<L> = Box<
 pub enum Command<L: Replicated> {
     /// A request for the scheduler.
     Ask {
-        /// The request.
+        /// The request to pass to the scheduler's logic.
         request: L::Request,
         /// Receives the answer when its writes are stored.
         answer: oneshot::Sender<Result<L::Answer, Unavailable>>,
@@ -35,11 +36,12 @@ pub enum Command<L: Replicated> {
         /// Receives the answer when all that it depends on is stored.
         answer: oneshot::Sender<Result<L::Answer, Unavailable>>,
     },
-    /// A read.
+    /// A read-only query of the scheduler's state.
     Read(Reading<L>),
     /// Gives up the leadership.
     Abdicate {
-        /// Receives an error if the instance does not lead.
+        /// Receives the result, which is an error if this replica of the scheduler is not the
+        /// leader.
         answer: oneshot::Sender<Result<(), Unavailable>>,
     },
 }

@@ -1,4 +1,4 @@
-//! Sends a received request to another server.
+//! Forwards an HTTP request that this server has received to another server.
 
 use crate::instance::Refuse;
 use crate::instance::forward::{BODY_TIMEOUT, bodies};

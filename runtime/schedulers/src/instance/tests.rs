@@ -54,7 +54,8 @@ fn refuse(status: StatusCode, why: &str) -> Response {
     (status, why.to_owned()).into_response()
 }
 
-/// An instance that serves `router` on a port, and whose status the test sets.
+/// A scheduler instance for tests, which serves `router` on a local port. The test sets the
+/// instance's status directly.
 struct Served {
     address: String,
     router: Router,
@@ -112,7 +113,8 @@ fn echo() -> Router {
 async fn a_change_waits_for_a_leader_that_can_handle_it() {
     let first = Served::start(echo()).await;
     let second = Served::start(echo()).await;
-    // Each assumes that the other one leads.
+    // Each of the two scheduler instances assumes that the other is the leader, so neither can
+    // handle the request yet.
     first.follow(&second.address);
     second.follow(&first.address);
     let mut answer = Box::pin(send(first.router.clone(), "POST", "text"));

@@ -12,7 +12,8 @@ fn subscribe(instance: &Instance<Services>) -> Subscription<Output> {
     instance.subscribe(WAITING_MAX, None, is_deletion)
 }
 
-/// Starts the tokio task. Call this before the instance can be elected.
+/// Starts a tokio task that records each deletion of a volume in the audit log. Call this before
+/// this scheduler instance can be elected leader.
 pub fn audit_deletions(instance: &Instance<Services>, audit: Audit) {
     let instance = instance.clone();
     let mut updates = subscribe(&instance);

@@ -44,19 +44,19 @@ impl Error {
         Error::not_found(format!("{kind} '{id}' does not exist in version {version}"))
     }
 
-    /// The body is not JSON.
+    /// Creates the 400 error for a request whose body is not valid JSON.
     pub fn malformed(error: String) -> Error {
         let problem = Problem::new("/", error);
         Error::with_details(StatusCode::BAD_REQUEST, "Invalid JSON", vec![problem])
     }
 
-    /// The body is valid JSON, but fails validation.
+    /// The error (HTTP 422) for a request body that is valid JSON, but fails validation.
     pub fn invalid(problems: Vec<Problem>) -> Error {
         let status = StatusCode::UNPROCESSABLE_ENTITY;
         Error::with_details(status, "Object is not valid", problems)
     }
 
-    /// One value in the body fails validation.
+    /// Creates the error for a request body in which the value at `path` fails validation.
     pub fn invalid_at(path: &str, error: impl Into<String>) -> Error {
         Error::invalid(vec![Problem::new(path, error)])
     }

@@ -14,16 +14,17 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of agents queried concurrently.
 const AGENTS_MAX: usize = 128;
 const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time limit of one round. Agents not polled by then are skipped, so that the other samples
-/// stay fresh.
+/// The time limit for one round of polling the agents for their resource usage. Agents that were
+/// not polled by then are skipped, so that the other samples stay fresh.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum response size, enough for a few thousand executors. An agent with a longer response
 /// counts as not measured.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// The maximum age of a sample from which current usage is computed.
+/// The maximum age, in seconds, of a sample from which a task's current usage is computed.
 const SPAN_SECONDS_MAX: f64 = 30.0;
 
-/// One entry of an agent's `/monitor/statistics`. For a pod, it covers all containers.
+/// One entry of an agent's `/monitor/statistics`. The entry of a pod covers all containers of that
+/// pod.
 #[derive(Deserialize)]
 struct Executor {
     framework_id: String,
@@ -40,8 +41,8 @@ struct Sample {
 
 type Samples = BTreeMap<TaskId, Sample>;
 
-/// Starts a tokio task that measures CPU usage whenever `instance` is the leader. It runs until the
-/// instance stops.
+/// Starts a tokio task that measures CPU usage whenever this scheduler replica (`instance`) is the
+/// leader. The tokio task runs until the replica stops.
 pub fn start(instance: &Instance<Services>) {
     let instance = instance.clone();
     tokio::spawn(async move {

@@ -44,7 +44,8 @@ pub struct Settings {
     pub master: String,
     /// The framework's name.
     pub framework_name: String,
-    /// How long the masters keep the tasks while no instance leads.
+    /// How long the masters keep the framework's tasks running while no scheduler instance is the
+    /// leader.
     pub failover_timeout: Duration,
     /// The default user for the tasks of apps that do not specify one.
     pub user: Option<String>,

@@ -12,7 +12,7 @@ use tepui_services::{PathId, Request, Services, VolumeState, VolumeView};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// The pause between two rounds of polling.
+/// The pause between two rounds of polling the agents for the state of their volumes.
 const INTERVAL: Duration = Duration::from_secs(3);
 /// The maximum number of agents queried concurrently.
 const AGENTS_MAX: usize = 128;
@@ -46,24 +46,26 @@ impl Status {
     }
 }
 
-/// A volume of an instance that needs an operator.
+/// A warning that the volume of an app's instance needs an operator's attention, because its data
+/// is missing or it is nearly full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alert {
     /// Whether the volume's data is missing. If false, the alert means that the volume is nearly
     /// full.
     pub is_missing: bool,
-    /// Says what is wrong and what to do.
+    /// A message that says what is wrong with the volume and what to do about it.
     pub text: String,
 }
 
-/// The result of one round of polling.
+/// The status of persistent volumes and the resulting alerts, from one round of polling the agents.
 #[derive(Debug, Default)]
 pub struct Measurements {
-    /// By persistence id.
+    /// The status that agents reported for each volume, by persistence id.
     statuses: BTreeMap<String, Status>,
     /// The most urgent alert of each app.
     alerts: BTreeMap<PathId, Alert>,
-    /// The key of each instance's set of volumes in which some data is missing.
+    /// The keys of the volume sets in which some data is missing. Each set holds the volumes of one
+    /// app instance.
     missing: BTreeSet<Arc<str>>,
 }
 
@@ -181,7 +183,7 @@ impl Monitor {
     }
 }
 
-/// An agent's volumes, by their persistence ids.
+/// The status of each volume on one agent, by the volume's persistence id.
 type Answer = BTreeMap<String, Status>;
 
 async fn measure(instance: &Instance<Services>, before: &Measurements) -> Measurements {

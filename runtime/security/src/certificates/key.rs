@@ -9,7 +9,7 @@ use rustls::sign::Signer;
 use std::fmt;
 use std::sync::Arc;
 
-/// The signatures that all browsers accept in certificates.
+/// The signature algorithms that all browsers accept in certificates.
 static ALGORITHMS: [(SignatureScheme, &SignatureAlgorithm); 3] = [
     (
         SignatureScheme::ECDSA_NISTP256_SHA256,
@@ -86,13 +86,13 @@ impl Key {
         })))
     }
 
-    /// The private key.
+    /// Returns the private key in DER encoding.
     #[must_use]
     pub fn to_der(&self) -> Vec<u8> {
         self.0.der.secret_der().to_vec()
     }
 
-    /// The private key as the text of a file.
+    /// The private key in PEM format.
     #[must_use]
     pub fn to_pem(&self) -> String {
         let label = match self.0.der {
@@ -110,7 +110,7 @@ impl Key {
     }
 }
 
-/// Omits the key.
+/// Prints only the type's name, so that the private key does not appear in debug output.
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Key").finish_non_exhaustive()

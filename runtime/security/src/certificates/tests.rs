@@ -1,4 +1,4 @@
-//! Certificates as the verifier of `tepui_http` and as OpenSSL see them.
+//! Tests the issued certificates with the verifier of `tepui_http` and with OpenSSL.
 
 mod handshakes;
 
@@ -121,7 +121,8 @@ fn an_agent_cannot_issue_a_certificate_of_a_master() {
     }
 }
 
-/// The chain of a master after each of `authorities` has replaced the one before it.
+/// Builds the certificate chain that a master presents after the cluster has rotated through the
+/// CAs in `authorities`, oldest first. Each CA is cross-signed by the previous one.
 fn after_rotations(authorities: &[Authority], now: u64) -> Vec<Vec<u8>> {
     let stored = authorities.iter().enumerate().map(|(index, new)| {
         let previous = index.checked_sub(1).map(|index| &authorities[index]);

@@ -17,7 +17,7 @@ const FOUNDING: &str = "founding.json";
 /// The initial state of a new cluster.
 #[derive(Serialize, Deserialize)]
 pub struct Founding {
-    /// What the first leader stores.
+    /// The changes that the cluster's first leader stores in the log.
     pub changes: Vec<Change>,
     token: String,
 }
@@ -30,7 +30,7 @@ impl Directory {
 
     /// Deletes the file with the initial state, which contains a copy of the operator's token.
     pub fn forget_founding(&self) {
-        // If this fails, the next start tries again.
+        // Ignore a failure: the deletion is tried again at the next start.
         let _ = std::fs::remove_file(self.path().join(FOUNDING));
     }
 }
@@ -68,7 +68,8 @@ pub fn new_authority(own: Option<&OwnAuthority>) -> Result<Authority, Certificat
     }
 }
 
-/// A token of the principal [`OPERATOR`], and the changes that add both.
+/// Creates a token for the principal [`OPERATOR`]. Also returns the two changes that add this
+/// principal and its token to the cluster.
 #[must_use]
 pub fn operator(pin: Pin) -> (Issued, [Change; 2]) {
     let name = String::from(OPERATOR);

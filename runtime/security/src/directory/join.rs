@@ -32,7 +32,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct Refused {
-    /// The cause and the fix.
+    /// A message for the user: why the request failed, and how to fix that.
     pub why: String,
     /// Whether the same request would fail again.
     pub is_final: bool,
@@ -64,7 +64,7 @@ fn temporary(why: impl std::fmt::Display) -> Refused {
     Refused { why, is_final }
 }
 
-/// The public key in the format of requests.
+/// Returns the public part of `key` in hexadecimal, as requests to the masters carry it.
 #[must_use]
 pub fn public_key(key: &Key) -> String {
     hex(&key.public())
@@ -239,7 +239,8 @@ pub async fn join(
     for key in keys.filter_map(|text| ClusterKey::read(text)) {
         directory.add_cluster_key(&key)?;
     }
-    // Another process of this host may have been faster, with the same result.
+    // Store the identity unless another process on this host has already joined and stored one.
+    // That process got the same result, so this is not an error.
     directory.replace(None, &joined.identity)?;
     Ok(joined.identity)
 }

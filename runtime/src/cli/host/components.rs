@@ -1,4 +1,4 @@
-//! A host that is set up, and the command line of each of its components.
+//! Represents a host that has been set up, and builds the command line of each of its components.
 
 use super::config::{self, NodeConfig, Role, Settings};
 use super::setup::SECURITY;
@@ -35,7 +35,8 @@ impl Host {
             ))
         })?;
         let security = Directory::new(directory.join(SECURITY));
-        // Without an identity, the components would run without authentication.
+        // Fail if the host has no identity, because its components would otherwise run without
+        // authentication.
         let identity = security.identity().map_err(Failure::run)?.ok_or_else(|| {
             Failure::run(format!(
                 "{shown}/{SECURITY} has no identity: restore that directory, or join again with \
@@ -74,7 +75,8 @@ impl Host {
         format!("{stop}, move {directory} away, and run 'tepui join ADDRESS TOKEN'")
     }
 
-    /// The file in which the agent keeps the leader's list of masters.
+    /// The path of the file in which this host's agent stores the list of masters that it received
+    /// from the leader.
     pub(super) fn masters_file(&self) -> PathBuf {
         self.directory.join(MASTERS)
     }
@@ -93,7 +95,8 @@ impl Host {
         self.id.is_some_and(|id| id == 1 || is_listed(id))
     }
 
-    /// All masters by their numbers, with this host's own master at its current address.
+    /// The address of each known master, by the master's number. This host's own master is listed
+    /// with its currently advertised address.
     fn members(&self) -> BTreeMap<u32, String> {
         let mut members = self
             .last_seen()

@@ -11,7 +11,7 @@ use std::path::Path;
 use tepui_node::cli::Failure;
 use toml::{Spanned, Value};
 
-/// The file's name in the work directory.
+/// The name of the host's configuration file in the work directory.
 pub(super) const FILE: &str = "node.toml";
 
 const HEAD: &str = "\

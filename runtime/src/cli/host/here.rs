@@ -67,7 +67,8 @@ fn run(name: &str, settings: &Settings, file: &Path) -> Result<ExitCode, Failure
         _ => unreachable!("{name} is started as a program"),
     };
     result.map_err(|mut failure| {
-        // Restarting cannot fix an invalid value, so the unit must stop.
+        // Report an invalid flag value as a usage error, so that systemd does not restart the unit:
+        // a restart cannot fix the value.
         if failure.message.starts_with("--") {
             failure = Failure::usage(failure.message);
         }

@@ -140,8 +140,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         ],
     };
     drop(lock);
-    // Replace this process with `tepui start`. Its command line contains the token, and all users
-    // of a host can read command lines.
+    // Replace this process with `tepui start`, because the current command line contains the join
+    // token, and all users of a host can read command lines.
     let start = Component {
         arguments,
         ..Component::default()

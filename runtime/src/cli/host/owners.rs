@@ -62,7 +62,7 @@ fn set(directory: &Path, role: Role, roles: &[Role]) -> io::Result<()> {
         chown(path, Some(0), Some(group))?;
         set_mode(path, mode)?;
     }
-    // The file is missing until the agent has registered.
+    // Ignore a failure, because the list of masters does not exist until the agent has registered.
     let _ = set_mode(&directory.join(MASTERS), 0o644);
     if role == Role::Agent {
         // `tepui join` watches this file's modification time to see whether the new agent process

@@ -80,7 +80,8 @@ pub(super) fn print_ready(host: &Host) {
     print(format_args!("ready https://{}", first.unwrap_or_default()));
 }
 
-/// Starts the components, and restarts them when they exit. Returns only on an error.
+/// Starts the processes of this host's components, such as its master and its agent, and restarts
+/// them when they exit. Returns only on an error.
 async fn watch(
     host: &Host,
     supervisor: &mut Supervisor,
@@ -90,8 +91,9 @@ async fn watch(
     roles.try_for_each(|role| supervisor.start(host.component(*role)))?;
     loop {
         while let Some(ended) = supervisor.ended() {
-            // The cause is probably an invalid flag or a busy port, and the operator is still
-            // watching: fail now.
+            // If a component exits soon after its start and before the host is ready, fail instead
+            // of restarting it. The cause is probably an invalid flag or a busy port, and the
+            // operator is still watching the command.
             if ended.is_young() && !is_ready.get() {
                 return Err(ended.failure());
             }

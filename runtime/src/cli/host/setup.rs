@@ -21,7 +21,7 @@ pub(super) const SECURITY: &str = "security";
 /// The files that a work directory may contain before its configuration is written.
 const EARLY_FILES: [&str; 4] = [SECURITY, "lock", "node.new", "lost+found"];
 
-/// How many ports are tried for a scheduler whose usual one is taken.
+/// How many ports are tried for a scheduler if its usual port is already in use.
 const PORTS_TRIED_MAX: usize = 100;
 
 /// Flags that describe a new host. They have no `Debug`, because `--set` can have a password.
@@ -213,7 +213,8 @@ impl SetupFlags {
 fn check_early(role: Role, key: &str, value: &str) -> Result<(), String> {
     let error = match (role, key) {
         (Role::Agent, "attributes") => Attributes::parse(value).err(),
-        // A file or JSON is left for the agent to check.
+        // Check only the plain text form of resources. A value that is JSON or refers to a file is
+        // checked later by the agent.
         (Role::Agent, "resources")
             if !value.trim_start().starts_with('[') && !value.contains("file://") =>
         {

@@ -17,7 +17,7 @@ const NEW_CLUSTER: &[(Role, &str, &str)] = &[
     (Role::Service, "reclaim_volumes", "false"),
 ];
 
-/// Further flags that a joining host copies.
+/// Flags that a joining host copies from the cluster, in addition to those listed above.
 const ALSO_SHARED: &[(Role, &str)] = &[
     (Role::Master, "max_agent_ping_timeouts"),
     (Role::Master, "agent_reregister_timeout"),
@@ -29,7 +29,7 @@ const ALSO_SHARED: &[(Role, &str)] = &[
 /// The master's flag through which it publishes the result of [`describe`].
 pub(super) const FLAG: &str = "cluster_settings";
 
-/// Values of flags, by component and name.
+/// The values of the flags that all hosts of a cluster share, by component and flag name.
 pub(super) type Shared = BTreeMap<(Role, String), String>;
 
 fn keys() -> impl Iterator<Item = (Role, &'static str)> {

@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, SystemTime};
 use tepui_node::cli::{Failure, process, report};
 
-/// The work directory of the units.
+/// The work directory that Tepui's systemd units use.
 const DIRECTORY: &str = "/var/lib/tepui/node";
 
 const TARGET: &str = "tepui.target";
@@ -17,7 +17,7 @@ const TARGET: &str = "tepui.target";
 pub(super) const START: &str = "systemctl enable --now tepui.target";
 pub(super) const RESTART: &str = "systemctl restart tepui.target";
 
-/// The users of the units that are not root.
+/// The users other than root as which the systemd units run.
 pub(super) const USERS: [&str; 2] = ["tepui", "tepui-proxy"];
 
 /// How long a command waits for the host to be ready. The wait is limited, because the caller is
@@ -70,7 +70,8 @@ pub(super) fn check_stopped(directory: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Fails with the journal of the first component that is not running.
+/// Checks that the systemd units of all components are active. The error contains the systemd
+/// journal of the first one that is not.
 fn check_running(host: &Host, since: SystemTime) -> Result<(), Failure> {
     let Some(role) = host
         .config
@@ -83,7 +84,7 @@ fn check_running(host: &Host, since: SystemTime) -> Result<(), Failure> {
     let unit = unit(*role);
     let since = since.duration_since(SystemTime::UNIX_EPOCH);
     let since = format!("--since=@{}", since.unwrap_or_default().as_secs());
-    // Without this, the last lines may be missing.
+    // Flush the journal first, or the unit's last log lines may be missing below.
     let _ = call(Command::new("journalctl").arg("--sync"));
     let flags = ["--unit", &unit, &since, "--lines=12", "--output=cat"];
     let lines = call(Command::new("journalctl").args(flags)).unwrap_or_else(|why| why.message);
@@ -105,7 +106,8 @@ pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Fa
     }
     call(Command::new("systemctl").args(["enable", TARGET]))?;
     let started = call(Command::new("systemctl").args(["start", TARGET]));
-    // The target becomes active even if a component fails.
+    // Check that each component runs, because the systemd target becomes active even if a component
+    // fails.
     check_running(host, began)?;
     started?;
     let log = |role| format!("'journalctl -u {}' has its log", unit(role));

@@ -207,7 +207,8 @@ fn agent_flags(directory: &Path, name: &str, resources: &str) -> Vec<String> {
     let mut arguments = vec![
         format!("--resources={resources}"),
         String::from("--kill_on_exit"),
-        // The user who starts a local cluster may run anything on this host anyway.
+        // Allow tasks to run as root and to mount any host path. The user who starts a local
+        // cluster may run anything on this host anyway.
         String::from("--task_users=root"),
         String::from("--host_path_volumes=/"),
         // If an agent exits and is not restarted, its tasks must stop soon too.

@@ -1,4 +1,5 @@
-//! The directory of a local cluster. It shows how many masters the cluster has.
+//! Prepares the directory of a local cluster. The number of masters in an existing cluster is read
+//! from its subdirectories.
 
 use super::{Failure, report};
 use std::fs;
@@ -6,10 +7,11 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// The prefix of the masters' names. Each node has a directory with its name.
+/// The prefix of each master's name. A master's directory has the same name as the master.
 const MASTER: &str = "master-";
 
-/// The prefixes of all other files of a cluster.
+/// The name prefixes of all entries in a local cluster's directory, other than the masters'
+/// directories.
 const OTHER_NAMES: [&str; 5] = ["agent-", "lock", "logs", "lost+found", "state"];
 
 /// Creates a directory for each master, and lets tasks reach their files.

@@ -10,7 +10,8 @@ use tepui_schedulers::cli::CRON;
 const APP: &str = "/examples/hello";
 const JOB: &str = "example-report";
 
-/// The status for an app that exists already, as after a restart with `--work_dir`.
+/// The HTTP status that the scheduler returns if the example app already exists, for example after
+/// a restart with `--work_dir`.
 const CONFLICT: u16 = 409;
 
 fn app() -> Value {

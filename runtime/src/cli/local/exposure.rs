@@ -25,7 +25,8 @@ pub(super) fn announce(ip: IpAddr, port: u16) {
     }
 }
 
-/// In the kernel's table of routes, each address of this host is followed by `/32 host LOCAL`.
+/// Extracts this host's IPv4 addresses, except loopback ones, from the kernel's routing table
+/// `routes`. In that table, each local address is followed by the line `/32 host LOCAL`.
 fn own_addresses(routes: &str) -> BTreeSet<Ipv4Addr> {
     let pairs = routes.lines().zip(routes.lines().skip(1));
     let own = pairs

@@ -246,10 +246,10 @@ fn require_same_address(masters: &Masters, wanted: &Member) -> Result<(), Failur
     }
 }
 
-/// If there is no answer within this time, the command prints that it waits.
+/// If no master answers within this time, the command tells the user that it is still waiting.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
-/// The pause between two requests.
+/// How long the command pauses between two requests to the masters.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The masters to query. `addresses` grows when a response lists further masters.

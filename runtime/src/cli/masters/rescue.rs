@@ -23,7 +23,8 @@ use tepui_node::node::fresh_rng;
 use tepui_render::say;
 use tokio::sync::Notify;
 
-#[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value.
+// Takes the error by value, so that this function can be passed to `map_err`.
+#[allow(clippy::needless_pass_by_value)]
 fn disk(error: DiskError) -> Failure {
     Failure::run(error.to_string())
 }

@@ -1,4 +1,5 @@
-//! Generates `commands.md`.
+//! Generates `commands.md`, the reference page of all `tepui` commands, from their command-line
+//! definitions.
 
 use super::{check_page, description, paragraph};
 use crate::cli::{Arguments, help, tools};
@@ -22,7 +23,8 @@ text. A flag can be spelled with dashes or with underscores. See [the command li
 for addresses, output formats and exit codes.
 ";
 
-/// The whole command line, with the real parsers of `sim` and `plan`.
+/// Builds the definition of the whole `tepui` command line, in which the subcommands `sim` and
+/// `plan` are replaced by their real parsers.
 fn program() -> Command {
     let parsers = tools::parsers();
     let program = Arguments::command().mut_subcommands(|listed| {
@@ -55,7 +57,7 @@ fn flags(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(is_shown)
 }
 
-/// A flag as a list item.
+/// Formats a flag's names and description as a Markdown list item.
 fn entry(flag: &Arg) -> String {
     let mut names = vec![format!("`{flag}`")];
     names.extend(flag.get_short().map(|short| format!("`-{short}`")));
@@ -153,7 +155,7 @@ fn the_reference_of_commands_is_up_to_date() {
                 program.find_subcommand(name).unwrap(),
                 &mut commands,
             );
-            links.push(format!("[{name}](#tepui-{name})"));
+            links.push(format!("[`{name}`](#tepui-{name})"));
         }
         let _ = writeln!(text, "- {title}: {}", links.join(", "));
         for flag in commands.iter().flat_map(|(_, command)| flags(command)) {

@@ -7,7 +7,8 @@ use clap::Arg;
 use std::fs;
 use std::path::Path;
 
-/// Compares a page with the manual. With `TEPUI_REWRITE` set, writes the page first.
+/// Asserts that the stored reference page `name` equals the generated `text`. With `TEPUI_REWRITE`
+/// set, first overwrites the page with `text`.
 fn check_page(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("docs/reference")
@@ -35,7 +36,8 @@ fn paragraph(help: &str) -> String {
         }
         text.push(character);
     }
-    // clap removes the period of a single sentence.
+    // Add a final period if it is missing, because clap removes it from help that consists of a
+    // single sentence.
     if !text.is_empty() && !text.ends_with('.') {
         text.push('.');
     }

@@ -6,7 +6,7 @@ use clap::Arg;
 use std::fmt::Write;
 use toml::Value;
 
-/// Lines of `KEY VALUE`, for the flags that have no default to show.
+/// Example values for the flags that have no default to show, as lines of `KEY VALUE`.
 const EXAMPLES: &str = include_str!("node_toml.txt");
 
 /// The examples of these flags are valid only on a host that has their devices.
@@ -59,7 +59,8 @@ fn example(flag: &Arg, key: &str) -> Option<String> {
     default_value(flag).or(first_choice.map(|choice| choice.get_name().to_owned()))
 }
 
-/// Numbers and booleans are written without quotes.
+/// Converts a flag's value to a TOML value. Integers and booleans get their own types, so that they
+/// are written without quotes.
 fn as_toml(value: &str) -> Value {
     if let Ok(number) = value.parse::<i64>() {
         Value::from(number)
@@ -90,8 +91,8 @@ fn the_reference_of_node_toml_is_up_to_date() {
                 continue;
             };
             if !NEED_DEVICES.contains(&key) {
- problems.extend(config::check(&command, key, &value).err());
-}
+                problems.extend(config::check(&command, key, &value).err());
+            }
             let _ = writeln!(text, "\n### {table}.{key}\n\n{}", description(flag));
             let _ = writeln!(
                 text,

@@ -28,7 +28,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns whether no test failed.
+/// Runs the tests that `request` selects. Returns `true` if none of them failed.
 fn test(request: &Request) -> Result<bool, String> {
     let began = Instant::now();
     let workspace = Workspace::find()?;

@@ -1,4 +1,4 @@
-//! The command line.
+//! The command-line arguments of this tool.
 
 use std::num::NonZero;
 use std::path::Path;
@@ -23,7 +23,8 @@ With TEPUI_REQUIRE_ALL=1 a skipped test fails, unless .ci/allowed-skips lists it
 The exit status is 1 if a test failed, and 2 if the tests could not be built or started.
 ";
 
-/// What the tests of a program need.
+/// What the tests in one test binary require from the host: nothing, the ability to start
+/// processes, or root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
     Nothing,

@@ -22,8 +22,8 @@ const ALONE: [&str; 2] = ["no_client_can_depose_the_leader", "a_fork_bomb_is_end
 /// A test that runs for longer is killed. The slowest needs a few minutes on a busy host.
 const TIME_MAX: Duration = Duration::from_secs(20 * 60);
 
-/// The default number of concurrent tests that start processes. Each can run a cluster of ten
-/// processes.
+/// By default, at most this many of the tests that start processes run concurrently. Each of these
+/// tests can run a cluster of ten processes.
 const JOBS_MAX: usize = 8;
 
 pub struct Test {
@@ -230,7 +230,8 @@ fn drive(mut lanes: [Lane; 2], directory: &Path) -> io::Result<Vec<Outcome>> {
         for lane in &mut lanes {
             lane.collect(&mut outcomes)?;
             while let Some(test) = lane.next() {
-                // The process id keeps two runs in one checkout apart.
+                // The log's name includes the process id, so that concurrent test runs in the same
+                // checkout do not overwrite each other's logs.
                 number += 1;
                 let log = directory.join(format!("{}-{number}.log", std::process::id()));
                 lane.started.push(Started::new(test, log)?);

@@ -121,7 +121,8 @@ impl Workspace {
             let program = self.program(message);
             programs.push(program.ok_or(format!("cannot read cargo's message {message}"))?);
         }
-        // Unit tests are short, so they are left to fill the gaps at the end.
+        // Run unit tests last: they are short, so they keep the workers busy while the last long
+        // tests finish.
         programs.sort_by_key(|program| (program.is_unit, program.path.clone()));
         Ok(programs)
     }
@@ -187,7 +188,8 @@ impl Program {
         Ok(ignored.len())
     }
 
-    /// A path in the directory of the build, such as `target/debug`.
+    /// Returns the path of the file `name` in this program's build directory, such as
+    /// `target/debug`.
     pub fn beside(&self, name: &str) -> PathBuf {
         directory_of(&self.path).with_file_name(name)
     }

@@ -1,4 +1,5 @@
-//! The runner and `skip` together, on a small workspace that cargo really builds.
+//! Tests the test runner together with the function `skip`, on a small sample workspace that is
+//! built with the real cargo.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -102,7 +102,8 @@ impl Api {
         Ok(connection)
     }
 
-    /// As [`Api::begin`], and reads the response.
+    /// Sends a request like [`Api::begin`], and also reads the response. Returns a default response
+    /// if either step fails.
     pub fn send(&self, method: &str, path: &str, headers: &[&str], body: &str) -> Response {
         let begun = self.begin(method, path, headers, body);
         begun.and_then(|mut it| it.response()).unwrap_or_default()
@@ -130,7 +131,8 @@ impl Api {
 
     /// Waits until the JSON at `path` satisfies `holds`, and returns it.
     pub fn until(&self, path: &str, what: &str, mut holds: impl FnMut(&Value) -> bool) -> Value {
-        /// Prints the last response if the wait times out.
+        /// Holds the last response, and prints it when dropped during a panic, such as when the
+        /// wait times out.
         struct Last(Response);
         impl Drop for Last {
             fn drop(&mut self) {

@@ -32,12 +32,12 @@ const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size and the settings of a cluster.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The binary.
+    /// The path of the `tepui` binary that the nodes run.
     pub binary: PathBuf,
     /// The directory that contains all nodes' work directories and logs, and the schedulers'
     /// ledgers.
     pub directory: PathBuf,
-    /// How many masters.
+    /// The number of masters in the cluster.
     pub masters: usize,
     /// How many agents.
     pub agents: usize,
@@ -403,7 +403,8 @@ fn nodes(plan: &Plan, addresses: &[String]) -> Vec<Node> {
         let mut agent = command(plan, "agent");
         agent.arg(format!("--master={}", masters.join(",")));
         agent.arg(format!("--resources={}", plan.resources));
-        // Tests of frameworks run their tasks as the user of the test, who may be root.
+        // Allow tasks to run as root, because framework tests run their tasks as the user who runs
+        // the test, and that may be root.
         agent
             .args(["--kill_on_exit", "--task_users=root"])
             .args(&plan.agent_flags);

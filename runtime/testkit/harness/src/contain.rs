@@ -16,8 +16,8 @@ use std::process::{Command, ExitCode};
 use std::{env, fs, io};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// This environment variable tells a process which of the program's three processes it is. The
-/// first one does not have it.
+/// The program runs as three processes, and this environment variable tells each process which of
+/// them it is. The variable is not set in the first process.
 const STAGE: &str = "TEPUI_FAULTS_STAGE";
 
 /// The environment variable that contains the directory of [`contain_with_directory`].
@@ -26,17 +26,18 @@ const DIRECTORY: &str = "TEPUI_FAULTS_FOLDER";
 /// Whether the calling process should do the work or exit.
 #[derive(Debug)]
 pub enum Contained {
-    /// This process does the work.
+    /// The calling process must continue and do the program's work.
     Go,
     /// Another process did the work, and exited with this code.
     Over(ExitCode),
 }
 
-/// Moves the program into its own namespaces. Must be called first, while there is only one thread.
+/// Moves the program into its own namespaces. Must be called at the very start, while the program
+/// has only one thread.
 ///
 /// # Errors
-/// When the host does not allow it. Then nothing has changed, and the caller may continue without
-/// namespaces.
+/// If the host does not allow new namespaces. Nothing has changed in that case, and the caller may
+/// continue without them.
 pub fn contain() -> io::Result<Contained> {
     next_stage(None)
 }

@@ -9,18 +9,20 @@ use std::io::{self, BufReader};
 use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::Sender;
 
-/// An endpoint of the API.
+/// The address, path and other settings with which a test sends calls to the v1 scheduler or
+/// executor API.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
-    /// `host:port`.
+    /// The address of the master or agent that serves the API, as `host:port`.
     pub address: String,
-    /// The path of all calls.
+    /// The URL path to which all calls are sent.
     pub path: &'static str,
     /// The media type of calls and events.
     pub media: &'static str,
-    /// Set by [`Subscription::open`]. Executors have none.
+    /// The id of the subscription's stream, which [`Subscription::open`] sets. It stays `None` for
+    /// an executor.
     pub stream_id: Option<String>,
-    /// The client that makes the calls.
+    /// The TLS settings and the credential with which the calls are made.
     pub identity: Identity,
 }
 
@@ -61,7 +63,7 @@ impl Endpoint {
     }
 }
 
-/// A stream of events.
+/// A framework's subscription, from which the master's events are read.
 #[derive(Debug)]
 pub struct Subscription {
     reader: BufReader<Socket>,
@@ -84,7 +86,7 @@ impl Subscription {
         Ok(Subscription { reader, endpoint })
     }
 
-    /// The next event. Fails when the stream ends.
+    /// Reads the next event from the subscription's stream. Fails if the stream has closed.
     pub fn read(&mut self) -> io::Result<Vec<u8>> {
         read_record(&mut self.reader)
     }
@@ -152,7 +154,7 @@ impl Calls {
 /// An event, with the number of the framework that received it.
 pub type Received = (usize, Value);
 
-/// A scalar resource.
+/// Builds the Mesos JSON of a scalar resource with this name and amount.
 #[must_use]
 pub fn amount(name: &str, value: f64) -> Value {
     json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })
@@ -194,7 +196,8 @@ impl Framework {
         Framework::subscribe_as(address, &info, number, events)
     }
 
-    /// As [`Framework::subscribe`], with this `FrameworkInfo`.
+    /// Subscribes a framework like [`Framework::subscribe`], but with the `FrameworkInfo` given in
+    /// `info`.
     pub fn subscribe_as(
         address: &str,
         info: &Value,

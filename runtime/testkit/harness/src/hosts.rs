@@ -47,7 +47,8 @@ impl Hosts {
         Ok(hosts)
     }
 
-    /// Joins the host `index`, for a master or an agent at `address`. The first master must run.
+    /// Joins host number `index` to the cluster, so that it can run a master or an agent at
+    /// `address`. The first master must already be running.
     pub fn join(
         &self,
         index: usize,
@@ -71,7 +72,8 @@ impl Hosts {
             .map(drop)
     }
 
-    /// Repeats a request until its answer satisfies `holds`.
+    /// Posts `body` to the first master repeatedly, until it returns 200 with JSON that satisfies
+    /// `holds`, and returns that JSON. Fails after `WAIT_TIMEOUT`.
     fn post(&self, path: &str, body: &Value, holds: fn(&Value) -> bool) -> io::Result<Value> {
         let start = Instant::now();
         loop {

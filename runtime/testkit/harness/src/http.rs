@@ -7,13 +7,13 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// Names and values of headers.
+/// HTTP headers, as pairs of name and value.
 pub type Headers<'a> = &'a [(&'a str, &'a str)];
 
 /// The media type of JSON.
 pub const JSON: &str = "application/json";
 
-/// The headers of a call in JSON.
+/// The headers of a request that sends JSON and expects JSON in response.
 pub const IN_JSON: Headers<'static> = &[("Content-Type", JSON), ("Accept", JSON)];
 
 /// An HTTP response. The default value, with status 0, represents a failed connection.
@@ -177,7 +177,7 @@ impl Connection {
         Connection::open_as(&Identity::default(), address, timeout)
     }
 
-    /// As [`Connection::open`], for a secure cluster.
+    /// Like [`Connection::open`], but connects as the client `who`, as a secure cluster requires.
     pub fn open_as(who: &Identity, address: &str, timeout: Duration) -> io::Result<Connection> {
         let mut stream = Err(ErrorKind::NotFound.into());
         for target in address.to_socket_addrs()? {

@@ -111,7 +111,8 @@ impl Identity {
         self.call(address, "POST", path, body)
     }
 
-    /// Makes the handshake, if this client uses TLS.
+    /// Wraps a TCP connection to `address` in a `Socket`. If this client uses TLS, performs the TLS
+    /// handshake first.
     pub(crate) fn wrap(&self, address: &str, mut stream: TcpStream) -> io::Result<Socket> {
         let Some(config) = &self.tls else {
             return Ok(Socket::Plain(stream));

@@ -26,7 +26,7 @@ pub enum Event {
     Disconnected,
     /// The scheduler received offers.
     Offers {
-        /// How many offers.
+        /// The number of offers.
         count: usize,
     },
     /// The scheduler is about to launch a task.
@@ -45,7 +45,7 @@ pub enum Event {
     Update {
         /// The task's id.
         task: String,
-        /// As in `TASK_RUNNING`.
+        /// The task's state under its Mesos name, such as `TASK_RUNNING`.
         state: String,
         /// Whether the task has ended with this state.
         terminal: bool,
@@ -147,7 +147,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// The newest state.
+    /// The task's most recent state; empty if it has none yet.
     #[must_use]
     pub fn state(&self) -> &str {
         self.states.last().map_or("", |(state, _)| state)
@@ -165,7 +165,7 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Adds an entry.
+    /// Updates the tracked tasks with the event in one ledger entry.
     pub fn note(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Launch { task, agent } => {

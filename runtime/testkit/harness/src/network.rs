@@ -91,7 +91,8 @@ impl Namespace {
     }
 }
 
-/// The namespaces of a cluster.
+/// The network of a test cluster: one network namespace for each node, and a hub namespace that
+/// connects them.
 #[derive(Debug)]
 pub struct Network {
     hub: Namespace,

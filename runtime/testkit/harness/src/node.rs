@@ -40,7 +40,7 @@ impl Running {
         let _ = self.child.wait();
     }
 
-    /// Sends another signal.
+    /// Sends `signal` to the node's process.
     pub fn signal(&self, signal: Signal) {
         kill(Pid::from_raw(self.child.id().cast_signed()), signal).expect("the process exists");
     }
@@ -77,7 +77,7 @@ pub struct Node {
     /// The network namespace in which the node runs. `None` means the namespace of the calling
     /// thread.
     pub namespace: Option<Namespace>,
-    /// Its directory, which need not exist.
+    /// The node's work directory. It may not exist yet.
     pub work_dir: PathBuf,
     /// The log file, shared by all of the node's processes. By default it is next to the work
     /// directory.
@@ -120,7 +120,7 @@ impl Node {
         Ok(())
     }
 
-    /// As [`Node::try_start`].
+    /// Starts the node's process as [`Node::try_start`] does, but panics if that fails.
     pub fn start(&mut self) {
         self.try_start().expect("the node starts");
     }
@@ -130,7 +130,7 @@ impl Node {
         self.running = None;
     }
 
-    /// Sends another signal.
+    /// Sends `signal` to the node's running process.
     pub fn signal(&self, signal: Signal) {
         self.running.as_ref().expect("it runs").signal(signal);
     }

@@ -25,7 +25,7 @@ use trial::{Event, Trial};
 /// After this long without an event, the unfinished tasks count as lost.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// What to run.
+/// The settings of one run of the container test.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The binary under test.
@@ -36,11 +36,11 @@ pub struct Options {
     pub seed: u64,
     /// How many containers to run.
     pub containers: usize,
-    /// How many run at the same time.
+    /// How many containers run at the same time.
     pub at_once: usize,
 }
 
-/// What happened.
+/// The results of one run of the container test.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Outcome {
     /// How many containers there were of each kind.
@@ -53,7 +53,7 @@ pub struct Outcome {
     pub kills: BTreeMap<String, usize>,
     /// The kinds of containers that this host does not allow, with the reason.
     pub left_out: Vec<String>,
-    /// How long it took.
+    /// The duration of the whole test, in seconds.
     pub seconds: f64,
     /// What was wrong, the most important finding first.
     pub failures: Vec<String>,
@@ -71,7 +71,7 @@ impl Outcome {
 /// An action that is scheduled for later.
 #[derive(Clone, Debug)]
 enum Due {
-    /// Kill a part of this task's container.
+    /// Kill the given victim, which is a part of the container of the task with this id.
     Strike(String, Victim),
     /// Start the agent again.
     Agent,
@@ -233,7 +233,8 @@ impl Run<'_> {
             let drafts = draw((self.options.seed, self.next), &self.scene.allowed);
             // One task in eight uses the framework without checkpointing, and dies with its agent.
             if (self.next % 8 == 7) != (framework == 1) {
-                // The other framework launches it with its next offer.
+                // This task belongs to the other framework, which launches it when it receives its
+                // next offer.
                 break;
             }
             operations.push(self.launch(framework, offer, drafts));
@@ -303,7 +304,8 @@ impl Run<'_> {
         } })
     }
 
-    /// Stores the status of a task.
+    /// Records a status update in the trial of the task that it is about. Fails if that task was
+    /// never launched, or if the trial rejects the update.
     fn note(&mut self, status: &Value) -> Result<(), String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let id = text(&status["task_id"]["value"]);

@@ -10,19 +10,19 @@ use std::time::Duration;
 /// The maximum number of tasks in a group.
 const GROUP_MAX: u64 = 3;
 
-/// How a task is run.
+/// The kind of container in which a test task runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// On the host's file system.
+    /// The task runs on the host's file system, without an image.
     Plain,
-    /// In a task group, on the host's file system.
+    /// The task runs as part of a task group, on the host's file system.
     Group,
-    /// In an image.
+    /// The task runs in a container with an image as its root file system.
     Image,
-    /// With a network of its own.
+    /// The task runs in a container that has its own network.
     Network,
-    /// By Docker Engine.
+    /// The task runs in a container of Docker Engine.
     Docker,
 }
 
@@ -30,7 +30,7 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Victim {
-    /// The task, through its scheduler.
+    /// The whole task, which its scheduler kills with a call to the master.
     Task,
     /// The container's program.
     Program,
@@ -54,15 +54,15 @@ pub struct Allowed {
 /// The plan for one task.
 #[derive(Clone, Debug)]
 pub struct Draft {
-    /// How it is run.
+    /// The kind of container in which the task runs.
     pub kind: Kind,
-    /// How long it runs if nothing is killed.
+    /// How long the task runs if the test kills none of its processes.
     lasts: Duration,
-    /// Its exit code.
+    /// The exit code with which the task exits if it is not killed.
     pub code: u8,
     /// Whether the task leaves behind a process that runs in its own session.
     hides: bool,
-    /// Whether it ignores SIGTERM.
+    /// Whether the task ignores SIGTERM.
     stubborn: bool,
     /// Which part of the task is killed, and when. For [`Victim::Task`] the time counts from the
     /// launch, and otherwise from when the task starts running.
@@ -90,7 +90,8 @@ pub fn draw((seed, number): (u64, u64), allowed: &Allowed) -> Vec<Draft> {
 
 fn draft(kind: Kind, random: &mut Random) -> Draft {
     let victims = match kind {
-        // The supervisor of a Docker container belongs to the engine.
+        // For Docker containers, never choose the supervisor as the victim, because it is part of
+        // Docker Engine.
         Kind::Docker => &[Victim::Task, Victim::Program, Victim::Init][..],
         _ => &[
             Victim::Task,
@@ -112,7 +113,7 @@ fn draft(kind: Kind, random: &mut Random) -> Draft {
 }
 
 impl Draft {
-    /// The `TaskInfo`.
+    /// Builds the JSON `TaskInfo` that launches this planned task on the agent `agent_id`.
     #[must_use]
     pub fn task(&self, id: &str, agent_id: &Value, allowed: &Allowed) -> Value {
         let mut task = json!({

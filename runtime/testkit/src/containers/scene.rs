@@ -1,4 +1,5 @@
-//! A master and an agent in namespaces of their own, and all that the containers need.
+//! The setup for the container tests: a master and an agent in their own namespaces, and everything
+//! else that the containers need.
 
 use super::plan::{Allowed, NETWORK};
 use super::strike;
@@ -20,16 +21,17 @@ use std::time::{Duration, Instant};
 /// How long processes may take to start or to exit.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The addresses of containers with a network of their own.
+/// The prefix of the IP addresses of containers that have a network of their own.
 const SUBNET: &str = "10.98.0.";
 
 /// The directory of the host's CNI network plugins.
 const PLUGINS: &str = "/usr/lib/cni";
 
-/// The number of the agent in the cluster.
+/// The agent's index among the nodes of the test cluster.
 const AGENT: usize = 1;
 
-/// The processes, and their files.
+/// The environment of a container test run: the cluster, the Docker engine and the registry that it
+/// starts, and their directory.
 #[derive(Debug)]
 pub struct Scene {
     /// The container features that this host supports.
@@ -75,7 +77,8 @@ pub fn separate() -> io::Result<()> {
 }
 
 impl Scene {
-    /// Starts everything.
+    /// Sets up the test environment in `directory`: provides the container images, and starts a
+    /// master and an agent.
     ///
     /// # Errors
     /// When the master or the agent does not start.
@@ -194,10 +197,10 @@ impl Scene {
         self.cluster()?.kill(AGENT).map(drop)
     }
 
-    /// Starts the agent again.
+    /// Starts the agent's process again.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// When the process cannot be started.
     pub fn restart_agent(&mut self) -> io::Result<()> {
         self.cluster()?.restart(AGENT)
     }
@@ -332,7 +335,8 @@ fn below(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     entries.map(|entry| entry.path())
 }
 
-/// Waits until nothing is left.
+/// Polls `look`, which lists leftovers, until the list is empty. After `WAIT_TIMEOUT`, returns the
+/// remaining leftovers as the error.
 fn until_nothing(look: impl Fn() -> Vec<String>) -> Result<(), String> {
     let start = Instant::now();
     loop {
@@ -347,7 +351,7 @@ fn until_nothing(look: impl Fn() -> Vec<String>) -> Result<(), String> {
     }
 }
 
-/// Uploads an image with a shell.
+/// Builds an image that contains a shell, and pushes it to `registry`.
 fn push_image(registry: &Registry, directory: &Path) -> String {
     let programs = directory.join("bin");
     let made = fs::create_dir_all(&programs)

@@ -12,7 +12,7 @@ use std::{fs, io};
 /// # Errors
 /// When `/proc` cannot be read.
 pub fn kill_part(container: &str, victim: Victim) -> io::Result<bool> {
-    // The id is in the environment of all processes of a container.
+    // Find the container's processes by its id, which all of them have in their environment.
     let processes = processes_with(container)?;
     let found = processes.iter().find(|(pid, _)| part(*pid) == Some(victim));
     Ok(found.is_some_and(|(pid, _)| end(*pid)))

@@ -8,36 +8,38 @@ use std::collections::BTreeSet;
 pub enum Event {
     /// A part of the task's own container was killed.
     Killed(Victim),
-    /// It was launched on an offer that may be from before its agent was killed.
+    /// The task was launched on an offer that may have been made before its agent was killed.
     OfferMayBeStale,
-    /// Its agent was killed before the task ran.
+    /// The task's agent was killed before the task started running.
     AgentKilledBefore,
-    /// Its agent was killed while the task ran.
+    /// The task's agent was killed while the task was running.
     AgentKilled,
     /// Docker Engine was killed.
     EngineKilled,
-    /// It was launched before Docker Engine answered again after a kill.
+    /// The task was launched after Docker Engine had been killed, and before the engine answered
+    /// requests again.
     EngineMayBeDown,
 }
 
 /// The history of one task.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    /// What was planned.
+    /// The test's plan for this task.
     pub draft: Draft,
-    /// The number of its framework.
+    /// The number that identifies the task's framework in the test.
     pub framework: usize,
-    /// The id of its executor.
+    /// The id of the task's executor.
     pub executor: String,
-    /// Its agent's id.
+    /// The id of the task's agent.
     pub agent: String,
     /// Whether the task's framework uses checkpointing, so that the task survives an agent restart.
     pub checkpoint: bool,
-    /// The id of its container, once it runs.
+    /// The id of the task's container, once the task runs.
     pub container: Option<String>,
-    /// What happened to it.
+    /// The events that have affected the task.
     pub events: BTreeSet<Event>,
-    /// Its states with their messages, in the order in which they were received.
+    /// The task's reported states, each with its status message, in the order in which they were
+    /// received.
     pub states: Vec<(String, String)>,
 }
 
@@ -130,7 +132,8 @@ impl Trial {
                 (code != 0 && is_complete) || own || by_engine || lacked_engine || ended_with_agent
             }
             "TASK_KILLED" => self.suffered(Event::Killed(Victim::Task)) || in_bad_group,
-            // The agent may never have received the task, or the task may have died with the agent.
+            // These states are acceptable if the agent may never have received the task, or if the
+            // task may have died with the agent.
             "TASK_LOST" | "TASK_DROPPED" | "TASK_GONE" => {
                 // A launch on a stale offer is refused by the master or, if the master has not yet
                 // noticed that the agent was killed, by the restarted agent.

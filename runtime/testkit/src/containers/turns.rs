@@ -1,5 +1,5 @@
-//! Performs the scheduled kills: parts of single containers after a delay, and shared processes
-//! after a number of launches.
+//! Performs the test's planned kills. A process of a single container is killed after a delay. A
+//! shared process (the watchdog, the agent or the engine) is killed after a number of launches.
 
 use super::plan::Victim;
 use super::trial::{Event, Trial};
@@ -8,7 +8,8 @@ use serde_json::json;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// The number of launches between two kills of the watchdog, the agent or the engine.
+/// The watchdog is killed once in this many launches. The next two constants give the same interval
+/// for the agent and for Docker Engine.
 const WATCHDOG_EVERY: usize = 90;
 const AGENT_EVERY: usize = 130;
 const ENGINE_EVERY: usize = 270;
@@ -70,7 +71,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Kills the watchdog, the agent or Docker Engine after a number of launches.
+    /// Kills the watchdog, the agent or Docker Engine if its turn has come. Each of them is killed
+    /// at its own fixed interval, which is counted in task launches.
     pub(super) fn kill_by_turns(&mut self) -> io::Result<()> {
         let launched = self.trials.len();
         let due = |turns: usize, every: usize| launched / every > turns;

@@ -23,9 +23,9 @@ const RESIDENT_MAX: u64 = 400 << 10;
 /// A violated guarantee.
 #[derive(Clone, Debug, Serialize)]
 pub struct Failure {
-    /// The guarantee.
+    /// A description of the guarantee that was violated.
     pub promised: String,
-    /// What was seen instead.
+    /// What the test observed instead of the guaranteed behaviour.
     pub seen: String,
 }
 
@@ -51,7 +51,7 @@ impl Failure {
 /// The most memory, open files and threads that any node has used, for each kind of node.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Usages {
-    /// The largest values for each kind of node.
+    /// The peak usage of memory, open files and threads, for each kind of node.
     pub most: BTreeMap<String, Usage>,
 }
 

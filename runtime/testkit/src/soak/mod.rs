@@ -24,25 +24,26 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use work::Work;
 
-/// What to run.
+/// The settings of a soak test.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The binary under test.
     pub binary: PathBuf,
     /// The directory for the nodes' directories and logs.
     pub directory: PathBuf,
-    /// The seed of all faults.
+    /// The seed from which all faults are randomly generated.
     pub seed: u64,
     /// The number of the first round to run. The faults of a round depend only on the seed and this
     /// number, so a single round can be repeated.
     pub first_round: u64,
-    /// Only faults of these kinds are drawn. [`plan::kinds`] lists the names. Empty for all kinds.
+    /// The kinds of faults to inject, by the names that [`plan::kinds`] lists. If this is empty,
+    /// faults of all kinds are injected.
     pub only: Vec<String>,
-    /// After this time, no new round begins.
+    /// How long the soak test runs. No new round of faults begins after this time.
     pub time: Duration,
-    /// How many masters.
+    /// The number of masters in the cluster under test.
     pub masters: usize,
-    /// How many agents.
+    /// The number of agents in the test cluster.
     pub agents: usize,
     /// The number of long-running tasks, which must run for the whole test.
     pub services: usize,
@@ -54,41 +55,41 @@ pub struct Options {
     pub stop: Arc<AtomicBool>,
 }
 
-/// One fault, and what was observed.
+/// The record of one fault that the soak test injected, and of how the cluster recovered from it.
 #[derive(Clone, Debug, Serialize)]
 pub struct Seen {
-    /// The round.
+    /// The number of the test round in which the fault was injected.
     pub round: u64,
     /// When the fault began, in seconds since the start of the test.
     pub at_s: f64,
     /// The kind of fault, such as `leader cut off`.
     pub kind: String,
-    /// The nodes' names.
+    /// The names of the nodes into which the fault was injected.
     pub nodes: Vec<String>,
-    /// How long it lasted.
+    /// How long the fault lasted, in seconds.
     pub lasted_s: f64,
-    /// Whether it was the only fault of its round.
+    /// Whether this fault was the only one injected in its round of the soak test.
     pub alone: bool,
     /// How the cluster recovered. Only measured if the fault was the only one of its round.
     pub recovery: Recovery,
 }
 
-/// What a soak found.
+/// The results of a soak test: its faults, and statistics about the run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Outcome {
-    /// All faults.
+    /// All faults that the soak test injected.
     pub faults: Vec<Seen>,
     /// How many rounds were completed.
     pub rounds: u64,
-    /// How long it took.
+    /// How long the soak test ran, in seconds.
     pub seconds: f64,
-    /// What was written to the registry.
+    /// Counts of the writes to the registry that simulated operators sent during the test.
     pub writes: Count,
     /// How many tasks were launched.
     pub tasks: usize,
     /// The most memory, open files and threads that any node has used at the end of a round.
     pub usage: Usages,
-    /// The kinds of faults that this host does not allow.
+    /// The kinds of faults that the test left out, because this host does not allow them.
     pub left_out: Vec<String>,
     /// The result of replaying each node's flight recording.
     pub replays: Vec<String>,
@@ -162,7 +163,7 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
     Ok(outcome)
 }
 
-/// One round.
+/// The state of one round of the soak test.
 struct Round<'a> {
     options: &'a Options,
     scene: &'a mut Scene,

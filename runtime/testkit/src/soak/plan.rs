@@ -5,27 +5,27 @@ use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
 
-/// What a fault hits.
+/// The processes or hosts that a fault is injected into.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
     /// The master that leads when the fault begins.
     Leader,
-    /// Another master.
+    /// A master that is not the leader.
     Follower,
     /// All masters at once.
     Masters,
     /// One agent.
     Agent,
-    /// One scheduler.
+    /// The fault affects one scheduler.
     Scheduler,
 }
 
-/// What happens to the target.
+/// The kind of fault that the soak test applies to a target node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Way {
-    /// SIGKILL; started again when the fault ends.
+    /// The target is killed with SIGKILL, and started again when the fault is over.
     Killed,
     /// Stopped with SIGSTOP; continued with SIGCONT when the fault ends.
     Paused,
@@ -52,8 +52,8 @@ pub enum Way {
     OlderDisk,
 }
 
-/// A kind of fault. `share` is how often it is drawn, compared with the other kinds; `millis` are
-/// the shortest and the longest duration.
+/// A kind of fault. `share` is its relative weight when faults are chosen at random, and `millis`
+/// holds its minimum and maximum duration.
 #[derive(Clone, Copy, Debug)]
 struct Kind {
     target: Target,
@@ -119,9 +119,9 @@ pub const NOT_YET: &[(Target, Way, &str)] = &[];
 /// One fault of a plan.
 #[derive(Clone, Debug, Serialize)]
 pub struct Fault {
-    /// What it hits.
+    /// The kind of node that the fault affects.
     pub target: Target,
-    /// What happens to it.
+    /// What the fault does to its target.
     pub way: Way,
     /// Selects the agent or the scheduler: its index is this number, modulo how many there are.
     pub number: u64,
@@ -132,7 +132,8 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// The name of its kind.
+    /// Names the kind of this fault by its target and what happens to that target, such as `leader
+    /// cut off`.
     #[must_use]
     pub fn kind(&self) -> String {
         name(self.target, self.way)
@@ -150,7 +151,7 @@ impl Fault {
 pub struct Allowed {
     /// Whether the nodes have their own network namespaces, so that packets can be dropped.
     pub cuts: bool,
-    /// Whether `nft` is installed, which drops packets at random.
+    /// Whether random packet loss can be injected, which requires `nft` to be installed.
     pub losses: bool,
     /// Whether small disks can be mounted, so that they can be filled.
     pub small_disks: bool,
@@ -210,15 +211,15 @@ pub fn survivable(faults: &[Fault], masters: usize) -> bool {
     masters_survive && !twice && leaders.count() <= 1
 }
 
-/// The names of all kinds, such as `leader cut off`.
+/// The names of all kinds of faults that the soak test can inject, such as `leader cut off`.
 #[must_use]
 pub fn kinds() -> Vec<String> {
     KINDS.iter().map(Kind::name).collect()
 }
 
-/// Draws the faults of one round. The result depends only on the seed, the round, the size of the
-/// cluster and what the host allows. If `only` is not empty, draws a single fault of one of the
-/// kinds that it lists.
+/// Randomly chooses the faults of one round. The result depends only on the seed, the round, the
+/// size of the cluster and what the host allows. If `only` is not empty, chooses a single fault of
+/// one of the kinds that it lists.
 #[must_use]
 pub fn draw(
     (seed, round): (u64, u64),

@@ -6,7 +6,7 @@ use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The pause between two checks.
+/// The pause between two checks of how far the cluster has recovered.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 
 /// How long a master may take to answer. A slower one does not count as the leader.
@@ -16,7 +16,8 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// is missing.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// How long each part of the recovery took, in milliseconds; `None` if it did not happen.
+/// How long the cluster took to reach each stage of its recovery from a fault, in milliseconds. A
+/// field is `None` if that stage was not reached during the measurement.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Recovery {
     /// The time until another master became the leader.
@@ -34,27 +35,29 @@ pub struct Lost {
     pub leader: bool,
     /// The masters that the fault hits, and that therefore cannot lead.
     pub nodes: Vec<usize>,
-    /// How long these masters cannot lead.
+    /// How long the fault prevents the masters in `nodes` from leading.
     pub lasts: Duration,
 }
 
-/// Measures the recovery of a cluster, by requests to its masters and from a scheduler's ledger.
+/// Measures how a cluster recovers from a fault, by querying its masters and reading the events
+/// that a scheduler records in its ledger.
 #[derive(Clone, Debug)]
 pub struct Watch<'a> {
-    /// The client for its requests.
+    /// The client that sends the requests to the masters.
     pub client: Client,
     /// All masters' addresses.
     pub masters: Vec<String>,
-    /// How many agents there are.
+    /// The number of agents in the cluster.
     pub agents: usize,
-    /// How many tasks must run.
+    /// How many tasks must be running for the cluster to count as recovered.
     pub tasks: usize,
     /// The ledger of the scheduler that runs the long-running tasks.
     pub ledger: &'a Path,
 }
 
 impl Watch<'_> {
-    /// Measures a recovery that begins now.
+    /// Measures how the cluster recovers from the fault that `lost` describes. Times are measured
+    /// from this call.
     pub async fn recovery(&self, lost: &Lost) -> Recovery {
         let start = Instant::now();
         let start_us = ledger::now();

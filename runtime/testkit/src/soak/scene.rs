@@ -25,11 +25,11 @@ const LOSS_PERCENT: u8 = 33;
 /// The cluster under test, and the faults that are in progress.
 #[derive(Debug)]
 pub struct Scene {
-    /// The processes.
+    /// The processes of the cluster under test.
     pub cluster: Cluster,
     /// The index of the scheduler whose tasks run for the whole test.
     pub services: usize,
-    /// The scheduler whose tasks run for one second each.
+    /// The index of the scheduler whose tasks run for one second each.
     pub jobs: usize,
     /// The kinds of faults that this host allows.
     pub allowed: Allowed,
@@ -41,10 +41,10 @@ pub struct Scene {
     directory: PathBuf,
 }
 
-/// A fault that has begun.
+/// A fault that has been injected into the cluster.
 #[derive(Debug)]
 pub struct Begun {
-    /// The nodes that it hits.
+    /// The indices of the nodes that the fault affects.
     pub nodes: Vec<usize>,
     way: Way,
 }
@@ -53,7 +53,7 @@ impl Scene {
     /// Starts masters, agents and two schedulers.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If an operation on the host fails, such as creating a directory or starting a process.
     pub fn start(options: &Options) -> io::Result<Scene> {
         let directory = options.directory.as_path();
         let masters = options.masters;
@@ -122,12 +122,13 @@ impl Scene {
     pub fn keep_small_disks(&self) {
         for node in self.disks.keys() {
             let kept = format!("{}-disk", self.cluster.name(*node));
-            // Errors do not matter: the logs are still available.
+            // Ignore a failed copy, because the logs are still available.
             let _ = disk::copy(&self.cluster.work_dir(*node), &self.directory.join(kept));
         }
     }
 
-    /// The nodes that a fault hits. `busy` are nodes that other faults already hit.
+    /// Returns the indices of the nodes into which `fault` is injected. When it chooses a follower,
+    /// it avoids the `busy` nodes, which other faults already affect.
     fn nodes(&self, fault: &Fault, leader: usize, busy: &[usize]) -> Vec<usize> {
         let agents = self.cluster.agents();
         match fault.target {
@@ -226,7 +227,8 @@ impl Scene {
                 Way::Lossy => cluster.network()?.lose(node, 0)?,
                 Way::FullDisk => {
                     self.disks[&node].free()?;
-                    // The node may have exited because it could not write.
+                    // Restart the node if it has exited, which it may have done because it could
+                    // not write to the full disk.
                     if cluster.ended(node)?.is_some() {
                         cluster.restart(node)?;
                     }

@@ -16,7 +16,7 @@ const JOBS: usize = 6;
 pub struct Launched {
     node: usize,
     reader: Reader,
-    /// Its tasks.
+    /// The tasks that this scheduler has launched, as read from its ledger.
     pub tasks: Tasks,
     /// How many requested launches are not in the scheduler's ledger yet.
     ordered: usize,
@@ -32,14 +32,16 @@ impl Launched {
         }
     }
 
-    /// Reads the new entries of the ledger.
+    /// Reads the entries that the scheduler has added to its ledger since the last call, and
+    /// updates the known tasks and the number of requested launches.
     fn catch_up(&mut self) -> Result<(), String> {
         for entry in self.reader.read().map_err(|error| error.to_string())? {
             match entry.event {
                 Event::Launch { .. } => self.ordered = self.ordered.saturating_sub(1),
                 // The scheduler launches a dropped task again, with another id.
                 Event::Dropped { .. } => self.ordered += 1,
-                // The scheduler was restarted, and has forgotten the requests.
+                // The scheduler was restarted, and has forgotten the launches that were requested
+                // earlier.
                 Event::Started => self.ordered = 0,
                 _ => {}
             }
@@ -63,9 +65,9 @@ impl Launched {
 /// All tasks of a soak.
 #[derive(Debug)]
 pub struct Work {
-    /// The long-running tasks, which run for the whole test.
+    /// The launched tasks that keep running for the whole test.
     pub services: Launched,
-    /// The tasks that run for a second.
+    /// The short tasks, each of which runs for one second.
     pub jobs: Launched,
     wanted: usize,
 }
@@ -172,7 +174,8 @@ impl Work {
             for (id, task) in &launched.tasks.all {
                 let wrote = fs::read_to_string(runs.join(directory).join(id)).unwrap_or_default();
                 let fine = match task.end.as_deref() {
-                    // A service never finishes.
+                    // Only a job may finish, and it must have written its whole output. A service
+                    // must never finish.
                     Some("TASK_FINISHED") => directory == "jobs" && wrote == whole,
                     // The master reported the launch as lost. The task must then never have run,
                     // because the scheduler is free to launch it again.

@@ -77,16 +77,18 @@ impl Exchange {
         self.response.header(name)
     }
 
-    /// The next chunk; `None` at the end.
+    /// Reads the next chunk of the response's body. Returns `None` at the end of the body, or if
+    /// reading fails.
     pub fn chunk(&mut self) -> Option<Vec<u8>> {
         let mut chunk = Vec::new();
         let more = http::append_chunk(&mut self.connection.reader, &mut chunk);
         more.ok()?.then_some(chunk)
     }
 
-    /// The rest of the body.
+    /// Reads the rest of the response body, and returns the body.
     pub fn rest(&mut self) -> Vec<u8> {
-        // The connection may break if the response came before the whole request was sent.
+        // Ignore a read error: the connection may break if the server responded before it had
+        // received the whole request.
         let _ = self.response.read_body(&mut self.connection.reader);
         std::mem::take(&mut self.response.body)
     }
@@ -127,7 +129,8 @@ impl Exchange {
     }
 }
 
-/// The event in the next chunk, in JSON; `None` at the end.
+/// Reads the next event from a streamed response, and parses it as JSON. Returns `None` once the
+/// stream is closed or cannot be read.
 pub fn event(reader: &mut dyn BufRead) -> Option<Value> {
     match http::read_record(reader) {
         Ok(record) => Some(serde_json::from_slice(&record).unwrap()),

@@ -20,7 +20,7 @@ pub struct Cluster {
     pub agents: Vec<Node>,
     /// The masters, starting with id 1.
     pub masters: Vec<Node>,
-    /// More flags of the masters that [`Cluster::start_master`] starts from now on.
+    /// Extra flags for the masters that [`Cluster::start_master`] starts from now on.
     pub master_flags: Vec<String>,
     /// If set, each node has its own network namespace, and the test must run in the network's hub
     /// namespace.
@@ -99,7 +99,8 @@ impl Cluster {
         }
     }
 
-    /// Starts a master with the masters of these ids in its `--masters`.
+    /// Starts the master `index` in `work_dir`. Its `--masters` flag lists the masters whose ids
+    /// are in `ids`, and is omitted if `ids` is empty.
     pub fn start_master(&mut self, index: usize, ids: &[usize], work_dir: &Path) {
         let mut command = tepui();
         command.arg("master").args(&self.master_flags);
@@ -240,7 +241,8 @@ impl Cluster {
         http_json(self.address(master), path)
     }
 
-    /// The JSON at a path of the first master that answers.
+    /// Requests `path` from each master in turn, and returns the JSON response of the first one
+    /// that answers.
     pub fn ask_masters(&self, path: &str) -> Option<Value> {
         (0..self.masters.len()).find_map(|master| self.get(master, path))
     }

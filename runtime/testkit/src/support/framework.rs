@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Instant;
 
-/// A subscribed framework.
+/// A test's framework that has subscribed to the cluster.
 #[derive(Debug)]
 pub struct Framework {
-    /// Its id.
+    /// The framework's id.
     pub id: String,
     /// The id of the agent in the most recent offer.
     pub agent_id: Value,
@@ -107,7 +107,8 @@ impl Framework {
         let needs_ports = users.iter().any(|user| has_ports(&user["resources"]));
         loop {
             let offer = self.offer();
-            // An offer that arrived before its agent was restarted is no longer valid.
+            // Skip the offer if the master has rescinded it meanwhile, as happens when its agent is
+            // restarted.
             self.kept
                 .extend(self.events.try_iter().map(|(_, event)| event));
             let rescinds = |event: &Value| event["rescind"]["offer_id"] == offer["id"];
@@ -132,7 +133,8 @@ impl Framework {
         assert_eq!(self.call("ACCEPT", part), 202);
     }
 
-    /// Launches tasks on the next offer. They need not contain the agent's id.
+    /// Launches `tasks` on the next suitable offer. The offer's agent id is filled into each task,
+    /// so the caller need not set it.
     pub fn launch(&mut self, tasks: &[Value]) {
         let offer = self.offer_for(&tasks.iter().collect::<Vec<_>>());
         let tasks = on_agent(&offer, tasks);
@@ -178,7 +180,7 @@ impl Framework {
         event["update"]["status"].take()
     }
 
-    /// The next status of a task, acknowledged.
+    /// Waits for the task's next status, whatever its state, then acknowledges and returns it.
     pub fn until_any(&mut self, task: &str) -> Value {
         let status = self.next_status(task, "any state");
         self.acknowledge(&status);

@@ -1,4 +1,4 @@
-//! What tests with real processes share. Functions panic when something fails.
+//! Helpers shared by the tests that run real processes. The functions panic when something fails.
 
 pub mod client;
 pub mod cluster;
@@ -18,7 +18,7 @@ use nix::unistd::Pid;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Different ports that are free now.
+/// Returns `count` distinct ports that are currently free.
 pub fn free_ports(count: usize) -> Vec<u16> {
     crate::ports::free_ports(count).expect("free ports")
 }
@@ -73,7 +73,7 @@ impl Directory {
         Directory(tempfile::tempdir().unwrap())
     }
 
-    /// Its path.
+    /// The path of the test's directory.
     pub fn path(&self) -> &Path {
         self.0.path()
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use tepui_check::skip;
 
-/// Set in a process that [`again`] has started.
+/// The environment variable that is set in a process that [`again`] has started.
 const AGAIN: &str = "TEPUI_TEST_AGAIN";
 
 /// Whether this process is root.

@@ -17,8 +17,8 @@ use tokio::signal::unix::{SignalKind, signal};
 const STRETCH: u16 = 64;
 
 thread_local! {
-    /// The shared lock that this thread's test holds to keep [`alone`] waiting. It is released when
-    /// the thread exits.
+    /// The shared lock that this thread's test holds, so that a test which calls [`alone`] has to
+    /// wait. It is released when the thread exits.
     static SHARE: RefCell<Option<File>> = const { RefCell::new(None) };
 }
 
@@ -102,7 +102,8 @@ fn handle_ignored() {
     let _within = runtime.enter();
     for one in [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2] {
         if ignored >> (one as i32 - 1) & 1 == 1 {
-            // The handler stays when its stream is dropped.
+            // Install a handler for the ignored signal. The returned stream can be dropped, because
+            // tokio leaves the handler installed.
             drop(signal(SignalKind::from_raw(one as i32)).unwrap());
         }
     }

@@ -28,9 +28,9 @@ pub struct SecureHost {
     pub master: String,
     /// The address of the host's agent.
     pub agent: String,
-    /// Marathon's API.
+    /// The address of the host's service scheduler, which provides Marathon's API.
     pub service: String,
-    /// Chronos' API.
+    /// The address of this host's Chronos API.
     pub cron: String,
 }
 
@@ -45,7 +45,7 @@ impl SecureHost {
         fs::read_to_string(self.node.work_dir.with_extension("out")).unwrap_or_default()
     }
 
-    /// The log of `master`, `agent`, `service` or `cron`.
+    /// Returns the log of the component `part`, which is `master`, `agent`, `service` or `cron`.
     pub fn log(&self, part: &str) -> String {
         fs::read_to_string(self.path(format!("logs/{part}.log"))).unwrap_or_default()
     }
@@ -115,7 +115,8 @@ pub struct SecureCluster {
     /// If set, each host has its own network namespace, and the test must run in the network's hub
     /// namespace.
     pub network: Option<Network>,
-    /// Dropped last, because dropping it also kills the tasks.
+    /// The test's temporary directory. It is the last field so that it is dropped last, because
+    /// dropping it also kills the tasks.
     directory: Directory,
 }
 
@@ -234,22 +235,22 @@ impl SecureCluster {
         })
     }
 
-    /// The first host's master.
+    /// Returns the address of the master on the first host.
     pub fn master(&self) -> &str {
         &self.hosts[0].master
     }
 
-    /// The first host's agent.
+    /// The address of the first host's agent.
     pub fn agent(&self) -> &str {
         &self.hosts[0].agent
     }
 
-    /// Marathon's API on the first host.
+    /// The address of the first host's service scheduler, which provides Marathon's API.
     pub fn service(&self) -> &str {
         &self.hosts[0].service
     }
 
-    /// Chronos' API on the first host.
+    /// The address of the Chronos API on the first host.
     pub fn cron(&self) -> &str {
         &self.hosts[0].cron
     }

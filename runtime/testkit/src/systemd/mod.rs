@@ -16,14 +16,14 @@ use tepui_check::skip;
 
 const SCRIPT: &str = include_str!("host.sh");
 
-/// The hierarchies of cgroups that systemd uses.
+/// Which cgroup versions systemd uses on the test host: v2, v1, or a mix of both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// Version 2.
+    /// The host uses only cgroup v2.
     Unified,
     /// Cgroup v2 tracks services, and cgroup v1 limits their resources.
     Hybrid,
-    /// Version 1.
+    /// The host uses only cgroup v1.
     Legacy,
 }
 
@@ -115,7 +115,8 @@ impl SystemdHost {
         command
     }
 
-    /// Runs lines that must succeed. Returns their output.
+    /// Runs the shell commands in `lines` on the host, and returns their standard output. Panics if
+    /// they fail.
     #[track_caller]
     pub fn run(&self, lines: &str) -> String {
         let output = self.shell(lines).output().unwrap();
@@ -152,7 +153,7 @@ impl Drop for SystemdHost {
             println!("{}", String::from_utf8_lossy(&journal));
         }
         drop(self.script.stdin.take());
-        // The script cannot fail in a way that matters here.
+        // Wait for the script to exit. Its exit status does not matter during this cleanup.
         let _ = self.script.wait();
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// A job.
+/// The definition of a Chronos job.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Job {
@@ -20,7 +20,7 @@ pub struct Job {
     container: Option<Container>,
     #[serde(deserialize_with = "number")]
     cpus: f64,
-    /// In megabytes, like `disk`.
+    /// The job's memory in megabytes. `disk` uses the same unit.
     #[serde(deserialize_with = "number")]
     mem: f64,
     #[serde(deserialize_with = "number")]
@@ -34,7 +34,7 @@ struct Container {
     network: Option<String>,
 }
 
-/// Clients also send numbers as strings.
+/// Deserializes a number from a JSON number or a string, because Chronos' clients send both forms.
 fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
     let value = Value::deserialize(deserializer)?;
     let text = value.as_str().map(str::parse);
@@ -48,7 +48,7 @@ fn or(value: f64, default: f64) -> f64 {
 }
 
 impl Job {
-    /// Reads a definition.
+    /// Parses a Chronos job definition from JSON.
     pub fn read(text: &str) -> Job {
         serde_json::from_str(text).unwrap()
     }

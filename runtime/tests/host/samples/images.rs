@@ -7,7 +7,7 @@ use std::path::Path;
 /// The private registry that one sample definition uses. The others use Docker Hub.
 const OTHER_REGISTRY: &str = "docker-registry.qiyi.virtual/";
 
-/// Images by their names, with what their entrypoint runs in a shell.
+/// Pairs of an image's name and the shell command that its entrypoint runs.
 const SERVERS: [(&str, &str); 3] = [
     (
         "alexwhen/docker-2048:latest",

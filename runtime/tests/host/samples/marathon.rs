@@ -19,7 +19,7 @@ const ARCHIVES: [&str; 9] = [
 const NO_PROGRAM: &str = "AppDefinition must either contain one of 'cmd' or 'args', and/or a \
                           'container'.";
 
-/// An application.
+/// An app definition, as parsed from Marathon's JSON.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct App {
@@ -29,7 +29,7 @@ pub struct App {
     args: Option<Vec<String>>,
     container: Option<Container>,
     cpus: f64,
-    /// In megabytes, like `disk`.
+    /// The app's memory in megabytes. `disk` has the same unit.
     mem: f64,
     disk: f64,
     env: BTreeMap<String, String>,
@@ -107,20 +107,21 @@ impl Default for HealthCheck {
     }
 }
 
-/// A port of a task.
+/// One port of a task: the port number that was requested, and the host port that the task gets.
 #[derive(Clone, Copy, Debug)]
 struct Port {
-    /// The port of the container, or the one that the definition asks for. 0 for any port.
+    /// The container port, or the port that the app's definition asks for. 0 means any port.
     asked: u16,
-    /// The port of the host.
+    /// The port number that the task uses on the host.
     host: u16,
 }
 
 impl App {
-    /// Reads a definition.
+    /// Parses an app definition from JSON.
     ///
     /// # Errors
-    /// With Marathon's text if the application has no program.
+    /// If the JSON is invalid, or the app has no program or has both `cmd` and `args`. The last two
+    /// cases return Marathon's error message.
     pub fn read(text: &str) -> Result<App, String> {
         let app: App = serde_json::from_str(text).map_err(|error| error.to_string())?;
         match (&app.cmd, &app.args, &app.container) {

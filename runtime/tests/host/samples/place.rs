@@ -1,4 +1,4 @@
-//! Code shared by the translations of apps and jobs into tasks.
+//! Helpers for converting both sample apps and sample jobs into tasks.
 
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
@@ -12,7 +12,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// Reads an offer.
+    /// Takes the host name, the agent id and the offered ports from an offer.
     pub fn of(offer: &Value) -> Place {
         let resources = offer["resources"].as_array().into_iter().flatten();
         let ports = resources.filter(|resource| resource["name"] == "ports");
@@ -34,7 +34,7 @@ impl Place {
     }
 }
 
-/// One port, as a resource.
+/// Builds the JSON of a `ports` resource that contains only `port`.
 pub fn range(port: u16) -> Value {
     let range = json!([{ "begin": port, "end": port }]);
     json!({ "name": "ports", "type": "RANGES", "ranges": { "range": range } })

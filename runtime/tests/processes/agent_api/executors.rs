@@ -1,4 +1,4 @@
-//! The v1 executor API.
+//! Tests the agent's v1 executor API.
 
 use super::start;
 use crate::support::client::Exchange;

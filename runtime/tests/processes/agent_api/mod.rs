@@ -13,7 +13,8 @@ async fn start() -> (Cluster, FakeMaster, Connection) {
         &format!("--master={address}"),
         "--resources=cpus:4;mem:1024;disk:1024;ports:[31000-32000]",
         "--attributes=rack:r1;zone:a",
-        // After a restart, the default of 2 s can be too short for a test on a loaded host.
+        // Give executors more time to reconnect after the agent restarts. The default of 2 s can be
+        // too short on a loaded host.
         "--executor_reregistration_timeout=15secs",
         "--logging_level=DEBUG",
     ];

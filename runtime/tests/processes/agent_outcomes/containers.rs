@@ -1,4 +1,5 @@
-//! Containers of the operator API: started, waited for, killed, removed, attached to.
+//! Tests the calls of the agent's operator API that start, wait for, kill, remove and attach to
+//! containers.
 
 use super::operator::PATH;
 use crate::support::client::Exchange;
@@ -30,7 +31,8 @@ fn runs(line: &str) -> Value {
     json!({ "command": { "value": line } })
 }
 
-/// Calls for containers within an executor's container.
+/// Returns the test steps for the API calls on containers that are nested in the executor's
+/// container `container`.
 pub fn nested(container: &str) -> Vec<Step> {
     let own = |name: &str| id(name, Some(container));
     let none = json!({});
@@ -110,7 +112,7 @@ pub fn nested(container: &str) -> Vec<Step> {
     ]
 }
 
-/// Calls for an executor's own container.
+/// The test steps that send operator API calls for an executor's own container.
 pub fn of_executor(container: &str) -> Vec<Step> {
     let signal = json!({ "signal": 99 });
     let kill = call("KILL_CONTAINER", &id(container, None), &signal);
@@ -118,7 +120,8 @@ pub fn of_executor(container: &str) -> Vec<Step> {
     vec![step("with an unknown signal", &kill, 400, &[text])]
 }
 
-/// Calls for a standalone container.
+/// Returns the test steps that call the agent's API for a standalone container, each with its
+/// expected response.
 pub fn alone() -> Vec<Step> {
     let own = id("alone", None);
     let none = json!({});
@@ -163,7 +166,7 @@ pub fn alone() -> Vec<Step> {
     ]
 }
 
-/// A request whose body is a stream of records.
+/// An open HTTP request to the agent, whose body the test sends as a stream of RecordIO records.
 struct Input {
     stream: Connection,
     codec: Codec,
@@ -209,7 +212,8 @@ fn output(stream: &mut Exchange, codec: Codec, kind: &str, enough: usize) -> Str
     String::from_utf8(text).unwrap()
 }
 
-/// Sessions: containers whose input and output pass through the agent.
+/// Tests the calls for sessions, which are containers whose input and output pass through the
+/// agent, and adds the outcomes to `table`.
 pub fn streams(table: &mut Table, address: &str, codec: Codec, container: &str) {
     let own = id("session", Some(container));
     let launch = call(

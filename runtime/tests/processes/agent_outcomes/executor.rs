@@ -55,7 +55,8 @@ impl Speaker<'_> {
         Exchange::begin(self.agent, "POST", PATH, &kinds(self.codec), &body)
     }
 
-    /// Sends a call that opens no stream. It may be rejected or accepted.
+    /// Sends a call that opens no event stream, checks that the response has this `status`, and
+    /// adds a row for `case` to the table of outcomes.
     fn says(&mut self, case: &str, call: &str, status: u16) {
         let mut answer = self.post(call);
         let text = String::from_utf8(answer.rest()).unwrap();
@@ -154,7 +155,8 @@ fn early(speaker: &mut Speaker<'_>) {
     }
 }
 
-/// Valid and invalid updates of a task.
+/// Sends valid and invalid status updates for a task as its executor, and checks the agent's
+/// responses.
 fn updates(speaker: &mut Speaker<'_>, stream: &mut Exchange, framework: &mut Framework) {
     let good = speaker.status("t1", "TASK_RUNNING", FIRST);
     let with = |key: &str, value: Value| {
@@ -251,7 +253,8 @@ fn alone(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     speaker.told(&event, "periodically", "and nothing more");
     updates(speaker, &mut stream, framework);
 
-    // The previous stream is closed, and the new one repeats the events that were missed.
+    // Subscribe a second time. The agent must close the previous stream, and repeat the missed
+    // events on the new one.
     let second = speaker.status("t1", "TASK_RUNNING", SECOND);
     let mut again = speaker.subscribe(&[launched], &[second]);
     let previous = "200, and the previous stream ends";
@@ -306,7 +309,7 @@ fn ends(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     framework.until("t1", "TASK_KILLED");
 }
 
-/// An executor with a group of tasks.
+/// Tests the events that a custom executor receives when it is launched with a group of tasks.
 fn group(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     let mut executor = executor_info(speaker.executor);
     executor["type"] = json!("CUSTOM");

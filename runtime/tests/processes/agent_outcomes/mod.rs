@@ -12,7 +12,7 @@ use crate::support::framework::{Framework, amount};
 use crate::support::{http_json, until};
 use serde_json::{Value, json};
 
-/// A master and an agent.
+/// Starts a cluster with one master and one agent.
 fn start() -> Cluster {
     let resources = "--resources=cpus:2;mem:512;disk:512";
     let heartbeat = "--executor_heartbeat_interval=500ms";

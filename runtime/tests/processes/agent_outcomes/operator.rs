@@ -110,7 +110,7 @@ fn files(sandbox: &str) -> Vec<Step> {
             400,
             &["Expecting 'list_files' to be present"],
         ),
-        // `running` in base64.
+        // The expected data is the line `running`, encoded in base64.
         step(
             "a file",
             &read(&stdout, 0).to_string(),

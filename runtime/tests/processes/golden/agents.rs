@@ -115,7 +115,8 @@ fn state(cluster: &Cluster) -> Value {
     http_json(cluster.agent(), "/state").unwrap()
 }
 
-/// Two frameworks whose tasks have ended, and one whose task runs.
+/// Starts three frameworks: two whose tasks have terminated, and one with a running task. Returns
+/// the last one.
 fn run_commands(cluster: &Cluster) -> Framework {
     for (at, (name, line)) in [("hi", "echo hi"), ("sleep2", "sleep 0.2")]
         .iter()
@@ -228,7 +229,8 @@ fn groups(comparison: &mut Comparison) {
         "type": "DRAIN_AGENT",
         "drain_agent": {
             "agent_id": { "value": slaves["slaves"][0]["id"] },
-            // Only this format of the duration has an effect.
+            // The grace period takes effect only if it is written in this format, with a `seconds`
+            // field.
             "max_grace_period": { "seconds": 1000 },
         },
     });

@@ -161,7 +161,8 @@ pub fn task_of(name: &str, line: &str, cpus: f64, mem: f64) -> Value {
     task(name, line, &[amount("cpus", cpus), amount("mem", mem)])
 }
 
-/// Two frameworks whose tasks have ended, and one whose task runs.
+/// Runs tasks in three frameworks. The tasks of the first two finish, and the third framework's
+/// task keeps running. Returns the third framework.
 pub fn run_commands(cluster: &Cluster) -> Framework {
     for (name, line) in [("hi", "echo hi"), ("sleep2", "sleep 0.2")] {
         let mut over = Framework::subscribe(cluster.master(), &info());
@@ -260,8 +261,8 @@ fn groups(comparison: &mut Comparison) {
     let stop = cluster.path("stop");
     let mut framework = run_group(&cluster, &stop);
     comparison.scene(&cluster, "taskgroup");
-    // This situation was captured before the agent had reacted to the request. A long grace period
-    // holds our agent in the same state.
+    // Mesos' response was captured before its agent had reacted to the drain request. Use a long
+    // grace period, so that our agent stays in the same state during the comparison.
     let mut capture = Capture::read(&comparison.directory, "ext.op.DRAIN_AGENT").unwrap();
     let call = json!({
         "type": "DRAIN_AGENT",

@@ -65,7 +65,8 @@ impl Capture {
     }
 }
 
-/// Bodies that are not text were captured in Python's notation for bytes.
+/// Returns the bytes of a captured body. The capture stores a body that is not text as a Python
+/// bytes literal.
 fn body_of(body: &Value) -> Vec<u8> {
     match body.as_str() {
         None => Vec::new(),
@@ -74,7 +75,7 @@ fn body_of(body: &Value) -> Vec<u8> {
     }
 }
 
-/// A request, byte for byte.
+/// An HTTP request whose method, path, headers and body are sent exactly as given.
 #[derive(Clone)]
 struct Request {
     method: String,
@@ -99,7 +100,8 @@ fn ask(address: &str, request: &Request) -> Response {
     .finish()
 }
 
-/// A master and an agent like the captured ones, with more flags for the master.
+/// Starts a master and an agent that are configured like the Mesos cluster whose responses were
+/// captured. `flags` are additional flags for the master.
 fn start(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::new(1, None);
     let webui = cluster.path("webui");

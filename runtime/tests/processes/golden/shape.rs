@@ -41,7 +41,8 @@ fn paths(value: &Value, at: &str, found: &mut BTreeMap<String, BTreeSet<&'static
         }
         Value::Object(map) if !MAPS.iter().any(|name| at.ends_with(name)) => {
             for (key, item) in map {
-                // Names of files depend on the run.
+                // Replace keys that are file paths with `*`, because the paths differ from run to
+                // run.
                 let key = if key.starts_with('/') { "*" } else { key };
                 paths(item, &format!("{at}/{}", normal(key)), found);
             }

@@ -1,5 +1,6 @@
-//! The sessions of a scheduler and of a subscriber to the operator API. The captured calls are
-//! repeated with our ids, and every response and event is compared.
+//! Replays captured Mesos sessions of a scheduler and of a subscriber to the operator API. The
+//! calls are sent to Tepui with its own ids substituted, and every response and event is compared
+//! with the captured one.
 
 use super::differences::Kind;
 use super::masters::{Comparison, run_commands, task_of};
@@ -15,7 +16,7 @@ use std::sync::mpsc::Receiver;
 
 const SCHEDULER: &str = "/api/v1/scheduler";
 
-/// A stream, and the events that were received on it so far.
+/// The event stream of an HTTP subscription, and the events that were received on it so far.
 struct Stream {
     id: Option<String>,
     events: Receiver<Value>,
@@ -77,7 +78,7 @@ fn captured(comparison: &Comparison, name: &str) -> Vec<Value> {
     std::iter::from_fn(|| event(&mut rest)).collect()
 }
 
-/// Identifies an event, independently of the run.
+/// Builds a key that identifies an event, and that is the same in the captured run and in this one.
 fn key(event: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
     let kind = text(&event["type"]);
@@ -240,7 +241,8 @@ fn await_for(call: &Value, stream: &mut Stream, ids: &mut Ids) {
     }
 }
 
-/// The session of a scheduler, its failover and its end.
+/// Compares a scheduler's session with the one captured from Mesos, including the scheduler's
+/// failover and the end of the session.
 pub fn of_schedulers(comparison: &mut Comparison) {
     let cluster = super::start(&[]);
     // Suppress the offers of this framework, so that the compared framework receives all offers.

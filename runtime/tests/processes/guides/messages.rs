@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// Paths that contain no messages for operators, or that mention hidden flags.
+/// Source paths that this test skips, because they contain no messages for operators, or because
+/// they mention hidden flags.
 const SKIPPED: [&str; 7] = [
     "fuzz",
     "mesos_flags.rs",

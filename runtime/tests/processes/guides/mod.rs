@@ -204,8 +204,8 @@ fn commands(guide: &str) -> Vec<String> {
     commands
 }
 
-/// Returns the words that contain no digits, in singular form, because hosts differ in their number
-/// of CPUs.
+/// Returns the words of `output` in singular form, leaving out those with digits. Outputs can then
+/// be compared although hosts differ in their number of CPUs.
 fn words(output: &str) -> BTreeSet<&str> {
     output
         .split(|c: char| !c.is_ascii_alphanumeric())

@@ -1,4 +1,5 @@
-//! Every way of installing gives a new cluster the settings that `tepui init` writes.
+//! Checks that every installation method gives a new cluster the same settings that `tepui init`
+//! writes.
 
 use crate::support::needs::available;
 use crate::support::{Directory, free_ports, tepui};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 use tepui_testkit::client::Client;
 
-/// A cluster whose masters are named by their ids, as operators name them.
+/// A test cluster whose methods select a master by its id, which counts from 1, as operators do.
 pub struct Masters(pub Cluster);
 
 impl Masters {
@@ -93,7 +93,8 @@ impl Masters {
     pub fn set_weight_on_first(&mut self, role: &str) {
         self.set_weight("founded");
         self.kill(3);
-        // Other paths redirect to the leader, so they do not show which master leads.
+        // Use `/tepui/v1/leads` to find out which master leads. Other paths cannot show that,
+        // because followers redirect them to the leader.
         let leads = |address: &str| http_get(address, "/tepui/v1/leads");
         until("the first master leads", || {
             if leads(self.address(2)).is_some() {

@@ -1,4 +1,4 @@
-//! Masters that do not lead.
+//! Tests the behaviour of masters that are not the leader.
 
 use crate::masters::cluster::Masters;
 use crate::support::cluster::{Cluster, leads};

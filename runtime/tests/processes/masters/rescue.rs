@@ -100,7 +100,7 @@ fn agents_follow_a_rescued_cluster() {
     until("the agent is registered", || {
         (registrations(&masters) == 1).then_some(())
     });
-    // As in the guide: a file name without a directory.
+    // Pass a file name without a directory, as the guide does.
     let mut save = tepui();
     save.args(["masters", "save", "backup.tepui", &masters.asked()]);
     let saved = save.current_dir(masters.0.directory()).output().unwrap();

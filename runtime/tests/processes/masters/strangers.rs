@@ -1,4 +1,5 @@
-//! Masters and agents with the flags, or the disks, of another cluster.
+//! Tests what happens when a master or an agent is started with the flags or the disk of another
+//! cluster.
 
 use crate::masters::cluster::{Masters, has_weight};
 use crate::support::{state_dir, until};
@@ -115,8 +116,9 @@ fn an_agent_stays_with_its_cluster() {
     let mut masters = Masters::new(2);
     masters.start(1, &[1]);
     masters.start(2, &[2]);
-    // Hold more elections here than in the first cluster. An agent that is rejected here must still
-    // accept the lower ballots of the first cluster.
+    // Restart master 2, so that its cluster holds more elections and reaches higher ballots than
+    // that of master 1. After master 2 has rejected the agent, the agent must still accept the
+    // lower ballots of master 1.
     for _ in 0..2 {
         masters.set_weight("x");
         masters.kill(2);

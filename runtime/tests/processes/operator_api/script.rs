@@ -21,7 +21,8 @@ once in JSON and once in protobuf, and fails if the results differ.
 |---|---|---|
 ";
 
-/// All calls.
+/// Returns all calls of the operator API that the test sends, in order, each with its expected
+/// outcome.
 pub fn steps(agent: &str) -> Vec<Step> {
     let mut all = reads();
     all.extend(of_process());

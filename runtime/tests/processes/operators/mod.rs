@@ -76,14 +76,15 @@ fn any_master_shows_the_cluster_and_steers_it() {
     );
     let why = cluster.says(other, &["why", "--shape", "cpus=64"]);
     assert!(why.contains("larger than"), "{why}");
-    // The only agent's free resources are offered to the framework all the time.
+    // The only agent's free resources are offered to the framework all the time, so the answer may
+    // also be that they are in an unanswered offer.
     let why = cluster.says(other, &["why", "--shape", "cpus=1"]);
     let starts = why.contains("It would start now");
     assert!(
         starts || why.contains("have not answered their offers"),
         "{why}"
     );
-    // On a loaded host, a master can miss a heartbeat.
+    // Repeat the check until it passes, because a master on a loaded host can miss a heartbeat.
     until("the check passes", || {
         let check = cluster.run(other, &["check"]);
         (check.status.success() && check.stdout.starts_with(b"TEPUI OK")).then_some(())
@@ -135,7 +136,8 @@ fn the_lists_show_the_release_of_every_node() {
 fn history_survives(cluster: &mut Cluster) {
     let leader = cluster.leader();
     let other = (leader + 1) % 3;
-    // Either of the others may lead next.
+    // Wait until all masters have copied the history, because either follower may become the next
+    // leader.
     for master in 0..3 {
         until("the master has copied it", || {
             let history = cluster.get(master, "/tepui/v1/history")?.to_string();

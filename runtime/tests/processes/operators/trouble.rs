@@ -1,4 +1,4 @@
-//! Apps and jobs in trouble: what `status`, `check`, `logs` and the pages show of them.
+//! Tests what `status`, `check`, `logs` and the web UI show about apps and jobs that have problems.
 
 use crate::support::cluster::Cluster;
 use crate::support::until;
@@ -59,7 +59,8 @@ fn the_output_of_an_ended_task_outlives_its_leader_and_its_agent() {
     shows(&cluster, other, &["ls", "export-1"], "stdout");
     shows(&cluster, other, &["tasks", id], "status 7");
 
-    // The agent returns with another id, and without any record of the task.
+    // Next, restart the agent without its `meta` directory, so that it returns with another id and
+    // has no record of the task.
     cluster.masters[previous].start();
     cluster.until_replicated();
     let second = cluster.leader();

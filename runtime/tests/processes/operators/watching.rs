@@ -150,7 +150,8 @@ fn nagios_host(name: &str, flags: &str) -> String {
     lines.collect()
 }
 
-/// Nagios' settings. `DIR` is replaced.
+/// A template for Nagios' main configuration file. The test replaces `DIR` with the path of its own
+/// directory.
 const SETTINGS: &str = "
 cfg_file=DIR/objects.cfg
 check_result_path=DIR
@@ -217,7 +218,7 @@ fn nagios_runs_the_check() {
             (status.matches(text).count() == times).then_some(())
         });
     };
-    // Each cluster is a host with three services.
+    // In the Nagios configuration, each cluster is one host with three services.
     until_shown("\tplugin_output=TEPUI OK", 8);
     until_shown("performance_data=no_leader=0", 4);
     open.says(0, &["deactivate", &open.agent_id(), "--yes"]);

@@ -1,4 +1,4 @@
-//! `tepui master --whitelist`.
+//! Tests the flag `--whitelist` of `tepui master`.
 
 use super::subscribe;
 use crate::support::cluster::Cluster;

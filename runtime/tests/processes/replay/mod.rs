@@ -81,7 +81,8 @@ fn segments(directory: &Path) -> Vec<PathBuf> {
     all.map(|one| Listed::path(directory, one.number)).collect()
 }
 
-/// Deploys, runs a job, and changes an app until the leader has dropped its first segment.
+/// Generates activity to record: deploys an app, runs a job, and then changes an app repeatedly
+/// until the leader has deleted the first segment of its recording.
 fn work(cluster: &Cluster, service: &Api, cron: &Api) {
     let runs =
         |app: &Value| app["app"]["tasksRunning"] == 1 && app["app"]["deployments"] == json!([]);

@@ -28,7 +28,8 @@ impl<M: Machine> Ports<M> for Nowhere {
     }
 }
 
-/// Passes the inputs to a node, and returns how many there were.
+/// Feeds `inputs` to a node's state machine while recording them in `directory`. Returns the number
+/// of inputs.
 fn record<M>(
     mut machine: M,
     inputs: &[(Now, Vec<u8>)],

@@ -36,7 +36,8 @@ fn row(place: &Place, capability: &str, look: impl Fn(&mut Session) -> String) -
     [String::from(capability), with, without]
 }
 
-/// The reserved disk of an offer, without its amount.
+/// Waits for an offer, and describes its reserved disk resource for comparison. The description
+/// leaves out the resource's name, type, amount and allocation info.
 fn reserved(session: &mut Session) -> String {
     let offer = session.offer(|_| true);
     let resources = offer["resources"].as_array().unwrap();
@@ -145,7 +146,8 @@ fn offered(session: &mut Session) -> String {
     format!("offers of {} in region {domain}", names.join(", "))
 }
 
-/// All rows. The agent has a GPU and a reserved disk, and is in another region than the master.
+/// Tests each framework capability, and returns one table row for each. The tests need an agent
+/// that has a GPU and a reserved disk, and is in a different region from the master.
 pub fn rows(place: &Place) -> Vec<Row> {
     vec![
         row(place, "MULTI_ROLE", roles),

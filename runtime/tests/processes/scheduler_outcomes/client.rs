@@ -16,7 +16,7 @@ const SILENCE: Duration = Duration::from_millis(100);
 /// A pseudo-event that marks the end of the stream.
 pub const END: &str = "end of stream";
 
-/// Makes a call.
+/// Sends a call to the scheduler API at `address`, with `stream` as its `Mesos-Stream-Id` if given.
 pub fn send(address: &str, codec: Codec, stream: Option<&str>, call: &Value) -> Exchange {
     let mut headers = kinds(codec).to_vec();
     headers.extend(stream.map(|id| ("Mesos-Stream-Id", id)));
@@ -24,7 +24,7 @@ pub fn send(address: &str, codec: Codec, stream: Option<&str>, call: &Value) -> 
     Exchange::begin(address, "POST", "/api/v1/scheduler", &headers, &body)
 }
 
-/// A stream of events.
+/// The stream of events that a scheduler receives from the master after it has subscribed.
 pub struct Stream {
     pub id: String,
     events: Receiver<Value>,
@@ -93,7 +93,7 @@ impl Stream {
         panic!("no event comes");
     }
 
-    /// The next event of any type.
+    /// Waits for the next event of any type, and returns it.
     pub fn first(&mut self) -> Value {
         self.take(WAIT_TIMEOUT).expect("an event comes")
     }
@@ -124,7 +124,8 @@ impl Stream {
         panic!("no such offer comes");
     }
 
-    /// Any offer, if one arrives in time.
+    /// Returns one of the received offers, and waits up to `timeout` if there is none yet. `None`
+    /// if no offer arrives.
     pub fn offer_within(&mut self, timeout: Duration) -> Option<Value> {
         let began = Instant::now();
         while self.offers.is_empty() && began.elapsed() < timeout {

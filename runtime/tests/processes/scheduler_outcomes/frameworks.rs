@@ -16,7 +16,7 @@ pub const CAPABILITIES: [&str; 8] = [
     "REGION_AWARE",
 ];
 
-/// A framework of these roles.
+/// Builds the `FrameworkInfo`, as JSON, of a test framework with these roles.
 pub fn info(roles: &[&str]) -> Value {
     let capabilities: Vec<Value> = CAPABILITIES
         .iter()
@@ -69,7 +69,8 @@ fn refused(place: &Place, case: &str, stream: Option<&str>, call: &Value) -> Row
     }
 }
 
-/// Subscriptions that are rejected.
+/// Sends `SUBSCRIBE` calls that the master must reject, and returns a table row with the outcome of
+/// each.
 pub fn strangers(place: &Place) -> Vec<Row> {
     let plain = json!({ "user": "root", "name": "x" });
     let bad = |case: &str, info: Value| refused(place, case, None, &subscribe(&info, json!({})));
@@ -129,7 +130,8 @@ pub fn strangers(place: &Place) -> Vec<Row> {
     ]
 }
 
-/// A valid subscription, and calls with missing or wrong ids.
+/// Subscribes a new framework, and then tests calls with missing or wrong ids. Returns the session
+/// with the recorded outcomes.
 pub fn begin(place: &Place) -> Session {
     let mut session = Session::subscribe(place, &info(&["dev"]));
     session.rows.push(Row {
@@ -158,7 +160,8 @@ pub fn begin(place: &Place) -> Session {
     session
 }
 
-/// Calls by which a framework controls its offers, and changes its description.
+/// Sends the calls with which a framework controls its offers or changes its description, and
+/// records their outcomes in `session`.
 pub fn wishes(session: &mut Session) {
     let of = |kind: &str, roles: Value| {
         let mut call = json!({ "type": kind });
@@ -235,7 +238,8 @@ pub fn wishes(session: &mut Session) {
     session.say("the previous roles", update(own(&["dev"]), json!({})), &[]);
 }
 
-/// More subscriptions of the same framework, and its end.
+/// Tests further subscriptions with the id of the session's framework, and then the removal of that
+/// framework. Returns the recorded outcomes.
 pub fn end(mut session: Session) -> Vec<Row> {
     let place = session.place.clone();
     let own = with(

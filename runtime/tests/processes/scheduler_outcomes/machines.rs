@@ -37,7 +37,8 @@ fn inverse(events: &[Value]) -> Value {
     found.unwrap()["inverse_offers"]["inverse_offers"][0]["id"].clone()
 }
 
-/// Maintenance of the machine on which the framework has tasks.
+/// Schedules maintenance for the machine on which the framework has tasks, and exercises the
+/// resulting inverse offers.
 pub fn maintenance(session: &mut Session) {
     session.offer(|_| true);
     assert_eq!(session.send(json!({ "type": "SUPPRESS" })).0, 202);

@@ -64,7 +64,8 @@ fn start(codec: Codec, resources: &str, far: bool) -> (Place, Cluster) {
     (place, pair)
 }
 
-/// The whole script in one codec.
+/// Runs all steps of the scripted scheduler session, with messages encoded by `codec`. Returns the
+/// outcomes as table rows.
 fn rows(codec: Codec) -> Vec<Row> {
     let resources = "cpus:4;mem:2048;disk:1024;ports:[31000-32000]";
     let (place, mut pair) = start(codec, resources, false);
@@ -81,7 +82,7 @@ fn rows(codec: Codec) -> Vec<Row> {
     rows
 }
 
-/// What each capability changes, in one codec.
+/// Tests what each framework capability changes, using `codec`. Returns the results as table rows.
 fn capabilities(codec: Codec) -> Vec<capabilities::Row> {
     let resources = "cpus:4;mem:2048;disk:1024;disk(dev):64;gpus:1";
     let (place, mut pair) = start(codec, resources, true);

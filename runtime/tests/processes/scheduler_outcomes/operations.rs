@@ -6,7 +6,8 @@ use crate::support::http_json;
 use serde_json::{Value, json};
 use tepui_testkit::client::Api;
 
-/// Reserved disk; a volume if it has an id.
+/// Builds a disk resource that is reserved for `role`. If `volume` is given, the resource is a
+/// persistent volume with that id.
 fn disk(mib: f64, role: &str, volume: Option<&str>) -> Value {
     let mut disk = amount("disk", mib);
     disk["reservations"] = json!([{ "type": "DYNAMIC", "role": role }]);

@@ -1,10 +1,11 @@
-//! A subscribed framework whose calls and their outcomes become rows of the table.
+//! A subscribed test framework. Each of its calls, with the outcome, becomes a row in the table of
+//! outcomes.
 
 use super::client::{END, Stream, kind};
 use serde_json::{Value, json};
 use tepui_mesos::media::Codec;
 
-/// One row of the table.
+/// One row of the table of scheduler calls and their outcomes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     pub call: String,
@@ -21,7 +22,7 @@ pub struct Place {
     pub agent: String,
 }
 
-/// A framework with its stream.
+/// A subscribed test framework, with the stream on which it receives events from the master.
 pub struct Session {
     pub place: Place,
     pub framework_id: String,
@@ -30,7 +31,7 @@ pub struct Session {
     offers: Vec<String>,
 }
 
-/// The parts of an event that are the same in each run.
+/// Formats an event as text, with only the parts that are the same in each test run.
 pub fn shown(event: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let quoted = |value: &Value| {
@@ -64,7 +65,8 @@ pub fn shown(event: &Value) -> String {
 }
 
 impl Session {
-    /// Subscribes, without adding a row.
+    /// Subscribes a framework with the description `info`. The exchange is not added to the
+    /// session's table of outcomes (`rows`).
     pub fn subscribe(place: &Place, info: &Value) -> Session {
         let mut call = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
         if let Some(id) = info.get("id") {
@@ -84,7 +86,7 @@ impl Session {
         }
     }
 
-    /// Sends a call of this framework, without adding a row.
+    /// Sends a call for this framework, without adding a row to the table of outcomes.
     pub fn send(&self, mut call: Value) -> (u16, String) {
         if call.get("framework_id").is_none() {
             call["framework_id"] = json!({ "value": self.framework_id });
@@ -94,7 +96,8 @@ impl Session {
         (exchange.status, exchange.finish().text())
     }
 
-    /// Replaces the ids, which differ in each run.
+    /// Replaces the ids of the stream, offers, agent and framework in `text` with fixed
+    /// placeholders, because the ids differ in each test run.
     pub fn general(&self, text: &str) -> String {
         let mut text = text.replace(&self.stream.id, "STREAM");
         for offer in &self.offers {
@@ -122,7 +125,8 @@ impl Session {
         self.row(&name, case, &answer, expected)
     }
 
-    /// Adds a row with the events that follow.
+    /// Reads the events that follow a call, checks that they begin with the strings in `expected`,
+    /// and adds a table row for the call with these events. Returns the events.
     pub fn row(&mut self, call: &str, case: &str, answer: &str, expected: &[&str]) -> Vec<Value> {
         let events: Vec<Value> = expected.iter().map(|_| self.stream.next()).collect();
         let mut said: Vec<String> = events.iter().map(shown).collect();
@@ -146,7 +150,7 @@ impl Session {
         events
     }
 
-    /// An offer for which `good` holds.
+    /// Waits for an offer that satisfies `good`, and returns it. Other offers are declined.
     pub fn offer(&mut self, good: impl Fn(&Value) -> bool) -> Value {
         let place = self.place.clone();
         let id = self.framework_id.clone();
@@ -172,7 +176,8 @@ impl Session {
         assert_eq!(self.send(call).0, 202);
     }
 
-    /// Accepts an offer for which `good` holds, and adds a row.
+    /// Accepts the next offer that satisfies the predicate `good` with `operations`, and records
+    /// the outcome as the row `case` in the test's table.
     pub fn accept_where(
         &mut self,
         case: &str,
@@ -184,14 +189,15 @@ impl Session {
         self.say(case, accept(&[&offer], operations), expected)
     }
 
-    /// Accepts an offer, and adds a row.
+    /// Accepts an offer with these `operations`, and adds a row for `case` to the table of
+    /// outcomes.
     pub fn accept(&mut self, case: &str, operations: Value, expected: &[&str]) -> Vec<Value> {
         self.accept_where(case, operations, expected, |offer| {
             amount(offer, "cpus") > 0.5
         })
     }
 
-    /// Acknowledges an update, without adding a row.
+    /// Acknowledges a status update without recording the call in the table of outcomes.
     pub fn acknowledge(&self, event: &Value) {
         let status = &event["update"]["status"];
         if status.get("uuid").is_some() {
@@ -199,7 +205,8 @@ impl Session {
         }
     }
 
-    /// Acknowledges updates until a task is in this state, without adding rows.
+    /// Reads and acknowledges status updates until one reports a task in `state`. Adds no rows to
+    /// the test's table of outcomes.
     pub fn until(&mut self, state: &str) -> Value {
         let mut others = Vec::new();
         loop {
@@ -216,7 +223,8 @@ impl Session {
         }
     }
 
-    /// Checks that the stream ends after these events, and adds a row.
+    /// Checks that the event stream closes after the `expected` events, and adds a row for this
+    /// case to the table of outcomes.
     pub fn ends(&mut self, call: &str, case: &str, answer: &str, expected: &[&str]) {
         let mut all = expected.to_vec();
         all.push(END);
@@ -240,7 +248,7 @@ pub fn accept(offers: &[&Value], operations: Value) -> Value {
         "offer_ids": ids, "operations": operations, "filters": { "refuse_seconds": 0 } } })
 }
 
-/// How much of a scalar an offer has.
+/// The total amount of the scalar resource `name` in an offer.
 pub fn amount(offer: &Value, name: &str) -> f64 {
     let resources = offer["resources"].as_array().unwrap();
     let named = resources.iter().filter(|one| one["name"] == name);

@@ -1,4 +1,4 @@
-//! Who can use the APIs, and at which ports and paths.
+//! Tests who can use the schedulers' APIs, and at which ports and paths.
 
 use crate::support::cluster::{Cluster, local};
 use crate::support::{Directory, Running, free_stretch, tepui, until};

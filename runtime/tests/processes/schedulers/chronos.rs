@@ -111,7 +111,7 @@ fn a_schedule_is_used_up_by_its_runs() {
     let cron = site.cron(&[]);
     let service = site.service(&[&format!("--cron={}", cron.api.0)]);
     let schedule = format!("R3/{}/PT1S", from_now(0));
-    // Forms send numbers as text.
+    // Pass `cpus` as a string, because web forms send numbers as text.
     let job =
         json!({ "name": "tick", "command": "echo tock", "schedule": schedule, "cpus": "0.2" });
     service.api.post("/scheduler/iso8601", &job).expect(204);
@@ -152,7 +152,8 @@ fn the_documents_job_without_a_command_runs() {
 
 const IMAGE: &str = "mesos-in-action/hello-chronos:v1";
 
-/// Posts a job that names [`IMAGE`], whose command is `script`.
+/// Tests that a Chronos job runs in the Docker image [`IMAGE`], by posting a job with that image
+/// and the command `script`.
 fn runs_its_image(script: &str, job: &str) {
     let programs = [
         "dockerd",

@@ -198,7 +198,8 @@ fn upgrade_with_late_reload(api: &Api, haproxy: &Running, app: &Value) {
 
 #[test]
 fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
-    // Debian installs it outside of the `PATH` of ordinary users.
+    // Also look in `/usr/sbin`, because Debian installs HAProxy there, outside of the `PATH` of
+    // ordinary users.
     let has_haproxy = Path::new("/usr/sbin/haproxy").exists() || available(&["haproxy"]);
     if !has_haproxy || !available(&["/usr/bin/python3"]) {
         return;

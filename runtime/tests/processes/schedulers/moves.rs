@@ -1,4 +1,5 @@
-//! `tepui drain --start-first` and `tepui rebalance`.
+//! Tests the commands that move tasks between agents: `tepui drain --start-first` and `tepui
+//! rebalance`.
 
 mod volumes;
 

@@ -111,7 +111,8 @@ fn a_pod_is_changed_by_the_commands_of_apps() {
         let logs = run(&site, &["logs", "/shop/pair"]).1;
         (logs.contains("from-a") && logs.contains("from-b")).then_some(())
     });
-    // The last failure of a pod names an instance.
+    // `tepui logs` must also accept the id of a pod instance, because that is the id shown in a
+    // pod's last failure.
     let instances = master.get("/tepui/v1/apps/shop%2Fpair").json()["instances"].take();
     let logs = says(&site, &["logs", instances[0]["id"].as_str().unwrap()]);
     assert!(logs.contains("from-a") && logs.contains("from-b"), "{logs}");

@@ -1,11 +1,13 @@
-//! The commands and pages of apps and jobs, through a master.
+//! Tests the CLI commands and web UI pages for apps and jobs, which reach the schedulers through a
+//! master.
 
 use crate::support::cluster::Cluster;
 use crate::support::{tepui, until};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// The exit code, standard output, and standard error.
+/// Runs a `tepui` command against the cluster. Returns its exit code, standard output, and standard
+/// error.
 pub(super) fn run(site: &Cluster, words: &[&str]) -> (i32, String, String) {
     let mut command = tepui();
     command.arg(words[0]).arg(site.master_flag());

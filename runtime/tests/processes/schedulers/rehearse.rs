@@ -136,7 +136,8 @@ fn predictions_count_earlier_definitions_and_the_flags_of_schedulers() {
             .filter(|line| line.starts_with("Fits") || line.contains("not fit"));
         lines.map(|line| line.starts_with("Fits")).collect()
     };
-    // The agent has 8 CPUs.
+    // The agent has 8 CPUs. The sizes below are chosen so that some combinations fit on it and
+    // others do not.
     let app = |id: &str, cpus: u32| json!({ "id": id, "cmd": "sleep 600", "cpus": cpus });
     let job = json!({ "name": "report", "command": "true", "disk": 1 });
     until("the masters have the flags of both schedulers", || {
@@ -171,7 +172,7 @@ fn a_file_is_rehearsed_in_order_and_a_queued_job_may_take_freed_capacity() {
         let path = file(&site, &definitions);
         run(&site, &["rehearse", &path, "--runs=1", "--within=1min"])
     };
-    // The agent has 8 CPUs.
+    // The agent has 8 CPUs, so two apps with 6 CPUs each cannot run at the same time.
     says(&site, &["run", &file(&site, &app("/old", 6))]);
     assert_eq!(rehearse(json!([app("/old", 1), app("/new", 6)])).0, 0);
     assert_eq!(rehearse(json!([app("/new", 6), app("/old", 1)])).0, 1);

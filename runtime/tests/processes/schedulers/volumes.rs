@@ -33,7 +33,7 @@ fn endpoint(volume: &Value) -> String {
     format!("/volumes/archive?role=services&ids={id}.0")
 }
 
-/// A database in a secure cluster.
+/// A PostgreSQL database that runs as an app in a secure test cluster.
 struct Database {
     site: SecureCluster,
     /// The directory with PostgreSQL's programs.

@@ -1,4 +1,5 @@
-//! The masters as a CA: tokens, renewal, rotation, and securing a running cluster.
+//! Tests the masters in their role as the cluster's CA: tokens, certificate renewal, CA rotation,
+//! and securing a running cluster.
 
 use crate::support::cluster::{Cluster, free_address};
 use crate::support::secure::{SecureCluster, basic};
@@ -79,7 +80,8 @@ fn each_token_that_cannot_be_used_is_refused_with_its_own_cause() {
     );
     assert_eq!(Directory::new(&first).cluster_key_count(), 0);
     assert_eq!(joined.signer, None);
-    // Simulate a lost response.
+    // Delete the host's identity, as if the response to its join request had been lost, and join
+    // again with the same token.
     fs::remove_file(first.join("identity.json")).unwrap();
     let again = join(&first, master, &once, &[]).unwrap();
     assert_eq!(again.name(), joined.name());
@@ -250,7 +252,8 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
         },
     );
 
-    // All hosts renew when they are notified, and the previous CA is retired automatically.
+    // Rotate the CA. All hosts renew their certificates when they are notified, and the previous CA
+    // is then retired automatically.
     let is_at =
         |number: u64| move |it: &Value| it["authority"] == number && it["is_rotating"] == false;
     until_answer(
@@ -397,7 +400,8 @@ fn masters_with_expired_certificates_elect_a_leader_with_one_that_has_missed_a_r
     let all = addresses(&cluster);
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
     let directories = [0, 1, 2].map(|index| cluster.masters[index].work_dir.join("security"));
-    // The first CA verifies the later ones.
+    // Trust only the first CA. That is enough, because the CAs that replace it can be verified
+    // through it.
     let trusted = stored(&directories[0]).authorities;
     let operator = || Identity::tls(&trusted, None).unwrap().bearer(&token);
     let leader = (&operator, &all[..]);

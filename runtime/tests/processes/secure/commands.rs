@@ -1,4 +1,4 @@
-//! The commands of users and administrators.
+//! Tests the commands that users and administrators run in a secure cluster.
 
 use crate::support::cluster::Cluster;
 use crate::support::needs::available;
@@ -11,7 +11,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use tepui_testkit::identity::Identity;
 
-/// Runs `command` with the words of `line`. Returns standard output, then standard error.
+/// Runs `command` with the words of `line` as arguments, and asserts that it exits with `code`.
+/// Returns its standard output and its standard error.
 #[track_caller]
 fn ends(mut command: Command, line: &str, code: i32) -> (String, String) {
     let output = command.args(line.split(' ')).output().unwrap();

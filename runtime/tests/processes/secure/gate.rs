@@ -51,8 +51,8 @@ fn body_for(path: &str) -> Value {
     }
 }
 
-/// Whether `answer` has the status `refusal`, or else is allowed because its route is in one of the
-/// lists above.
+/// Whether `answer` is acceptable for a caller without permission: it must have the status
+/// `refusal`, unless the route is exempt, for example because it is in `OPEN` or `FOR_AGENTS`.
 fn is_expected(path: &str, who: &str, refusal: u16, answer: &Response) -> bool {
     let is = |list: &[&str]| list.iter().any(|own| path.ends_with(own));
     let has_name = refusal == 403;

@@ -176,13 +176,15 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
         (200..300).contains(&put.status).then_some(())
     });
     tasks(&cluster, second, "/web", 3);
-    // The contexts of `tepui init` and `tepui login` name only the first master.
+    // Commands must still reach the cluster, although the contexts that `tepui init` and `tepui
+    // login` saved list only the first master.
     contains(&cluster.says(&["apps"]), "/web");
     contains(&laptop(&cluster, &["apps"]), "/web");
     rescue(&mut cluster, second, third);
 }
 
-/// Follows the guide after the loss of two masters.
+/// Rescues the cluster after the loss of two masters, with the steps of the guide. `left` is the
+/// host of the surviving master.
 fn rescue(cluster: &mut SecureCluster, left: usize, lost: usize) {
     for host in [lost, left] {
         cluster.hosts[host].stop();

@@ -22,7 +22,8 @@ fn unmasked(path: &std::path::Path) -> Vec<u8> {
     let mut start = 0;
     while bytes.get(start + 4..start + 8) == Some(b"TPJ1") {
         let number = u64::from_le_bytes(bytes[start + 8..start + 16].try_into().unwrap());
-        // Applying the mask a second time removes it.
+        // Unmask the record by sealing it again: applying the journal's mask a second time removes
+        // it.
         start = tepui_core::journal::seal(&mut bytes, start, 0, number, 0);
     }
     // Stop at the megabytes of zeros that pad the end of a journal.

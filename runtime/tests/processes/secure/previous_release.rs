@@ -1,4 +1,4 @@
-//! What a cluster refuses while some nodes run the previous release.
+//! Tests which requests a cluster refuses while some of its nodes run the previous release.
 
 use crate::support::cluster::Cluster;
 use crate::support::until;

@@ -59,12 +59,13 @@ fn job() -> Value {
     })
 }
 
-/// The output of [`SHOW`].
+/// The output that [`SHOW`] is expected to print if the secret has this value.
 fn shown(value: &str) -> String {
     format!("{value} {value} 400 nobody tmpfs").to_uppercase()
 }
 
-/// Waits until the app is deployed with this value, and returns its task.
+/// Waits until the app `/web` is deployed and its task has printed `value` as the value of its
+/// secret. Returns that task.
 fn serving(cluster: &SecureCluster, value: &str) -> Value {
     until("the app has the value", || {
         let mut app =
@@ -259,7 +260,8 @@ fn framework_id(cluster: &SecureCluster) -> String {
     info["frameworkId"].as_str().unwrap().to_owned()
 }
 
-/// Fails if a file has the value in clear, in hex or in Base64. Returns the number of files.
+/// Fails if any file under `directory` contains the test's secret `VALUE` as plain text, hex,
+/// Base64 or a list of numbers. Returns the number of files that were searched.
 fn search(directory: &Path) -> usize {
     let hex: String = VALUE.bytes().map(|byte| format!("{byte:02x}")).collect();
     // The base64 form of a value depends on its offset modulo 3, so search for all three forms.

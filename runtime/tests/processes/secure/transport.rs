@@ -169,7 +169,8 @@ fn server(runtime: &Runtime, setup: Setup, next: Option<String>) -> (String, Rec
             };
             kept.lock().push((wire.arrival().is_tls, request));
             let answer = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
-            // The client may have refused this server.
+            // Ignore write errors, because the client may have rejected this server and closed the
+            // connection.
             let _ = wire.write_all(answer.as_bytes()).await;
             let _ = wire.shutdown().await;
         }

@@ -15,7 +15,8 @@ const POSER: &str = "shop_poser.00000000-0000-0000-0000-000000000000";
 const IN_JSON: (&str, &str) = ("Content-Type", "application/json");
 const IN_FORM: (&str, &str) = ("Content-Type", "application/x-www-form-urlencoded");
 
-/// A cluster with the apps `/shop/web` and `/bank/db`, and a token for the first one.
+/// Starts a cluster with the apps `/shop/web` and `/bank/db`. Also returns a token that has
+/// permissions only for the apps under `/shop`.
 fn start() -> (SecureCluster, String) {
     let cluster = SecureCluster::start(&["--set=agent.task_users=root"]);
     for id in ["/bank/db", "/shop/web"] {
@@ -25,7 +26,7 @@ fn start() -> (SecureCluster, String) {
     (cluster, shop)
 }
 
-/// Waits until the app's task runs.
+/// Creates the app `id` as the operator, and waits until its task is running.
 fn add_app(cluster: &SecureCluster, id: &str) {
     let app = json!({ "id": id, "cmd": "echo hello; sleep 1000", "cpus": 0.1, "mem": 32 });
     let operator = cluster.operator();
@@ -58,7 +59,7 @@ struct Teams {
     cluster: SecureCluster,
     /// May run the apps below `/shop`.
     shop: Identity,
-    /// May operate the role `crawl`.
+    /// A principal with the `operate` permission for the role `crawl`.
     crawl: Identity,
     framework: Framework,
 }

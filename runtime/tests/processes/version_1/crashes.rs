@@ -103,8 +103,9 @@ fn a_master_survives_a_crash_at_every_step() {
         write(&old.path(&name), state);
         let _master = old.start(&name, 1, &["master"]);
         assert_eq!(old.weights(), weights, "step {step}");
-        // After a crash between the snapshot and the next journal, the old records stay until the
-        // next snapshot, as they do after any such crash.
+        // Wait for the conversion, unless the crash came after the snapshot was written but before
+        // the next journal file was created. In that case the old records remain until the next
+        // snapshot, as they do after any crash at that point.
         if !state.contains_key("log/snapshot") || state.contains_key("log/journal-0000000002") {
             until_converted(&old.path(&name), 1);
         }

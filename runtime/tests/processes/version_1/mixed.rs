@@ -54,7 +54,8 @@ fn empty_masters_begin_no_cluster_once_an_old_agent_has_called() {
     until_logged(&first, "refused an agent");
     let others = [2, 3].map(|id| old.master(id));
     until_logged(&first, "not creating a new cluster");
-    // The others get as far as they can without the first.
+    // Wait until masters 2 and 3 log that their replicas are starting, which is as far as they can
+    // get without master 1.
     others
         .iter()
         .for_each(|other| until_logged(other, "replica is starting"));

@@ -81,7 +81,8 @@ impl Old {
         self.start(&format!("master-{id}"), id, &arguments)
     }
 
-    /// Starts `agent-1` of `busy`, or a copy of it.
+    /// Starts an agent with the flags of `agent-1` in the stored cluster `busy`. `name` selects
+    /// that agent or a copy of it.
     fn agent(&self, name: &str, more: &[&str]) -> Running {
         let masters = format!("--master={}", self.addresses[..3].join(","));
         let attributes = "--attributes=rack:a;bays:[1-2];level:3";
@@ -140,7 +141,8 @@ fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
         .collect()
 }
 
-/// Waits until the journal of a master has replaced the one with the number `old`.
+/// Waits until a master has replaced its journal number `old` with a new journal. Asserts that the
+/// new journal has no records in version 1 of the format.
 fn until_converted(work_dir: &Path, old: u64) {
     let old = work_dir.join(format!("log/journal-{old:010}"));
     until("the old journal is gone", || (!old.exists()).then_some(()));

@@ -153,7 +153,8 @@ fn replace_leader(cluster: &mut Cluster, url: &str) {
     named(cluster, url);
 }
 
-/// A command finds the leader through ZooKeeper too, and its output arrives.
+/// Checks that `tepui execute` also finds the leader through ZooKeeper, and prints the output of
+/// its task.
 fn execute(master: &str) {
     let output = tepui()
         .arg("execute")
@@ -167,7 +168,8 @@ fn execute(master: &str) {
     assert_eq!(String::from_utf8_lossy(&output.stdout), "found\n", "{said}");
 }
 
-/// An unmodified scheduler, which continues after the leader was killed.
+/// Runs an unmodified Python scheduler against the cluster, and checks that it keeps working after
+/// the leader is killed.
 fn schedule(cluster: &mut Cluster, mut python: Command, url: &str) {
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/zookeeper/scheduler.py");

@@ -137,7 +137,8 @@ fn new_masters_wait_for_one_that_ran_alone_and_for_each_other() {
         start(&mut cluster, index, url, 2);
         logs(&cluster, index, "because a cluster leads");
     }
-    // A master that died before the cluster was formed must not become a member.
+    // Kill one of the waiting masters. Since it dies before the cluster is formed, it must not
+    // become a member.
     cluster.masters[3].kill();
     start(&mut cluster, 0, url, 2);
     is_refused(&mut cluster, 0, "has the log of a master that ran alone");

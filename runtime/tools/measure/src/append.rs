@@ -30,7 +30,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 /// How long the election of a leader may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The size of a new journal. Journals are rotated during the measurement, but need not grow.
+/// The initial size of a journal file. It is large enough that journals are rotated during the
+/// measurement without having to grow first.
 const JOURNAL_BYTES: u64 = 64 << 20;
 
 /// Appends that wait for their result, by token.
@@ -109,13 +110,13 @@ impl LogPorts {
     fn answer(&self, token: u64, done: bool) {
         let mut waiting = self.waiting.lock();
         if let Some(answer) = waiting.remove(&token) {
-            // The writer may have stopped waiting for the result.
+            // Ignore a failed send, because the writer may have stopped waiting for the result.
             let _ = answer.send(done);
         }
     }
 }
 
-/// One master's log.
+/// One master's replica of the log.
 struct Replica {
     node: Handle<log::Node>,
     waiting: Waiting,
@@ -201,7 +202,7 @@ fn port_of(members: &[MasterInfo], me: MasterId) -> u16 {
     port.expect("the address was built from a valid IP and port")
 }
 
-/// The results for one number of writers.
+/// The results of the append benchmark with a given number of concurrent writers.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
     /// The number of writers, each with one append in flight.
@@ -218,7 +219,7 @@ pub struct Row {
     pub kernel_ms: f64,
 }
 
-/// The results of a measurement.
+/// The results of measuring how fast the masters make appends to their log durable.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// The time of one write of a block with `fdatasync`, into a preallocated file, without other
@@ -229,7 +230,7 @@ pub struct Report {
     /// done. A real append also takes time for the network, and for passing data between the
     /// threads of a master.
     pub quorum_fdatasync: Figures,
-    /// One row for each number of writers.
+    /// The results, with one row for each number of concurrent writers that was measured.
     pub rows: Vec<Row>,
 }
 

@@ -48,7 +48,8 @@ pub struct Settings {
     pub tasks: u64,
 }
 
-/// The results. All durations begin when the leader is killed or stopped.
+/// The results of the failover benchmark. All durations are measured from the moment at which the
+/// leader is killed or stopped.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// How the leader was lost.
@@ -63,9 +64,10 @@ pub struct Report {
     pub new_leader: Figures,
     /// The time until all agents are registered with the new leader.
     pub agents_back: Figures,
-    /// The time until the scheduler is subscribed.
+    /// The time from the leader's failure until the scheduler is subscribed again.
     pub scheduler_subscribed: Figures,
-    /// The time until the scheduler's first offer.
+    /// The time from the leader's failure until the scheduler receives its first offer from the new
+    /// leader.
     pub first_offer: Figures,
     /// The number of tasks that did not keep running throughout; must be 0.
     pub tasks_lost: usize,
@@ -172,7 +174,8 @@ async fn rounds(cluster: &mut Cluster, settings: Settings) -> Result<Report, Str
     })
 }
 
-/// Open connections to all masters but the leader, with their numbers.
+/// Connects to every master except the leader, in order to read its metrics. Returns each
+/// connection with the index of its master.
 async fn observers(cluster: &Cluster, leader: usize) -> Result<Vec<(usize, Observer)>, String> {
     let masters = cluster.masters().into_iter().enumerate();
     let mut others: Vec<_> = masters

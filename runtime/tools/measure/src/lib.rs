@@ -25,12 +25,13 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 use std::time::Duration;
 
-/// Statistics of one kind of duration.
+/// Summary statistics, such as the minimum, mean and median, of the durations that were measured
+/// for one kind of event.
 #[derive(Clone, Debug, Serialize)]
 pub struct Figures {
     /// How many durations there are.
     pub count: u64,
-    /// The shortest.
+    /// The shortest duration, in milliseconds.
     pub min_ms: f64,
     /// The mean. Where random pauses dominate, it varies less between runs than the median.
     pub mean_ms: f64,
@@ -38,7 +39,7 @@ pub struct Figures {
     pub p50_ms: f64,
     /// The 99th percentile.
     pub p99_ms: f64,
-    /// The longest.
+    /// The longest measured duration, in milliseconds.
     pub max_ms: f64,
 }
 
@@ -46,7 +47,7 @@ impl Figures {
     /// The statistics of these durations.
     #[must_use]
     pub fn of(durations: impl IntoIterator<Item = Duration>) -> Figures {
-        /// One hour: nothing that is measured here takes longer.
+        /// The upper bound of the histogram: one hour. Nothing that is measured here takes longer.
         const MICROS_MAX: u64 = 3_600_000_000;
         let histogram = Histogram::<u64>::new_with_bounds(1, MICROS_MAX, 3);
         let mut histogram =

@@ -8,7 +8,8 @@ use tokio::task::spawn_blocking;
 
 pub struct Observer {
     address: String,
-    /// Opened by the first request, and again after a failure.
+    /// The HTTP connection to `address`. The first request opens it, and it is reopened after a
+    /// failure.
     connection: Option<Connection>,
 }
 

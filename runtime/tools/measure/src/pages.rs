@@ -25,7 +25,8 @@ const PAGES: [(&str, &str); 6] = [
     ("tasks as JSON", "/tepui/v1/tasks?limit=100"),
 ];
 
-/// The results.
+/// The results of measuring the web UI's pages: their response times, and their effect on the
+/// latency of API calls.
 #[derive(Clone, Debug, Serialize)]
 pub struct Pages {
     /// The response time of the first page, in milliseconds. It includes the time that the master

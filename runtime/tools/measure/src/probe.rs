@@ -26,7 +26,7 @@ use tokio::sync::{Notify, mpsc};
 /// The capacity of the queue of observations. When it is full, new observations are dropped.
 const SEEN_MAX: usize = 1 << 16;
 
-/// Something that the framework observed.
+/// An event that the measuring framework observed, such as a subscription or a disconnection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
     /// The framework subscribed with the leader at this address.
@@ -57,7 +57,8 @@ pub struct Template {
     pub command: CommandInfo,
 }
 
-/// The framework's logic.
+/// The scheduling logic of the probe framework, which launches tasks for measurements and reports
+/// what it observes.
 #[derive(Debug)]
 pub struct Probe {
     template: Template,
@@ -71,7 +72,7 @@ pub struct Probe {
 impl Probe {
     fn report(&self, what: What) {
         let at = Instant::now();
-        // Drop the observation if too many wait already, or if nothing reads them any more.
+        // Drop the observation if the queue of observations is full, or if its receiver is gone.
         let _ = self.seen.try_send(Seen { at, what });
     }
 
@@ -230,7 +231,8 @@ impl Logic for Probe {
             .collect()
     }
 
-    /// Empty, because a restarted probe restores its state from its ledger.
+    /// Returns an empty snapshot, because a restarted probe restores its state from its ledger
+    /// instead.
     fn snapshot(&self) -> Vec<u8> {
         Vec::new()
     }
@@ -249,7 +251,7 @@ impl Logic for Probe {
 /// Why waiting for an observation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WaitError {
-    /// The framework stopped first.
+    /// The framework stopped before a matching observation arrived.
     #[error("the framework stopped")]
     Stopped,
     /// No matching observation arrived within this time.
@@ -257,7 +259,7 @@ pub enum WaitError {
     TimedOut(Duration),
 }
 
-/// A running probe.
+/// A handle to a running `Probe`, the framework that the measurements use.
 #[derive(Debug)]
 pub struct Running {
     node: Handle<FrameworkNode<Probe>>,

@@ -1,4 +1,5 @@
-//! Runs the probe framework as a separate process, so that it can be killed and restarted.
+//! Runs the probe framework (the scheduler that measurements use to launch tasks) as a separate
+//! process, so that it can be killed and restarted.
 
 use super::probe::{Running, Template};
 use clap::Args;
@@ -53,7 +54,8 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), String> {
     while let Some(line) = lines.recv().await {
         if line == "teardown" {
             running.teardown().await;
-            // No observation matches, so this waits until the framework has stopped.
+            // The predicate is never true, so this call returns only when the framework has stopped
+            // or the timeout has passed.
             let _ = running.until(Duration::from_secs(60), |_, _| false).await;
             return Ok(());
         }

@@ -21,7 +21,7 @@ const REPEATS: usize = 5;
 const UPGRADES: usize = 100;
 const TASKS_PER_AGENT: usize = 100;
 
-/// The durations, and the size of the state.
+/// The measured durations of the service scheduler's operations, and the size of its state.
 #[derive(Debug, Serialize)]
 pub struct Report {
     apps: usize,

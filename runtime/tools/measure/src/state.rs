@@ -52,16 +52,16 @@ pub struct Plan {
     pub reads: usize,
 }
 
-/// The results.
+/// The results of measuring how long the master takes to answer requests for `/state`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// How many agents.
+    /// The number of agents in the measured cluster.
     pub agents: usize,
-    /// How many tasks.
+    /// How many tasks the measured cluster had.
     pub tasks: usize,
     /// How many schedulers subscribed.
     pub schedulers: usize,
-    /// The length of `/state`.
+    /// The size of the `/state` response, in bytes.
     pub state_bytes: usize,
     /// The time from the request for `/state` to the last byte of the answer.
     pub state: Figures,
@@ -143,7 +143,8 @@ pub(crate) async fn measure(plan: &Plan) -> Result<Report, String> {
     })
 }
 
-/// The tasks of an agent. They are distributed evenly.
+/// The range of task numbers that the agent `index` runs. Tasks are distributed evenly over the
+/// agents.
 fn tasks_of(plan: &Plan, index: usize) -> std::ops::Range<usize> {
     let upto = |index: usize| plan.tasks * index / plan.agents;
     upto(index)..upto(index + 1)
@@ -174,7 +175,7 @@ struct Reporter {
     frameworks: Arc<[Arc<FrameworkInfo>]>,
     /// Whether the agent currently sends periodic status updates for its tasks.
     changing: Arc<AtomicBool>,
-    /// The time between two changes.
+    /// The time between two of the periodic status updates.
     pause: Duration,
 }
 
@@ -244,7 +245,8 @@ impl Reporter {
         }
     }
 
-    /// Registers without tasks, and again with them when `report` is notified.
+    /// Runs one simulated agent. It first registers with the master without tasks, and registers
+    /// again with its tasks once `report` is notified.
     async fn run(self, stream: Wire, report: Arc<Notify>) -> Result<(), String> {
         let text = |error: FrameError| error.to_string();
         let mut stream = halves(stream, FrameRoom::default());
@@ -347,7 +349,8 @@ pub(super) fn calls_idle(address: &str, pause: Duration) -> std::io::Result<Figu
     calls_while(address, pause, || start.elapsed() < IDLE)
 }
 
-/// Times small calls on another thread while `work` runs.
+/// Measures the latency of small API calls to the master at `address`, on another thread, while
+/// `work` runs.
 pub(super) fn calls_during<T>(
     address: &str,
     pause: Duration,

@@ -10,7 +10,7 @@ pub const TEAM: &str = "team";
 /// The role of the scheduler of apps.
 pub const ROLE: &str = "svc";
 
-/// A kind of app, by the feature that decides where its instances may run.
+/// The kind of a test app, named after the feature that restricts where its instances may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Plain,
@@ -57,7 +57,7 @@ pub fn pick<T: Clone>(rng: &mut Rng, all: &[T]) -> T {
     all[rng.below(all.len() as u64) as usize].clone()
 }
 
-/// An app or a pod.
+/// A randomly generated app or pod, with its JSON definition.
 #[derive(Clone, Debug)]
 pub struct Drawn {
     pub id: String,

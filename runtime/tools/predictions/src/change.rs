@@ -9,7 +9,7 @@ use tepui_core::rng::Rng;
 use tepui_export::AgentState;
 use tepui_services::PathId;
 
-/// What an operator does.
+/// A change to the cluster whose outcome is predicted, such as scaling an app or draining a host.
 #[derive(Clone, Debug)]
 pub enum Action {
     /// `tepui run` with this app, pod or group.

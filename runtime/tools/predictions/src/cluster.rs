@@ -21,23 +21,24 @@ use tepui_workload::SecretVersions;
 /// then.
 const HISTORY_BEGINS_S: u64 = 20;
 
-/// A cluster and its history.
+/// A generated test cluster, with the history of changes that is applied to it before a prediction.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// The agents and the settings, without any app.
     pub empty: Export,
     pub hosts: Vec<String>,
-    /// The apps that exist at the end of the history.
+    /// The randomly generated apps that exist after all steps of the cluster's history have run.
     pub apps: Vec<Drawn>,
     /// The initial app definitions, before the history changes them.
     pub first: Vec<Value>,
-    /// How many tasks another framework wants.
+    /// How many tasks a competing framework wants to run in the cluster.
     pub other_tasks: u64,
-    /// The steps of the history.
+    /// The scenario steps that make up the simulated cluster's history.
     pub steps: Vec<Value>,
     /// The app whose health checks fail from the end of the history on, if there is one.
     pub failing: Option<String>,
-    /// The features of the history, by which the report counts failed changes.
+    /// Names for what happened in this cluster's history. The report counts the failed changes for
+    /// each name.
     pub features: Vec<&'static str>,
 }
 
@@ -93,7 +94,7 @@ fn agent(
     }
 }
 
-/// The framework of `tepui service`, without apps.
+/// Builds the framework that `tepui service` would register, without any apps yet.
 fn scheduler(rng: &mut Rng) -> Framework {
     let role = Role::new(ROLE).expect("it is valid");
     let mut info = FrameworkInfo {

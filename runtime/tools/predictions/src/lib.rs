@@ -44,8 +44,9 @@ const RUNS_DEFAULT: u64 = 1000;
 const OPERATED_EVERY: u64 = 3;
 
 impl Results {
-    /// Adds the simulated case of a seed. Its files are written to `directory`: `copy.json`,
-    /// `app.json`, `before.txt`, `after.txt`, and for a drawn cluster the scenario `truth.yaml`.
+    /// Simulates the test case for `seed`, and adds its result. The case's files are written to
+    /// `directory`: `copy.json`, `app.json`, `before.txt`, `after.txt`, and, if the cluster was
+    /// randomly generated, the scenario `truth.yaml`.
     ///
     /// # Errors
     /// If the simulated cluster breaks an invariant, or a file cannot be written.
@@ -66,7 +67,8 @@ fn write(directory: &Path, name: &str, text: &dyn ToString) -> Result<(), String
     std::fs::write(directory.join(name), text.to_string()).map_err(|why| why.to_string())
 }
 
-/// Generates and runs the case of a seed. `None` if no host is left.
+/// Generates a random cluster and a random change from `seed`, and runs that test case. Returns
+/// `None` if no change can be generated because no host is left.
 fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     let mut rng = Rng::from_seed(seed, "predictions");
     let cluster = Cluster::draw(&mut rng, "host-");

@@ -1,4 +1,5 @@
-//! Runs seeds, lists each wrong or missing verdict, and prints the counts.
+//! Tests the predictions of Tepui's tools on cases generated from seeds. Lists each wrong or
+//! missing verdict, and prints the totals.
 
 use clap::{Args, Parser};
 use std::io;
@@ -8,7 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tepui_harness::contain::{Contained, contain};
 use tepui_predictions::{Results, Setting, real};
 
-/// Real cases mostly wait, so each core runs several.
+/// How many test cases on real processes run at once per CPU core. Such a case spends most of its
+/// time waiting, so one core can run several.
 const REAL_CASES_PER_CORE: usize = 5;
 
 /// Compares the predictions of tools for random changes with the actual outcomes.

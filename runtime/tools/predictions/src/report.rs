@@ -1,14 +1,14 @@
-//! Writes the counts as Markdown.
+//! Writes the counts of correct and incorrect predictions as a Markdown report.
 
 use crate::{OPERATED_EVERY, RUNS, RUNS_DEFAULT, Results, real};
 use std::fmt::Write;
 
-/// Where the changes were carried out.
+/// Where the changes were carried out to test the predictions about them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setting {
-    /// In the simulator.
+    /// The changes were carried out in the simulator.
     Simulated,
-    /// On real processes.
+    /// The changes were carried out in a cluster of real processes.
     Real,
 }
 

@@ -4,7 +4,7 @@ use crate::state::Truth;
 use crate::tools::{Answer, Prediction};
 use std::collections::BTreeMap;
 
-/// A program that predicts.
+/// A tool that predicts the outcome of a change to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tool {
     /// `tepui rehearse`.
@@ -46,7 +46,8 @@ impl Tool {
 pub struct Score {
     /// How many changes the tool predicted.
     pub cases: u64,
-    /// How many of these changes failed in a way that the tool should predict.
+    /// How many of the predicted changes actually failed, counting only the kinds of failure that
+    /// the tool is meant to predict.
     pub wrong: u64,
     /// A line for each change that failed although the tool had predicted that it fits.
     pub false_fits: Vec<String>,
@@ -56,7 +57,7 @@ pub struct Score {
     pub no_verdict: Vec<String>,
 }
 
-/// The results of some seeds.
+/// How well the tools predicted the changes, summed over a set of seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Results {
     /// The score of each tool.
@@ -65,7 +66,7 @@ pub struct Results {
     pub wrong_with: BTreeMap<String, u64>,
 }
 
-/// A change that was carried out.
+/// One test case: a change that was carried out, with its real outcome and each tool's prediction.
 pub(crate) struct Case {
     pub seed: u64,
     /// A description of the change.

@@ -36,7 +36,8 @@ pub fn ending_at(mut scenario: Value, mut steps: Vec<Value>, end_s: u64) -> Valu
     scenario
 }
 
-/// The scenario of a drawn cluster, with `change` if that is given.
+/// Builds the simulator scenario for a randomly generated cluster. If `change` is given, it is
+/// added as a step.
 pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
     let mut steps = cluster.steps.clone();
     let mut end_s = EXPORT_AT_S;
@@ -107,7 +108,8 @@ pub(crate) fn run(
     Ok((state, outcome))
 }
 
-/// The state of a drawn cluster after its history, and after `change` if that is given.
+/// Simulates the history of a randomly generated cluster, followed by `change` if one is given, and
+/// returns the resulting state.
 ///
 /// # Errors
 /// If the run breaks an invariant.

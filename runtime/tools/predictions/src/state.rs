@@ -14,7 +14,7 @@ use tepui_services::{AppView, Error, Outcome, PathId, Reply, Request, Services};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Truth {
     Well,
-    /// The scheduler has refused it as invalid.
+    /// The scheduler rejected the change as invalid.
     Invalid,
     /// The change was refused because another deployment is unfinished, or because a drained host
     /// is in maintenance.

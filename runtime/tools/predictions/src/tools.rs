@@ -22,7 +22,7 @@ pub enum Prediction {
     NoVerdict,
 }
 
-/// A prediction, and the tool's output.
+/// A tool's prediction for one case, together with the text that the tool printed.
 pub type Answer = (Prediction, String);
 
 impl Prediction {

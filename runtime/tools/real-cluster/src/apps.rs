@@ -25,7 +25,7 @@ const READ_EVERY: Duration = Duration::from_millis(50);
 /// the same limit.
 const BOOT_TAKES: Duration = Duration::from_secs(10);
 
-/// A step whose deployment has not ended.
+/// A scenario step that started a deployment which has not finished yet.
 struct Open {
     /// The name of the step, such as `deploy /shop`.
     name: String,
@@ -39,7 +39,7 @@ pub(crate) struct AppUser<'a> {
     /// which it waits.
     pub due: VecDeque<(&'a AppStep, Duration)>,
     open: Vec<Open>,
-    /// Each version that was sent, with its command.
+    /// Each app definition that was sent to the scheduler, with its command.
     known: Vec<(App, String)>,
     has_begun: bool,
     /// The last polled list of apps; `None` if a change was sent since.
@@ -108,7 +108,9 @@ impl Trial<'_> {
         })
     }
 
-    /// Sends one request at a time, so that each poll reflects all earlier changes.
+    /// Advances the workload of apps: starts the first deployment, and handles the scheduler's
+    /// responses. Only one request is sent at a time, so that each poll reflects all earlier
+    /// changes.
     pub fn follow_apps(&mut self) -> io::Result<()> {
         let plan = &self.simulated.plan;
         let now = self.watch.now();
@@ -159,7 +161,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Whether a step's deployment of this app is open.
+    /// Whether a deployment of this app, started by a step of the scenario, is still in progress.
     pub fn is_deploying(&self, app: &str) -> bool {
         let mut apps = self.apps.open.iter().flat_map(|open| &open.apps);
         apps.any(|other| other == app)
@@ -224,7 +226,8 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Sends the definitions of a step, or else of the workload. Returns the ids of their apps.
+    /// Sends the app definitions of `step`, or those of the workload if `step` is `None`. Returns
+    /// the ids of these apps.
     fn deploy(&mut self, step: Option<&Deploy>) -> io::Result<Vec<String>> {
         let all = definitions::read(&self.simulated.plan, step).map_err(io::Error::other)?;
         let ids = all.iter().map(|one| one.app.id.to_string()).collect();
@@ -246,7 +249,8 @@ impl Trial<'_> {
         apps.iter().find_map(|app| {
             let id = app["id"].as_str()?;
             let wanted = app["instances"].as_u64()?;
-            // A task that the scheduler has abandoned may still be ready, but will be killed.
+            // Count at most as many ready tasks as the scheduler reports running, because a task
+            // that it has abandoned may still be ready, but will be killed.
             let count = self
                 .watch
                 .serving(id)

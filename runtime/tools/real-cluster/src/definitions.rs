@@ -14,13 +14,13 @@ use tepui_workload::{LinuxInfo, Network, Port, ResourceLimits, Secrets};
 pub(crate) struct Definition {
     /// The app as the user defined it.
     pub app: App,
-    /// The stand-in's definition, without its command.
+    /// The JSON definition of the stand-in app that runs in place of `app`, without its command.
     pub json: Value,
     /// The argument of [`program::run`].
     pub program: String,
 }
 
-/// The scenario's workload `apps`. It has at most one.
+/// Returns the scenario's workload of the kind `apps`. A scenario has at most one such workload.
 pub(crate) fn workload(plan: &Plan) -> Option<&Apps> {
     plan.scenario.workload.iter().find_map(|entry| match entry {
         Workload::Apps(apps) => Some(apps),

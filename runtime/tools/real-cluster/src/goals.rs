@@ -13,7 +13,7 @@ use tepui_sim::run::{Judged, Verdict};
 use tepui_sim::scenario::{Action, Role};
 use tepui_sim::units::show_duration;
 
-/// The goals that a real run can check.
+/// The names of the scenario goals that can be checked in a run on real processes.
 pub(crate) const JUDGED: [&str; 7] = [
     "leader",
     "log.replicas-agree",
@@ -49,7 +49,7 @@ pub(crate) const COUNTED: [&str; 21] = [
     "deployment_ms",
 ];
 
-/// The result of a real run.
+/// The result of running a scenario on a real cluster instead of in the simulator.
 pub(crate) struct RealOutcome {
     pub verdict: Verdict,
     /// The checked expectations, under the same names as in the simulator.

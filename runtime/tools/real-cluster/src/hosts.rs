@@ -59,7 +59,8 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Prepares the hosts, and starts no node.
+    /// Prepares the hosts of the `simulated` cluster in new network and mount namespaces. Does not
+    /// start any node yet.
     pub fn new(simulated: &Simulated, directory: &Path) -> io::Result<Hosts> {
         // Move into new namespaces first. Starting a node switches to its network namespace and
         // back, and root in a user namespace may not switch back to the host's own.
@@ -104,7 +105,8 @@ impl Hosts {
                 known.push_str(&format!("{ip} {}\n", spec.info.hostname));
             }
             node.namespace = Some(hosts.network.node(index).clone());
-            // Names from the scenario must not lead out of the directory.
+            // Replace slashes, so that a node name from the scenario cannot put the log file
+            // outside the directory.
             let name = simulated_node.name.replace('/', "_");
             node.log = directory.join(format!("logs/{:02}-{name:.100}.log", index + 1));
             hosts.all.push(Host {
@@ -254,7 +256,8 @@ impl Hosts {
         remove(&self.all[index].directory.join("disk"))
     }
 
-    /// Returns `false` if the node does not run.
+    /// Sends `signal` to the process of the node at `index`. Returns `false` if that node is not
+    /// running.
     pub fn signal(&mut self, index: usize, signal: Signal) -> bool {
         let host = &mut self.all[index];
         host.is_paused = signal == Signal::SIGSTOP || (host.is_paused && signal != Signal::SIGCONT);

@@ -67,7 +67,8 @@ pub(crate) fn occurrence(text: &str) -> Option<&'static str> {
     found.or(offers(text).map(|_| "offered"))
 }
 
-/// The number in `3 offers to F`.
+/// Extracts the number of offers from a log line such as `3 offers to F`. Returns `None` for any
+/// other line.
 pub(crate) fn offers(text: &str) -> Option<u64> {
     let (count, rest) = text.split_once(" offer")?;
     let is_made = rest.trim_start_matches('s').starts_with(" to ");
@@ -126,7 +127,7 @@ pub(crate) fn stamped(text: &str) -> String {
 pub(crate) struct Tail(BufReader<File>);
 
 impl Tail {
-    /// Creates the file.
+    /// Creates an empty file at `path`, and opens it to read the lines that are appended later.
     pub fn create(path: &Path) -> io::Result<Tail> {
         File::create(path)?;
         Ok(Tail(BufReader::new(File::open(path)?)))

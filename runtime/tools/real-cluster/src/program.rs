@@ -18,7 +18,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// The command of a health check.
+/// The shell command of the tasks' health check. It passes if the file `healthy` exists in the
+/// task's sandbox.
 pub(crate) const CHECK: &str = "test -e \"$MESOS_SANDBOX/healthy\"";
 
 /// The prefix of a line that records readiness in the file of task starts. It is followed by the
@@ -53,7 +54,8 @@ pub(crate) fn describe(how: &Behaviour, script: Option<Script>) -> String {
     json!([ranges.map(|it| it.map(millis)), code, fails.per_billion()]).to_string()
 }
 
-/// Returns the exit status.
+/// Runs the stand-in for a task's program, with the behaviour that the JSON in `described`
+/// specifies. Returns its exit status.
 pub(crate) async fn run(described: &str) -> Result<u8, Box<dyn Error>> {
     let (ranges, code, fails): Described = serde_json::from_str(described)?;
     let mut rng = tepui_node::node::fresh_rng("stand-in")?;
@@ -63,8 +65,8 @@ pub(crate) async fn run(described: &str) -> Result<u8, Box<dyn Error>> {
     });
     let mut terminate = signal(SignalKind::terminate())?;
     let life = async {
-        // The timeout is not an error. It stops the server, which is how the stand-in simulates a
-        // hang.
+        // The timeout is not an error: it stops the HTTP server, which is how this test program
+        // simulates a hang.
         timeout(hangs, serve(healthy)).await.unwrap_or(Ok(()))?;
         record("")?;
         std::future::pending::<Result<u8, Box<dyn Error>>>().await
@@ -83,7 +85,8 @@ pub(crate) async fn run(described: &str) -> Result<u8, Box<dyn Error>> {
 fn record(app: &str) -> Result<(), Box<dyn Error>> {
     let healthy = Path::new(&var("MESOS_SANDBOX")?).join("healthy");
     match app {
-        // The file does not exist if this process has never been ready.
+        // Ignore a failure to remove the file: it does not exist if this process has never been
+        // ready.
         "" => drop(fs::remove_file(healthy)),
         _ => fs::write(healthy, "")?,
     }

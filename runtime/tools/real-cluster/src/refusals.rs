@@ -43,7 +43,7 @@ fn over(what: &str, count: u64, most: u64) -> Option<String> {
     (count > most).then(|| format!("{count} {what}: the limit is {most}"))
 }
 
-/// The names of the keys that are set.
+/// The names of those `keys` whose flag is true, each with the prefix `of`.
 fn named<'a>(of: &'a str, keys: &'a [(&str, bool)]) -> impl Iterator<Item = String> + 'a {
     let set = keys.iter().filter(|(_, is_set)| *is_set);
     set.map(move |(key, _)| format!("{of}{key}"))

@@ -11,7 +11,7 @@ use tepui_harness::http::{Connection, IN_JSON, Response};
 use tepui_harness::network::Namespace;
 use tepui_sim::scenario::OperatorStep;
 
-/// The most requests that wait for an answer.
+/// The maximum number of requests that may wait for an answer at the same time.
 const OPEN_MAX: usize = 1_024;
 
 /// How long to wait for a node's response before trying the next node.

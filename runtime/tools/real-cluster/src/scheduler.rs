@@ -137,7 +137,8 @@ impl Ports<Scheduler> for SchedulerPorts {
                             .tasks()
                             .iter()
                             .map(|task| Arc::new(stand_in::of(task)));
-                        // These schedulers have no other operations.
+                        // These schedulers only ever launch tasks, so every operation can be
+                        // replaced by a launch of stand-in tasks.
                         *operation = OfferOperation::Launch(tasks.collect());
                     }
                 }
@@ -195,7 +196,7 @@ impl Ports<Scheduler> for SchedulerPorts {
     }
 }
 
-/// Runs the scheduler that has this directory.
+/// Runs the scheduler that is described by the files in `directory`, until it exits.
 pub(crate) fn run(directory: &Path) -> Result<ExitCode, Failure> {
     process::block_on(1, async {
         match serve(directory).await {

@@ -7,7 +7,8 @@ use tepui_sim::host::{STUBBORN_LABEL, script_of};
 /// The environment variable of tasks that names the directory of the run.
 pub(crate) const DIRECTORY: &str = "TEPUI_REAL";
 
-/// The file in this directory in which tasks record their starts.
+/// The file in which tasks record their starts. It is in the run's directory, which the variable
+/// `DIRECTORY` names.
 pub(crate) const STARTS: &str = "starts";
 
 /// The command that records the start of a task: its process id, its framework and its id.

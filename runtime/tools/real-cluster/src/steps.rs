@@ -12,10 +12,11 @@ use tepui_sim::scenario::{Action, OperatorStep, Partition, Scenario, Step, Targe
 /// How often a step is tried again while its target selects no node.
 const RETRY_EVERY: Duration = Duration::from_millis(20);
 
-/// When a node starts again after a `wipe` without `for`, as in the simulator.
+/// How long a node stays down after a `wipe` step that has no `for` duration. The simulator uses
+/// the same default.
 const WIPE_LASTS: Duration = Duration::from_millis(500);
 
-/// Something to do at a planned time.
+/// An action that the run on the real cluster performs at a planned time.
 pub(crate) enum Planned {
     Step(usize),
     /// The next stage of a rolling restart, with the index of its step and the nodes still to
@@ -28,7 +29,8 @@ pub(crate) enum Planned {
     Heal(u64),
 }
 
-/// All steps, each with the name of its list and its number there.
+/// All steps of the scenario, each with the name of its list (`faults` or `operations`) and its
+/// position in that list, counted from 1.
 pub(crate) fn numbered(of: &Scenario) -> impl Iterator<Item = ((&'static str, usize), &Step)> {
     let lists = [("faults", &of.faults), ("operations", &of.operations)].into_iter();
     lists.flat_map(|(list, steps)| (1..).map(move |entry| (list, entry)).zip(steps))
@@ -42,14 +44,15 @@ pub(crate) struct StepState<'a> {
     /// How often the step's condition has occurred. `None` if the step is not waiting for one.
     pub occurred: Option<u64>,
     pub done: u32,
-    /// When the fault of its last execution ends.
+    /// When the fault that this step most recently injected ends.
     pub ends_at: Duration,
     /// How many processes its rolling restart has not restarted yet.
     pub left: usize,
 }
 
 impl StepState<'_> {
-    /// Whether the step has happened as often as it says, and its fault has ended.
+    /// Whether the step has been executed as many times as the scenario specifies, and the fault
+    /// that it injected is over.
     pub fn is_over(&self, now: Duration) -> bool {
         let times = self.step.repeat.map_or(Some(1), |repeat| repeat.times);
         times.is_some_and(|times| self.done >= times) && self.left == 0 && self.ends_at <= now

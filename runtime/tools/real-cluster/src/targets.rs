@@ -54,7 +54,8 @@ impl Trial<'_> {
         from
     }
 
-    /// The pairs that a partition cuts. Empty if its targets select no hosts now.
+    /// Returns the pairs of hosts between which `partition` blocks traffic. Empty if the
+    /// partition's targets currently select no hosts.
     pub fn pairs(&mut self, partition: &Partition) -> Pairs {
         let mut direction = partition.direction;
         let mut sides = Vec::new();

@@ -50,7 +50,8 @@ pub(crate) struct Trial<'a> {
     progress_at: Duration,
 }
 
-/// Runs the scenario in `directory`. Fails if the host refuses something.
+/// Runs the scenario on real processes, with their files in `directory`. Fails if an operating
+/// system call fails.
 pub(crate) fn run(
     simulated: &Simulated,
     directory: &Path,
@@ -187,7 +188,8 @@ impl Trial<'_> {
             let now = self.watch.now();
             self.show_progress(now);
             let next = self.planned.first_entry();
-            // If faults are not healed, each still ends after its own duration.
+            // If the scenario does not heal all faults at once, keep executing the planned actions,
+            // so that each fault still ends after its own duration.
             let is_healed = self.healed_at.is_some() && self.simulated.plan.scenario.liveness.heal;
             let next = next.filter(|next| !is_healed && next.key().0 < until);
             match next {
@@ -197,7 +199,8 @@ impl Trial<'_> {
                     self.on_planned(planned)?;
                 }
                 _ if now >= until => {
-                    // A stand-in that gets SIGKILL cannot record that it is no longer ready.
+                    // Check which of the processes that stand in for tasks still exist, because one
+                    // that was killed with SIGKILL cannot record that it is no longer ready.
                     self.watch.check_processes(|_| true);
                     return Ok(());
                 }

@@ -88,7 +88,8 @@ pub(crate) struct Watch {
     pub frameworks: BTreeMap<usize, FrameworkId>,
     /// For each scheduler: whether its current process is subscribed, and its remaining work.
     pub statuses: BTreeMap<usize, (bool, String)>,
-    /// What has happened at which node since the steps were last checked.
+    /// The events since the scenario's steps were last checked, each with the index of the node at
+    /// which it happened, if any.
     pub occurrences: Vec<(String, Option<usize>)>,
     /// The first invariant that was violated.
     pub broken: Option<Broken>,
@@ -149,7 +150,8 @@ impl Watch {
         let _ = writeln!(io::stderr(), "{}", tepui_render::plain(&line));
     }
 
-    /// Shows a step, in the words of the simulator's timeline.
+    /// Shows that a scenario step is being executed. `text` uses the wording of the simulator's
+    /// timeline.
     pub fn announce(&mut self, text: &str) {
         self.show(self.now(), "* fault", text);
         self.timings.read(self.now(), "", text);
@@ -220,7 +222,8 @@ impl Watch {
 
     /// The time and the text of a line in the log of the node `name`, if it has a time.
     fn read(&mut self, name: &str, line: &str) -> Option<(Duration, String)> {
-        // A process may outlive the panic of one of its threads.
+        // Look for panics in the log, because a process may keep running after one of its threads
+        // has panicked.
         if line.starts_with("thread '") && line.contains(" panicked at ") {
             self.on_panic(name, line);
         }
@@ -256,7 +259,8 @@ impl Watch {
         }
     }
 
-    /// Notices which processes have ended, among those of the selected tasks.
+    /// Checks which processes of the tasks that `selects` accepts have exited, and records their
+    /// exits.
     pub fn check_processes(&mut self, selects: impl Fn(&TaskId) -> bool) {
         // An exited process has no `exe` link, even before it is reaped.
         let runs = |pid: &u32| Path::new(&format!("/proc/{pid}/exe")).read_link().is_ok();

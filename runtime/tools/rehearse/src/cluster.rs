@@ -18,10 +18,10 @@ use tepui_workload::Census;
 /// than most computers have.
 const AGENTS_MAX: usize = 5_000;
 
-/// An app of the cluster.
+/// An app in the rehearsed cluster, with the placement and readiness of its running instances.
 pub struct Service {
     pub view: AppView,
-    /// The machine of each instance that runs.
+    /// For each running instance of the app, the index of the machine on which it runs.
     pub homes: Vec<usize>,
     /// How many of the running instances are ready.
     pub serving: u32,
@@ -39,23 +39,24 @@ impl Service {
         &self.view.definition.app
     }
 
-    /// Whether it has fewer instances than it should.
+    /// Whether the app has fewer instances than it should.
     pub fn waits(&self) -> bool {
         !self.app().every_agent && self.homes.len() < self.view.instances as usize
     }
 }
 
-/// A job that represents all jobs with the same size and constraints, and the machines on which
-/// they can run.
+/// One job, standing for all jobs with the same size and constraints, together with the machines on
+/// which those jobs can run.
 pub struct JobPlaces {
     pub job: Job,
     /// The open machines on which a run would fit if they were empty.
     pub machines: Vec<usize>,
 }
 
-/// A cluster as a rehearsal uses it.
+/// An exported cluster, with the machines, apps and jobs that a rehearsal derives from the export.
 pub struct Cluster {
-    /// The export, which has at most one app scheduler and one job scheduler.
+    /// The exported state of the cluster, which contains at most one app scheduler and one job
+    /// scheduler.
     pub export: Export,
     /// The agents that are not unreachable, in the order of the export. Only their names and
     /// attributes are set.

@@ -35,7 +35,8 @@ fn page(get: Get<'_>, path: &str) -> Result<Value, Failure> {
         .map_err(|error| unreadable(format!("the leader's {path} is not JSON: {error}")))
 }
 
-/// The id of a scheduler's framework and all its definitions; null if there is no scheduler.
+/// Fetches the id of a scheduler's framework and all of the scheduler's definitions. Returns JSON
+/// null if `selector` is empty and there is no such scheduler.
 fn list(get: Get<'_>, things: &str, selector: &str) -> Result<Value, Failure> {
     let mut all = Vec::new();
     for _ in 0..PAGES_MAX {
@@ -73,7 +74,8 @@ pub struct Selectors<'a> {
     pub jobs: &'a str,
 }
 
-/// Reads a live cluster.
+/// Fetches an export of a running cluster from its leader. If the leader does not provide one,
+/// builds the export from a description of the cluster instead.
 pub fn take(get: Get<'_>, selectors: Selectors<'_>) -> Result<Export, Failure> {
     match page(get, tepui_export::PATH) {
         Ok(document) => {

@@ -1,9 +1,10 @@
-//! The definitions in the user's file.
+//! Reads the definitions from the file that the user passes to `tepui rehearse`.
 
 use serde_json::{Value, json};
 use tepui_services::{App, AppChange, Change, GroupUpdate};
 
-/// The definitions of a file, which may be a list.
+/// Returns the definitions in the user's file, which contains either one definition or a list of
+/// them.
 pub fn definitions(file: &Value) -> &[Value] {
     file.as_array()
         .map_or(std::slice::from_ref(file), Vec::as_slice)

@@ -18,7 +18,7 @@ Exit codes:
   7    cannot tell: every run went well, but something that matters is not known
   130  ended by ctrl-C before a run went wrong";
 
-/// The longest time in a flag.
+/// The longest duration that a command-line flag accepts.
 const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Flags of `tepui rehearse`.

@@ -47,7 +47,7 @@ use tepui_page::text::counted;
 use tepui_render::{plain, say};
 use tepui_sim::explain;
 
-/// The most bytes of a definition, as for `tepui run`.
+/// The maximum size of a definition file in bytes, the same as for `tepui run`.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The exit code if all runs passed, but the verdict depends on something that the rehearsal cannot

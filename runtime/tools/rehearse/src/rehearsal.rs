@@ -19,7 +19,7 @@ pub type Say<'a> = &'a mut dyn FnMut(&str);
 const FIRST: u64 = 4;
 const AGENTS_LARGE: usize = 200;
 
-/// The number of runs between two checks whether to continue.
+/// The number of runs in one batch. After each batch, the rehearsal decides whether to continue.
 const BATCH: u64 = 32;
 
 /// The interval between progress lines if the output is not a terminal. A terminal shows a progress
@@ -28,14 +28,16 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// The results of rehearsing a change.
 pub struct Rehearsal {
-    /// The smallest part of the change that goes wrong, or the whole change.
+    /// The smallest part of the rehearsed change that still fails. If no failing part was found,
+    /// this is the whole change.
     pub change: Change,
     /// The runs of `change`; at least one.
     runs: Vec<RunResult>,
-    /// How many runs the answer counts, and how many of them went wrong.
+    /// The number of runs on which the answer is based. The next field, `wrong`, is how many of
+    /// them went wrong.
     pub count: usize,
     pub wrong: usize,
-    /// Sentences that follow the answer.
+    /// Additional remarks that are shown after the rehearsal's answer.
     pub notes: Vec<String>,
     /// Why the verdict cannot be "Fits", even if all runs pass.
     pub uncertainties: Vec<String>,
@@ -65,8 +67,8 @@ impl Rehearsal {
         let first_runs = if is_large { FIRST / 2 } else { FIRST };
         let first = 1..=first_runs.min(runs);
         if let Some([alone, _]) = change.parts() {
-            // Measure the first part alone, because the rest of the change is timed to happen in
-            // the middle of it.
+            // Run the first part of the change alone to learn how long it takes, because the second
+            // part must happen in the middle of it.
             let played = runner.many(&alone, &first)?;
             if played.iter().any(|run| run.wrong.is_some()) {
                 let mut all = Rehearsal::of(runner, alone, played);
@@ -181,8 +183,9 @@ impl Rehearsal {
         all
     }
 
-    /// The smallest failed run. If none failed, the longest of the runs with the fewest ready
-    /// instances.
+    /// The run to show to the user: the smallest failed run. If no run failed, it is the run in
+    /// which an app had the lowest share of ready instances, and the longest one if several are
+    /// equal.
     pub fn shown(&self) -> &RunResult {
         let share = |run| words::weakest(run).map(|(_, one, size)| words::share(one.least, size));
         let worst = self

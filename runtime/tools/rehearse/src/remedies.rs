@@ -18,7 +18,8 @@ pub const SEEDS_MAX: usize = 3;
 /// The numbers of additional agents to try, in order, until one is enough.
 const ADDED: [usize; 9] = [1, 2, 3, 4, 6, 8, 16, 32, 64];
 
-/// Sentences about what would help. `failed` are runs that went wrong, the shown one first.
+/// Finds remedies for a change that failed in the rehearsal, and returns them as sentences for the
+/// user. `failed` lists the failed runs, starting with the one that is shown to the user.
 pub fn find(runner: &Runner<'_>, change: &Change, failed: &[&RunResult]) -> Vec<String> {
     let run = failed[0];
     let failed = &failed[..failed.len().min(SEEDS_MAX)];
@@ -176,7 +177,8 @@ fn without_rivals(runner: &Runner<'_>, change: &Change) -> Option<(String, Chang
     Some((text, other))
 }
 
-/// One candidate remedy for each role with a limit in which the run starts tasks.
+/// Returns one candidate remedy for each role that has a quota limit and in which the run starts
+/// tasks.
 fn without_limits(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Vec<(String, Change)> {
     let cluster = runner.cluster;
     let current = run
@@ -206,8 +208,9 @@ fn without_limits(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Vec<
     trials
 }
 
-/// Tries a longer deadline if the change may just be slow. Long runs are expensive, so this is not
-/// always tried.
+/// Proposes the same change with a longer deadline, if the change may have failed only because it
+/// is slow. Returns `None` if the longer deadline would exceed 24 hours, because such long
+/// simulations are expensive.
 fn longer(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Option<(String, Change)> {
     let apps = short(run).filter_map(|(id, _)| runner.cluster.apps.get(id));
     let delays = apps.filter_map(|service| match service.app().unreachable {

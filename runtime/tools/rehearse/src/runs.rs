@@ -24,8 +24,8 @@ pub const BROKEN: u8 = 6;
 /// How many instances of one app were ready during a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Serving {
-    /// The number of instances that were ready before the change. The next fields say how many
-    /// should be ready after it, and how many must be ready at all times.
+    /// The number of instances that were ready before the change. `wanted` is how many should be
+    /// ready after it, and `floor` is how many must be ready at all times.
     pub before: u32,
     pub wanted: u32,
     pub floor: u32,
@@ -40,7 +40,7 @@ pub struct Serving {
 pub enum RunFailure {
     /// Too few instances of this app were ready.
     TooFew(String),
-    /// The change did not finish in time. Contains what was missing.
+    /// The change did not finish in time. Contains a description of what had not happened yet.
     NotDone(String),
     /// The deployment missed its deadline. Contains how it ended, and why.
     Failed(String),
@@ -57,7 +57,8 @@ pub struct RunResult {
     pub wrong: Option<RunFailure>,
     /// Why the deployment failed, if it was rolled back.
     pub returned: Option<String>,
-    /// From the beginning of the change until it was done, or the run ended.
+    /// The time from the start of the change until it completed, or until the simulation stopped if
+    /// it did not complete.
     pub took: Duration,
     /// The time from the start of the change until the number of ready instances last changed.
     pub last_change: Duration,
@@ -65,7 +66,7 @@ pub struct RunResult {
     pub apps: BTreeMap<String, Serving>,
 }
 
-/// Runs changes on one cluster.
+/// Rehearses changes by running simulations of one cluster.
 pub struct Runner<'a> {
     pub cluster: &'a Cluster,
     pub threads: usize,
@@ -90,7 +91,8 @@ impl Runner<'_> {
         stage.text(copy)
     }
 
-    /// The plan of a seed. `file` is the name of its scenario.
+    /// Builds the simulation plan that rehearses `change` with `seed`. `file` is the name to give
+    /// to the generated scenario.
     pub fn plan(&self, change: &Change, seed: u64, file: &str) -> Result<Plan, Failure> {
         let text = self.text(change, seed, None);
         let plan = tepui_sim::scenario::parse(file, &text).and_then(|mut scenario| {
@@ -122,7 +124,8 @@ impl Runner<'_> {
         change: &Change,
         seeds: &RangeInclusive<u64>,
     ) -> Result<Vec<RunResult>, Failure> {
-        // Unless times or hosts are drawn, all seeds have the same scenario.
+        // All seeds share one scenario, unless the change has a time span or loses hosts: each seed
+        // then chooses its own random times or hosts.
         let is_drawn = !change.losses.is_empty() || !change.span.is_zero();
         let shared = OnceLock::new();
         let play = |seed: u64| {
@@ -256,7 +259,8 @@ fn measured(mut serving: Serving, gauge: &Gauge, [begin, end]: [SimTime; 2]) -> 
     serving
 }
 
-/// How a run failed. It fails if and only if its scenario fails, so that `tepui sim run` agrees.
+/// Describes how a run failed, or returns `None` if it passed. A run counts as failed if and only
+/// if its scenario fails, so that `tepui sim run` gives the same verdict.
 fn wrong(
     outcome: &Outcome,
     world: &World,

@@ -53,7 +53,7 @@ pub fn jobs<'a>(cluster: &'a Cluster, change: &'a Change, seed: u64) -> Vec<&'a 
     new.into_iter().chain(homeless).collect()
 }
 
-/// The cluster with which the run of a seed begins.
+/// Returns the copy of the cluster from which the simulation with this `seed` starts.
 pub fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
     let mut export = cluster.export.clone();
     let simulated = simulated(cluster, change, seed);
@@ -115,7 +115,7 @@ fn step(after: Duration, key: &str, what: Value) -> Value {
     step
 }
 
-/// One run.
+/// The inputs from which the scenario of one simulation run is built.
 pub struct Stage<'a> {
     pub cluster: &'a Cluster,
     pub change: &'a Change,
@@ -123,7 +123,8 @@ pub struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    /// The scenario. Without `copy`, the caller must set `cluster.copy`.
+    /// Returns the text of the scenario. If `copy`, the snapshot of the cluster, is `None`, the
+    /// caller must set `cluster.copy` in the scenario itself.
     pub fn text(&self, copy: Option<&Value>) -> String {
         let mut text = format!(
             "# One run of `tepui rehearse`. The copy has no commands, variables or secrets.\n\
@@ -136,7 +137,8 @@ impl Stage<'_> {
                 let _ = writeln!(text, "{key}:");
             }
             for entry in entries {
-                // YAML rejects some characters that JSON leaves as they are.
+                // Replace control characters with visible symbols, because YAML rejects some
+                // characters that JSON leaves unescaped.
                 let _ = writeln!(text, "    - {}", tepui_render::plain(&entry.to_string()));
             }
         };

@@ -23,7 +23,7 @@ struct Arguments {
     flags: Flags,
 }
 
-/// A directory with `copy.json`.
+/// A temporary directory that contains a cluster snapshot in the file `copy.json`.
 struct Directory(TempDir);
 
 impl Directory {
@@ -47,7 +47,8 @@ impl Directory {
         std::fs::read_to_string(self.path(name)).unwrap()
     }
 
-    /// The exit code and the output. `@` stands for the directory.
+    /// Runs `rehearse` with the arguments in `words`, and returns its exit code and output. In
+    /// `words`, `@` stands for the path of this directory.
     fn run(&self, words: &str) -> (u8, String) {
         let runs = if words.contains("--runs") {
             ""
@@ -168,7 +169,7 @@ fn new_versions_that_do_not_work_go_wrong() {
     );
 }
 
-/// Gives each agent 8 CPUs.
+/// Gives each agent in the cluster description `copy` 8 unreserved CPUs.
 fn with_room(copy: &mut Value) {
     for agent in items_at(copy, "/slaves") {
         let all = items_at(agent, "/unreserved_resources_full");
@@ -319,7 +320,7 @@ fn a_group_replaces_its_apps_in_all_forms_of_definitions() {
         { "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } },
         { "containerPath": "/etc/a", "mode": "RO", "hostPath": "/hunter2" },
     ]);
-    // These fit only because the group removes /shop.
+    // The new apps fit only because this update of the root group also removes /shop.
     let group = json!({ "id": "/", "groups": [{ "id": "new", "apps": [
         { "id": "web", "cpus": 2, "container": { "docker": docker }, "dependencies": ["../db"],
           "healthChecks": [{ "intervalSeconds": 2 }] },

@@ -19,7 +19,8 @@ pub fn lists_all_secrets(export: &Export) -> bool {
     !export.gaps.contains(&Gap::HiddenSecrets) && !export.gaps.contains(&Gap::Described)
 }
 
-/// One sentence for each unknown that affects the change. `runs` is the number of runs so far.
+/// Returns one sentence for each uncertainty that could affect the predicted outcome of the change.
+/// `runs` is the number of simulation runs so far.
 pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     let mut uncertainties = Vec::new();
     let losses = change.losses.len();
@@ -85,7 +86,8 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     uncertainties
 }
 
-/// Apps that lose an instance, but are not simulated.
+/// Returns a warning if the change removes a machine that runs a task of an app that the rehearsal
+/// does not simulate.
 fn unknown_apps(cluster: &Cluster, is_removed: &dyn Fn(usize) -> bool) -> Option<String> {
     let export = &cluster.export;
     let is_hit = |task: &Task| {
@@ -125,8 +127,9 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     let id = service.app().id.as_str();
     let is_shrunk = |app: &App| app.instances <= service.serving && !change.removes_hosts();
     if service.serving == 0 && !change.orders.after.contains_key(id) && !change.starts_first {
-        // The app has no ready instance that it could lose, and no drain waits for replacements of
-        // its instances, so its failures do not matter.
+        // The app's failures do not matter, because all three hold: it has no ready instance to
+        // lose, the change does not deploy it, and the change is not a drain that waits for
+        // replacements to start first.
         return None;
     }
     let is_restarted = change.orders.restart.iter().any(|other| other == id);
@@ -234,7 +237,8 @@ fn unlisted_secrets(cluster: &Cluster, change: &Change) -> Option<String> {
     ))
 }
 
-/// Why the change goes wrong before any task starts.
+/// If the change fails before any task starts, for example because the scheduler refuses it,
+/// returns the reason.
 pub fn obstacle(cluster: &Cluster, change: &Change) -> Option<String> {
     if let Some(id) = change.orders.locked.first() {
         return Some(format!(

@@ -57,7 +57,8 @@ pub fn share(part: u32, all: u32) -> u64 {
     u64::from(part.min(all)) * 1_000_000 / u64::from(all)
 }
 
-/// The verdict if all runs passed. `worst` is the run that it describes.
+/// Formats the verdict for a rehearsal in which all runs passed. The details in the text come from
+/// the run `worst`.
 pub fn fits(worst: &RunResult, runs: usize, times: [Duration; 2]) -> String {
     let [median, longest] = times.map(time);
     let which = match runs {
@@ -149,7 +150,7 @@ pub fn what(change: &Change, seed: u64) -> String {
     parts.join(" with ")
 }
 
-/// The answer about a run that went wrong.
+/// Formats the message that tells the user how a rehearsal run failed.
 pub fn goes_wrong(change: &Change, run: &RunResult, wrong: &RunFailure) -> String {
     let what = what(change, run.seed);
     match wrong {
@@ -281,7 +282,8 @@ fn orders_start_unseen(cluster: &Cluster, change: &Change) -> bool {
     named.any(|id| cluster.apps.get(id).is_some_and(|one| one.homes.is_empty()))
 }
 
-/// Sentences about what the rehearsal does on the user's behalf, and about the absence of load.
+/// Returns sentences for the report that say what the rehearsal does on the user's behalf, and that
+/// it runs without load.
 fn adaptive(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<String> {
     let orders = &change.orders;
     let names = |wanted: &dyn Fn(&App) -> bool| {

@@ -8,7 +8,8 @@ use tepui_core::time::Wall;
 use tepui_core::words::counted;
 use tepui_export::{Everything, Recorded, Source};
 
-/// What a leader contributes to a snapshot.
+/// The state of a leading master or a leading scheduler instance, which becomes one part of a
+/// cluster snapshot.
 #[derive(Debug)]
 pub enum Part {
     Master(Ballot, Box<Source>),

@@ -17,7 +17,8 @@ use tepui_recorder::{Ending, format, tape};
 /// How many of a segment's last messages are kept for the HTML report, and how many bytes of each.
 const MESSAGES_MAX: usize = 1000;
 const MESSAGE_BYTES_MAX: usize = 400;
-/// How much of an input or an effect is shown with a difference.
+/// The maximum number of bytes of an input or an effect that are shown when the replay differs from
+/// the recording.
 const SHOWN_BYTES_MAX: usize = 4000;
 
 /// The options for replaying a segment.
@@ -34,11 +35,11 @@ pub struct Order<'a> {
 pub struct Finding {
     pub at: i64,
     pub what: String,
-    /// The input, and the effect if there is one.
+    /// Descriptions of the step's input and, if one is involved, of its effect.
     pub details: Vec<String>,
 }
 
-/// The result of a segment.
+/// The result of replaying one segment of a recording.
 #[derive(Debug, Default)]
 pub struct Decided {
     pub inputs: u64,
@@ -52,7 +53,8 @@ pub struct Decided {
     pub part: Option<Part>,
 }
 
-/// The beginning of a value's `Debug` output. The rest is never formatted, which saves time.
+/// Returns the beginning of a value's `Debug` output, limited by `bytes_max`. The rest is never
+/// formatted, which saves time.
 fn shown(value: &dyn Debug, bytes_max: usize) -> String {
     struct Limited(String, usize);
     impl Write for Limited {
@@ -79,7 +81,8 @@ struct Replay<'a, M: Replayed> {
     decided: Decided,
 }
 
-/// Replays a segment that has a state.
+/// Replays a segment of a recording: restores the state machine from the state saved at the
+/// segment's start, and passes it the recorded inputs.
 pub fn decide<M: Replayed>(segment: &Segment, order: Order<'_>) -> Result<Decided, Unreadable> {
     let (mut state, mut replay) = (Vec::new(), None::<Replay<'_, M>>);
     let mut take = |kind, payload: Vec<u8>| match (kind, &mut replay) {

@@ -1,4 +1,4 @@
-//! `tepui sim gather`.
+//! `tepui sim gather`: collects the flight recordings of a real cluster's nodes in one file.
 
 use crate::incident::Incident;
 use crate::say;
@@ -140,7 +140,7 @@ impl Flags {
     }
 }
 
-/// The file that is being written.
+/// The output file in which the recordings of the nodes are being collected.
 struct Gathered {
     file: tempfile::NamedTempFile,
     /// The segment headers seen so far, to skip duplicates: one master can have two addresses.
@@ -238,7 +238,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let masters = asks.then(|| reach.masters(Access::Read)).transpose()?;
     let beside = flags.file.parent().unwrap_or(Path::new("."));
     let mut gathered = Gathered {
-        // A temporary file is readable only by its owner.
+        // `NamedTempFile` creates the file so that only its owner can read the gathered recordings.
         file: tempfile::NamedTempFile::new_in(beside).map_err(failed)?,
         headers: BTreeSet::new(),
         problems: Vec::new(),

@@ -1,4 +1,5 @@
-//! Reads the part of recordings whose format is stable, so that every release can parse it.
+//! Reads those parts of a recording that have a stable format, and that every release can therefore
+//! parse.
 
 use crate::utc;
 use std::fs::File;
@@ -17,7 +18,7 @@ const LINES_MAX: usize = 300_000;
 pub struct Segment {
     pub header: Header,
     path: PathBuf,
-    /// Where the frame after the header begins.
+    /// The offset in the file of the first frame after the segment's header.
     offset: u64,
     pub has_state: bool,
     /// The contents of all the segment's `Stretch` frames, merged into one.
@@ -39,13 +40,14 @@ impl Segment {
         Ok(())
     }
 
-    /// Why inputs are missing after this segment, although the node kept running.
+    /// If inputs are missing from the recording after this segment although the node kept running,
+    /// returns the reason.
     pub fn gap(&self) -> Option<&str> {
         let is_gap = |why: &&str| ![format::CONTINUED, format::STOPPED].contains(why);
         self.end.as_deref().filter(is_gap)
     }
 
-    /// The release and the commit that wrote it.
+    /// The Tepui release that recorded this segment, followed by its commit if that is known.
     pub fn build(&self) -> String {
         match self.header.commit.as_str() {
             "" => self.header.release.clone(),
@@ -54,11 +56,11 @@ impl Segment {
     }
 }
 
-/// The segments of some nodes, in the order of nodes and then of time.
+/// The recorded segments of some nodes, sorted by node and then by time.
 #[derive(Debug, Default)]
 pub struct Incident {
     pub segments: Vec<Segment>,
-    /// Notes for the user about the files.
+    /// Notes about the recording files that were read, to be shown to the user.
     pub notes: Vec<String>,
     lines: usize,
 }
@@ -127,7 +129,8 @@ impl Incident {
         }
     }
 
-    /// Returns whether the frame is valid. `next` is the offset after it.
+    /// Adds one frame of the recording file `path` to the incident, and returns whether the frame
+    /// is valid. `next` is the file offset after the frame.
     fn take(&mut self, path: &Path, next: u64, kind: u8, payload: &[u8]) -> bool {
         let is_time = |at: i64| (0..1 << 43).contains(&at);
         match (kind, self.segments.last_mut()) {

@@ -32,7 +32,7 @@ enum Command {
     Replay(replay::Flags),
 }
 
-/// Adds both subcommands to the help of `tepui sim`.
+/// Adds the subcommands `gather` and `replay` to the help of `tepui sim`.
 #[must_use]
 pub fn describe(sim: clap::Command) -> clap::Command {
     let own = Arguments::command();

@@ -23,11 +23,11 @@ use tepui_recorder::unpack::Unreadable;
 /// Which parts of the state to describe.
 #[derive(Debug)]
 pub struct Query {
-    /// The time of the state to describe.
+    /// The moment in the recording at which the node's state is described.
     pub at: i64,
     /// The resources of a hypothetical task, to explain why it would wait in each framework.
     pub wanted: Option<Wanted>,
-    /// Lists the tasks whose ids contain this.
+    /// If set, the description of the state lists the tasks whose ids contain this string.
     pub task: Option<String>,
     /// Whether a snapshot of the cluster is saved.
     pub saves: bool,
@@ -53,12 +53,13 @@ pub trait Replayed:
     /// Collects what the HTML report shows of a step. `self` is the state after that step.
     fn observe(&self, _at: i64, _effects: &[Self::Effect], _into: &mut Observed) {}
 
-    /// What the node contributes to a snapshot of the cluster, if it is the leader.
+    /// Returns this node's part of a snapshot of the cluster, or `None` unless the node is the
+    /// leader.
     fn part(&self) -> Option<Part> {
         None
     }
 
-    /// Describes the state, and explains why work is waiting.
+    /// Returns lines of text that describe the node's state and explain why any work is waiting.
     fn describe(&self, now: Now, query: &Query) -> Vec<String>;
 }
 

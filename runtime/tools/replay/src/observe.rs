@@ -11,12 +11,12 @@ use tepui_services::{
     ActionKind, Deployment, Event, FailedDeployment, Outcome, PathId, Services, Task,
 };
 
-/// The most events and the most counts that are kept.
+/// The maximum number of events, and of samples of ready instances, that a replay stores.
 const KEPT_MAX: usize = 200_000;
 /// The minimum interval between two samples of the number of ready instances.
 const COUNT_EVERY_MS: i64 = 200;
-/// Each sample visits every task, so the interval grows with the cluster: by one millisecond for
-/// this many tasks.
+/// The interval between samples is one millisecond for every `TASKS_PER_MS` tasks. It grows with
+/// the cluster because each sample visits every task.
 const TASKS_PER_MS: usize = 10;
 
 /// The events and counts of a replay. Times are milliseconds since 1970.
@@ -126,7 +126,9 @@ pub fn of_master(master: &MasterNode, effect: &master::Effect) -> Option<Happeni
     }
 }
 
-/// `services` is `None` if the instance has lost its leadership in the same step.
+/// Converts an event of the service scheduler to a `Happening`, if it is relevant to the replay.
+/// `services` is `None` if the scheduler instance lost its leadership in the step that emitted the
+/// event.
 pub fn of_services(services: Option<&Services>, event: &Event) -> Option<Happening> {
     match event {
         Event::Status { task, message } if is_failure(task.reported) => {

@@ -101,8 +101,8 @@ fn elections(story: &Story, nodes: &[&[Segment]], start: i64) -> Vec<(u64, Happe
     let mut all = Vec::new();
     for band in leaderships(story) {
         let segments = nodes[band.nodes[0]];
-        // A node that is the leader at the start of its recording, or after a gap, was elected
-        // earlier.
+        // Report no election if the node already leads when its recording starts, or when the
+        // recording resumes after a gap. That election took place earlier.
         let after_gaps = segments.windows(2).filter(|pair| pair[0].gap().is_some());
         let mut beginnings = after_gaps.map(|pair| &pair[1]).chain([&segments[0]]);
         if beginnings.any(|one| since(start, one.header.at) == band.from) {
@@ -119,7 +119,8 @@ fn elections(story: &Story, nodes: &[&[Segment]], start: i64) -> Vec<(u64, Happe
     all
 }
 
-/// A series for each app.
+/// Builds one time series per app from the recorded `counts`, leaving out counts that repeat the
+/// previous one.
 fn of_apps(mut counts: Vec<(i64, PathId, u64)>, start: i64, unknown: &[Range<u64>]) -> Vec<Series> {
     counts.sort_by_key(|(at, ..)| *at);
     let mut apps: BTreeMap<PathId, Vec<(u64, u64)>> = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Builds the timeline of an incident from the stable part of the recordings.
+//! Builds the timeline of an incident from the part of the recordings whose format is stable across
+//! releases.
 
 use crate::incident::{Incident, Segment};
 use crate::utc;
@@ -68,7 +69,8 @@ pub fn story(incident: &Incident, messages: Vec<(String, i64, String)>) -> Story
     story
 }
 
-/// An agent gets the colour of the master that led when it registered.
+/// Links each band in which an agent is registered to the master that led when the band began, so
+/// that it is drawn in that master's colour.
 fn name_leaders(story: &mut Story) {
     let mut leader = None;
     for band in &mut story.bands {

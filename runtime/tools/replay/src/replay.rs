@@ -1,4 +1,4 @@
-//! `tepui sim replay`.
+//! The command `tepui sim replay`, which replays flight recordings.
 
 use crate::copy::{self, Part};
 use crate::decide::{Finding, Order};
@@ -113,7 +113,7 @@ fn moment(flag: &str, text: Option<&String>, span: (i64, i64)) -> Result<Option<
     }
 }
 
-/// The results of all segments.
+/// The combined results of replaying all segments of a recording.
 #[derive(Default)]
 struct Total {
     inputs: u64,
@@ -129,7 +129,8 @@ struct Total {
 }
 
 impl Total {
-    /// Replays a segment, and returns the description of its state.
+    /// Replays one segment of a recording, and adds its results to the totals. Returns lines that
+    /// describe the node's replayed state.
     fn add(&mut self, segment: &Segment, order: Order<'_>) -> Vec<String> {
         let node = &segment.header.node;
         let is_ours = segment.header.release == env!("CARGO_PKG_VERSION");
@@ -272,7 +273,8 @@ fn story(flags: &Flags, incident: &Incident, total: Total, shown: (i64, i64)) ->
     story
 }
 
-/// The results, and the description of the state if one is asked for.
+/// Replays the recordings of all nodes. Returns the combined results and, if `order` has a query,
+/// the lines that describe the state at the queried time.
 fn decide_all(incident: &Incident, order: Order<'_>) -> (Total, Vec<String>) {
     let mut total = Total::default();
     let mut lines = Vec::new();

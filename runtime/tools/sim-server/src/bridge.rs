@@ -62,7 +62,7 @@ pub(crate) struct Bridge {
     /// belong. `None` while the node is down.
     life: Option<u32>,
     restart_at: Option<SimTime>,
-    /// When the next exchange is due.
+    /// When the bridge next exchanges messages between the simulation and the real scheduler.
     due: Instant,
     /// The simulator's totals of task starts and running processes at the last count of the
     /// scheduler's tasks. The count is repeated only when they change.
@@ -189,7 +189,8 @@ impl Bridge {
         self.lines_shown = lines.len();
     }
 
-    /// Serves the port at most until this time. Returns whether the scheduler has sent a call.
+    /// Handles the requests that arrive on the port, waiting no later than `until`. Returns whether
+    /// the scheduler has sent a call.
     fn receive(&mut self, world: &mut World, until: Instant) -> bool {
         if self.interrupted.load(Ordering::Relaxed) {
             let why = format!("interrupted at {:.3}s", world.now.as_secs_f64());
@@ -262,7 +263,8 @@ impl Pacer for Bridge {
         let clock = Clock::new(SimTime::ZERO, 0, 0);
         self.node = world.add_node(&self.demands.name, Role::Framework, Spec::Outside, clock);
         self.links = Links::new(self.node);
-        // This entry makes the timeline show when the scheduler's tasks finish.
+        // Register checks that always pass, only so that the timeline shows when the scheduler's
+        // tasks finish.
         let checks = CustomChecks {
             running: |_| Ok(()),
             started: |_, _| Ok(()),

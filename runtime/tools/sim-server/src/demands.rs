@@ -3,7 +3,8 @@
 
 use tepui_sim::scenario::{Kind, Outside, Role, Scenario, Target, Workload};
 
-/// Faults that need the scheduler's process.
+/// The faults that require control over the scheduler's process, and therefore cannot be applied to
+/// an external scheduler.
 const OF_PROCESSES: [&str; 7] = [
     "crash",
     "crash_scheduler",
@@ -34,8 +35,8 @@ const OF_NETWORKS: [&str; 13] = [
 /// Random faults that pick a framework at random, unless their key `of` names one.
 const OF_FRAMEWORKS: [&str; 4] = ["crash_scheduler", "forget", "scale", "teardown"];
 
-/// Removes the entry `outside` from the workload and returns it. If there is none, returns an entry
-/// without requirements.
+/// Removes the `outside` entry from the scenario's workload and returns it. If the workload has no
+/// such entry, returns one that requires nothing.
 pub(crate) fn take(scenario: &mut Scenario, has_command: bool) -> Result<Outside, String> {
     if scenario.cluster.kind == Kind::Log {
         return Err("cluster: a cluster of kind log has no scheduler API".into());

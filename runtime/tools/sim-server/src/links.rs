@@ -1,4 +1,5 @@
-//! Carries each real subscription over a simulated connection from its node to a master.
+//! Connects the subscriptions of a real scheduler to the simulation. Each subscription gets a
+//! simulated connection from the scheduler's simulated node to a master.
 
 use crate::port::Port;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,7 @@ use tepui_sim::world::{Delivery, Payload, World};
 
 const LINKS_MAX: usize = 8;
 
-/// The most calls of one subscription that wait for their answers.
+/// The maximum number of calls of one subscription that may wait for an answer at the same time.
 const CALLS_MAX: usize = 64;
 
 /// The rejection to send when a master is not the leader. It names no leader to redirect to,
@@ -34,8 +35,8 @@ struct Link {
     updates: BTreeSet<UpdateId>,
 }
 
-/// The subscriptions. Each has one number, which identifies both its inbound connection at the port
-/// and its outbound connection in the simulation.
+/// The subscriptions of real schedulers. Each has one number, which identifies both its inbound
+/// connection on the real TCP port and its outbound connection in the simulation.
 #[derive(Debug)]
 pub(crate) struct Links {
     node: NodeIndex,

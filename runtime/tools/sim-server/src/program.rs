@@ -14,7 +14,7 @@ const GUARD: &str = r#"read -r _; kill -s KILL -- "-$0""#;
 #[derive(Debug)]
 pub(crate) struct Program {
     child: Child,
-    /// Runs [`GUARD`]. `None` on a host without a shell.
+    /// The helper process that runs the shell script [`GUARD`]. `None` on a host without a shell.
     guard: Option<Child>,
     is_paused: bool,
 }
@@ -28,7 +28,8 @@ impl Program {
             .args(arguments.map(|word| word.replace("{master}", &master)))
             .env("TEPUI_MASTER", &master)
             .stdin(Stdio::null())
-            // Standard output is for the result, which may be JSON.
+            // Redirect the program's output to standard error, because standard output is reserved
+            // for the result, which may be JSON.
             .stdout(io::stderr())
             .process_group(0)
             .spawn()?;

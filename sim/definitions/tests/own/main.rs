@@ -1,4 +1,4 @@
-//! Runs scenarios with their own apps and jobs.
+//! Tests simulation scenarios that define their own apps and jobs.
 
 mod adaptive;
 mod behaviours;

@@ -16,7 +16,8 @@ const LEADERS: [&str; 6] = [
     "#2f7ed8", "#1a9e77", "#8e6bd0", "#17a2b8", "#7f9a1f", "#c86bb0",
 ];
 const RED: &str = "#d7301f";
-/// The page's style sheet replaces these three colours in dark mode.
+/// The first of three colours, defined here and below, that the page's style sheet replaces in dark
+/// mode.
 const INK: &str = "#1F1F1F";
 const MUTED: &str = "#5F5F5F";
 const GRID: &str = "#DEDEDE";
@@ -29,15 +30,15 @@ const STATES: [(State, &str); 6] = [
     (State::Slow, "slow"),
 ];
 
-/// The height of a labelled lane, and the maximum number of such lanes. All other lanes share
-/// `THIN_HEIGHT`.
+/// `LANE` is the height of a labelled lane in the chart, and `NAMED_MAX` is the maximum number of
+/// labelled lanes. All other lanes together share the height `THIN_HEIGHT`.
 const LANE: f64 = 20.0;
 const NAMED_MAX: usize = 32;
 const THIN_HEIGHT: f64 = 400.0;
-/// The average width of a character.
+/// The average width of a character of the chart's text, in SVG units.
 const LETTER: f64 = 6.6;
 
-/// What a chart shows.
+/// The data from which a chart is drawn, and the filter that selects what it shows.
 pub(crate) struct View<'a> {
     pub story: &'a Story,
     pub explanation: &'a Explanation,
@@ -55,7 +56,7 @@ struct Chart<'a> {
     right: f64,
     from: u64,
     until: u64,
-    /// The bottom of what is drawn so far.
+    /// The y coordinate of the lower edge of everything drawn so far.
     y: f64,
     /// The top and the height of each lane.
     lanes: BTreeMap<usize, (f64, f64)>,
@@ -241,7 +242,8 @@ impl Chart<'_> {
             .iter()
             .filter(|band| band.state > State::Follows);
         let hit: BTreeSet<&usize> = faults.flat_map(smaller_side).collect();
-        // Spare masters that were never started have no events.
+        // Find the nodes that have events, so that spare masters that were never started can be
+        // left out of the chart.
         let active: BTreeSet<usize> = story.events.iter().filter_map(|e| e.node).collect();
         let mut all = Vec::from_iter((0..story.nodes.len()).filter(|index| {
             let node = &story.nodes[*index];
@@ -336,7 +338,8 @@ impl Chart<'_> {
         }
     }
 
-    /// Draws the moment of the failure, and the links of the chain with their numbers.
+    /// Draws a red vertical line at the time of the failure, and numbered markers for the chain of
+    /// events that led to it.
     fn chain(&mut self, top: f64) {
         let story = self.view.story;
         if let Some(failure) = story.failure.as_ref().filter(|f| self.shows(f.at)) {

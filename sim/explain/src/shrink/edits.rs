@@ -21,7 +21,7 @@ const COUNTS: [&str; 11] = [
     "schedulers",
     "times",
 ];
-/// Times that are made shorter.
+/// The keys of a scenario whose values are times, which the shrinker tries to shorten.
 const TIMES: [&str; 4] = ["at", "after", "for", "until"];
 /// Values below these keys may be removed, but are never changed, because the scenario would then
 /// test something else.
@@ -150,7 +150,8 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
     {
         let round = |unit: u64| time / unit * unit;
         let halves = [time / 8, time / 2, time * 3 / 4].map(|part| part / SECOND * SECOND);
-        // `shorter_pauses` moves `at` earlier, so here it is only rounded.
+        // Do not try fractions of a step's `at` time, because `shorter_pauses` already moves steps
+        // earlier. Only try rounded values.
         let mut times = if key == "at" {
             Vec::new()
         } else {
@@ -218,7 +219,8 @@ fn disk_losses(scenario: &Value) -> usize {
 /// Returns variations of the scenario. In each, the pause before one step is shortened, and all
 /// later steps happen earlier by the same amount.
 pub(super) fn shorter_pauses(scenario: &Value) -> Vec<Value> {
-    // Moving two disk losses closer together could break even a correct cluster.
+    // Do not shorten pauses if the scenario loses two or more disks: even a correct cluster could
+    // fail if those losses came closer together.
     if disk_losses(scenario) >= 2 {
         return Vec::new();
     }

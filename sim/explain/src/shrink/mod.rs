@@ -12,9 +12,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// For each round, how many seeds are tried per change.
+/// For each round of shrinking, how many seeds are tried on each edited scenario.
 const SEEDS: [u64; 3] = [1, 4, 16];
-/// How many seeds are tried when random faults are replaced by steps.
+/// How many seeds the shrinker tries in order to reproduce the failure, when it replaces the random
+/// faults of a scenario with explicit steps.
 const SEEDS_FOR_STEPS: u64 = 48;
 
 /// The progress of the shrinker.
@@ -55,10 +56,11 @@ pub struct Cause {
     pub is_absence: bool,
 }
 
-/// The random choices that a seed made.
+/// The random choices that the simulator made in the run with one seed: the scenario's variants and
+/// the random faults.
 #[derive(Clone, Debug, Default)]
 pub struct Drawn {
-    /// The names of the variants.
+    /// The names of the scenario variants that the seed selected.
     pub variants: Vec<String>,
     /// The random faults, each as a step in YAML.
     pub steps: Vec<String>,
@@ -81,12 +83,13 @@ pub enum ShrinkError {
          numbers or `no`"
     )]
     ChangedByRewriting,
-    /// The failure, whose message this holds, also occurs in an empty scenario.
+    /// The same failure also occurs in an empty scenario, so there is nothing to shrink. The string
+    /// is the failure's message.
     #[error("an empty scenario also fails with '{0}': nothing to shrink")]
     EmptyScenarioFails(String),
 }
 
-/// Runs scenarios for the shrinker.
+/// Runs scenarios on behalf of the shrinker, which reduces a failing scenario to a smaller one.
 pub trait Runner {
     /// Reads a scenario for the following calls.
     ///
@@ -227,7 +230,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Replaces variants by their settings, and random faults by the steps that the seed drew.
+    /// Makes the scenario explicit: replaces its variants with the settings that this seed chose,
+    /// and its random faults with the steps that this seed generated.
     fn spell_out(&mut self) {
         let is_open = self.best.get("random").or(self.best.get("variants"));
         if is_open.is_none() || self.runner.load(&yaml::write(&self.best)).is_err() {
@@ -294,9 +298,9 @@ impl Shrinker<'_> {
             let Some(cause) = cause.filter(|cause| cause.key == self.cause.key) else {
                 continue;
             };
-            // Reject a candidate with far more events: removing a key can enlarge the run, if the
-            // key's default is larger. Also reject a candidate that fails without its faults,
-            // because its cluster has become too small for its workload.
+            // Reject a smaller scenario if its run has far more events. That can happen when a key
+            // is removed and its default is larger. Also reject a scenario that fails even without
+            // its faults, because its cluster has then become too small for its workload.
             let is_larger = cause.events > 2 * self.cause.events + 10_000;
             if is_larger || self.needs_faults && !self.passes_calmly(&new, seed) {
                 self.rejected.insert(text, u64::MAX);

@@ -10,7 +10,7 @@ use tepui_render::{Cell, Table};
 const MACHINES_PER_RACK: usize = 5;
 const RACKS_PER_ZONE: usize = 4;
 
-/// A kind of machine or task, and how many percent of all machines or tasks are of this kind.
+/// A kind of machine or task, and the percentage of all machines or tasks that are of this kind.
 struct Kind<T: 'static> {
     percent: usize,
     of: T,
@@ -38,8 +38,8 @@ const MACHINES: [Kind<MachineKind>; 4] = [
     },
 ];
 
-/// A kind of task: its number of GPUs, followed by three lists to draw from: the share of each GPU
-/// in thousandths, the cpus, and the GiB of memory.
+/// A kind of task: its number of GPUs, followed by three lists from which values are picked at
+/// random: the share of each GPU in thousandths, the cpus, and the GiB of memory.
 type TaskKind = (usize, &'static [i64], &'static [i64], &'static [i64]);
 
 const TASKS: [Kind<TaskKind>; 6] = [
@@ -69,8 +69,8 @@ const TASKS: [Kind<TaskKind>; 6] = [
     },
 ];
 
-/// How many percent of the tasks with 1 to 7 GPUs accept only certain GPU models, and the lists of
-/// models to draw from.
+/// The percentage of tasks with 1 to 7 GPUs that accept only certain GPU models. Their models are
+/// chosen at random from the lists below.
 const PICKY_PERCENT: usize = 15;
 const PICKS: [&str; 3] = ["A100", "V100|A100", "T4"];
 
@@ -117,7 +117,7 @@ pub fn machines(seed: u64, count: usize) -> Table {
     table
 }
 
-/// The list of tasks.
+/// Generates a table of `count` random tasks from `seed`.
 #[must_use]
 pub fn tasks(seed: u64, count: usize) -> Table {
     let mut random = SplitMix64::new(seed);

@@ -3,7 +3,8 @@
 /// The attribute with the architecture of a node, and of a type in a cloud's price list.
 pub const ARCHITECTURE: &str = "kubernetes.io/arch";
 
-/// The architecture of a type of AWS, Azure or Google Cloud. All three encode it in the name.
+/// Returns the CPU architecture of an AWS, Azure or Google Cloud machine type. All three providers
+/// encode the architecture in the type's name.
 pub(crate) fn of_type(name: &str) -> &'static str {
     let name = name.to_lowercase();
     let family = name.strip_prefix("standard_").unwrap_or(&name);

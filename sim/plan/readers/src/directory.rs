@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use tepui_plan::PlanError;
 use tepui_plan::input::files::PAGE_BYTES_MAX;
 
-/// The most files and directories below a directory.
+/// The maximum number of files and subdirectories that an input directory may contain, at any
+/// depth.
 const ENTRIES_MAX: usize = 1_000_000;
 
 /// The files `*.json` in a directory and below it, sorted. Links to directories are not followed.

@@ -15,17 +15,19 @@ const HEAD_BYTES: usize = 64 << 10;
 /// Smaller files are kept unchanged.
 const UNINDENTED_FROM_BYTES: u64 = 64 << 20;
 
-/// The text of an input.
+/// The text of one input to the planner, with its name.
 #[derive(Debug)]
 pub struct Document {
     /// The name of the file, for messages.
     pub name: String,
-    /// Whether `--tasks` names it. Some tables of machines and of tasks have the same columns.
+    /// Whether this file was given with `--tasks`. The content alone may not show that, because
+    /// some tables of machines and of tasks have the same columns.
     pub(crate) is_of_tasks: bool,
     text: String,
 }
 
-/// The limit for a file, so that a list that is too large is refused before it is read.
+/// The size limit for the file at `path`, in bytes. It depends on the kind of file, so that an
+/// oversized list is rejected before it is read in full.
 fn limit(path: &Path) -> u64 {
     // Peek at the content only for regular files that exceed the limit for lists. A pipe cannot be
     // peeked at, because its beginning cannot be read twice.
@@ -140,7 +142,7 @@ impl Document {
         self.text.trim_start_matches('\u{feff}')
     }
 
-    /// The text as a list.
+    /// The document's name and text, in the form that the readers of lists take as input.
     #[must_use]
     pub fn list(&self) -> ListText<'_> {
         let name = &self.name;
@@ -184,7 +186,8 @@ impl Document {
         PlanError::Mismatch(format!("{}: {problem}", self.name))
     }
 
-    /// An error about a line, counted from 1.
+    /// Creates an error that reports `problem` at a line of this document. Lines are counted from
+    /// 1.
     #[must_use]
     pub fn wrong_at(&self, line: usize, problem: impl std::fmt::Display) -> PlanError {
         PlanError::Line {

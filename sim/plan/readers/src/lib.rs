@@ -40,7 +40,7 @@ type Reader = (
     fn(&[Document], &mut Inventory) -> Result<(), PlanError>,
 );
 
-/// The first reader that recognises a document gets it.
+/// The readers of input formats. A document is read by the first one that recognises it.
 const READERS: &[Reader] = &[
     (kubernetes::recognises, kubernetes::read),
     (nomad::recognises, nomad::read),
@@ -51,17 +51,17 @@ const READERS: &[Reader] = &[
 
 /// The inputs of a command, by the flags that name them.
 pub struct Inputs<'a> {
-    /// `--nodes`
+    /// The files that `--nodes` names.
     pub nodes: &'a [PathBuf],
-    /// `--tasks`
+    /// The files that `--tasks` names.
     pub tasks: &'a [PathBuf],
-    /// `--cluster`
+    /// The files given with `--cluster`.
     pub cluster: &'a [PathBuf],
-    /// `--state`
+    /// The files given with `--state`.
     pub states: &'a [PathBuf],
-    /// `--from`, and the function that queries that master.
+    /// The master's address that `--from` gives, and the function that queries that master.
     pub master: Option<(&'a str, Ask<'a>)>,
-    /// How lists are read.
+    /// How the columns of the input lists map to the planner's standard columns.
     pub mapping: &'a Mapping,
     /// Whether the user has described the columns with flags. If so, every table is read as a plain
     /// list, even if it looks like another tool's output.
@@ -128,7 +128,8 @@ impl Inputs<'_> {
             _ => Given::default(),
         };
         let mut given = with_foreign(start, foreign, self.needs_machines)?;
-        // A master may have no agents yet.
+        // An empty list of machines is accepted if the input describes a cluster, because its
+        // master may have no agents yet.
         let lacks_machines = clusters == 0 && given.snapshot.machines.is_empty();
         if lacks_machines && (self.needs_machines || flags.iter().all(|all| all.is_empty())) {
             return Err(no_cluster());
@@ -192,7 +193,8 @@ fn no_cluster() -> PlanError {
     PlanError::Mismatch(text.to_owned())
 }
 
-/// Adds what each reader finds in its documents.
+/// Parses the documents from other cluster managers, each with the reader for its format, and adds
+/// their contents to `given`. `foreign` has one list of documents for each entry of `READERS`.
 fn with_foreign(
     given: Given,
     foreign: Vec<Vec<Document>>,

@@ -15,7 +15,7 @@ use tepui_plan::input::{Given, UNKNOWN_RULES, Wanted};
 use tepui_services::App as Definition;
 use tepui_workload::{DiskKind, Network, Port, TaskAmounts};
 
-/// The most instances of one app.
+/// The maximum number of instances that one app may have.
 const INSTANCES_MAX: u32 = 1_000_000;
 
 /// An app or a pod.
@@ -38,8 +38,9 @@ pub(crate) fn recognises(document: &Document) -> bool {
     document.is_json() && (is_app || has_any("apps")) && !has_any(others)
 }
 
-/// The apps of a document as a release; `None` if it has no definitions of Marathon. Rules that are
-/// not modelled are added to `given`.
+/// Reads the Marathon apps in a document as a release, that is, as tasks to place. Returns `None`
+/// if the document contains no Marathon definitions. Rules that the planner does not model are
+/// recorded in `given`.
 ///
 /// # Errors
 /// If a definition is invalid.
@@ -165,7 +166,7 @@ fn collect(json: &Value, parent: &str, apps: &mut BTreeMap<Arc<str>, App>) -> Re
     }
     let keys = "cpus mem cmd args instances container containers";
     if json.is_object() && keys.split(' ').all(|key| json[key].is_null()) {
-        // An empty group.
+        // The object has none of the keys of an app or a pod, so treat it as an empty group.
         return Ok(());
     }
     if own.trim_matches('/').is_empty() {
@@ -234,14 +235,14 @@ impl App {
             accepted_roles,
             every_agent,
             disk_constraints,
-            // Handled in `set_shape`.
+            // The resource fields are ignored here, because `set_shape` handles them.
             cpus: _,
             mem: _,
             disk: _,
             gpus: _,
             pod: _,
             container: _,
-            // Handled in `host_ports`.
+            // The function `host_ports` handles the next three fields.
             network: _,
             ports: _,
             require_ports: _,

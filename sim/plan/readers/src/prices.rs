@@ -12,7 +12,8 @@ use tepui_plan::grow::MachineType;
 use tepui_plan::input::files::Grid;
 use tepui_plan::input::size::{parse_mib, split_unit};
 
-/// The names of each column, the preferred one first.
+/// This constant and the following ones list the accepted headers of one column of a price list,
+/// separated by `|`. The preferred header comes first.
 const NAME: &str = "API Name|Instance Type|InstanceType";
 const CPUS: &str = "vCPUs|vCPU";
 const MEMORY: &str = "Instance Memory|MemoryGiB|Memory";
@@ -159,8 +160,8 @@ fn has_decimal_comma(text: &str) -> bool {
     digits.starts_with("0,") || whole.split(',').skip(1).any(|group| group.len() != 3)
 }
 
-/// The type of a line; `None` if it cannot be bought or planned with. `has_commas` is set if the
-/// list's prices have decimal commas.
+/// Parses one line of a price list into a machine type. Returns `None` if the type cannot be bought
+/// or used for planning. `has_commas` is set if the list's prices have decimal commas.
 fn machine_type(
     cells: [&str; 7],
     has_commas: bool,

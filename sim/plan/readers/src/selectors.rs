@@ -1,10 +1,11 @@
-//! What the readers of Nomad and Slurm share: constraints that select machines, and shapes.
+//! Helpers that the Nomad and Slurm readers share, for building constraints that select machines,
+//! and task shapes (resource requests).
 
 use tepui_core::placement::{Amounts, Dimension, Shape, WHOLE_GPU_MILLI};
 use tepui_plan::cluster::{Constraint, Machine, Spread};
 use tepui_plan::input::texts::AMOUNT_MAX;
 
-/// One GPU in [`Amounts`].
+/// The value that represents one whole GPU in [`Amounts`], which counts thousandths of a GPU.
 pub(crate) const GPU: i64 = WHOLE_GPU_MILLI as i64;
 
 /// Returns the text of a constraint which requires that the attribute `field`, a comma-separated

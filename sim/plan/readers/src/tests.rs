@@ -192,7 +192,7 @@ fn a_job_of_nomad_needs_what_its_scheduler_would_give_it() {
     assert!(given.snapshot.constraints.is_empty());
     assert!(given.unmodelled.0.contains_key("data on sticky disks"));
 
-    // A submitted job has its proxy among its tasks.
+    // Once a job has been submitted to Nomad, its Connect proxy is listed among its tasks.
     group["Tasks"][0]["Kind"] = json!("connect-proxy:web");
     let once = job("sysbatch", &group).to_string();
     let given = read(&[&nodes.to_string(), &once]).unwrap();

@@ -15,10 +15,11 @@ use tepui_plan::input::files::{UNCALCULATED, is_list};
 /// sheet.
 const BYTES_MAX: usize = 128 << 20;
 
-/// The most files in a workbook, and the most sheets.
+/// The maximum number of files in a workbook's zip archive, and also the maximum number of its
+/// sheets.
 const PARTS_MAX: usize = 4096;
 
-/// The most cells in the sheets that are read.
+/// The maximum number of cells in the sheets that are read from a workbook.
 const CELLS_MAX: usize = 2_000_000;
 
 /// The beginning of a zip archive, and of each file in it.
@@ -263,7 +264,8 @@ mod tests {
         [&bytes[..], &index, b"PK\x05\x06", &end, &[0, 0]].concat()
     }
 
-    /// Each sheet has a name, rows with commas between their cells, and a merged range.
+    /// Builds an XLSX file for tests. Each of `sheets` has a name, rows with commas between their
+    /// cells, and a range of merged cells.
     fn workbook(sheets: &[(&str, &str, &str)]) -> Vec<u8> {
         let kinds = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
         let link = |id: usize, kind: &str, to: &str| {

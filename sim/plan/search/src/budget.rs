@@ -12,7 +12,8 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The steps that the searches for one answer may take together.
+/// A limit on the total number of steps that all searches for one of the planner's answers may
+/// take.
 #[derive(Debug, Default)]
 pub struct Budget {
     limit: Cell<Option<u64>>,
@@ -91,7 +92,7 @@ impl Watch {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Like [`Budget::tell`].
+    /// Replaces the search's progress message, as [`Budget::tell`] does.
     pub fn tell(&self, progress: impl Into<String>) {
         *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress.into();
     }

@@ -80,7 +80,7 @@ pub enum InvalidValue {
         .resource.shown(*.total)
     )]
     OverReserved {
-        /// The resource.
+        /// The resource of which too much is reserved.
         resource: Dimension,
         /// The sum of the reservations.
         reserved: i64,
@@ -95,35 +95,36 @@ pub enum InvalidValue {
     TooManyModels {
         /// The first model over the limit.
         name: String,
-        /// The limit.
+        /// The maximum number of GPU models.
         max: usize,
     },
     /// The input has too many lines, machines or tasks.
     #[error("{count} {what} are over the limit of {max}")]
     TooManyItems {
-        /// The number of items.
+        /// How many lines, machines or tasks the input has.
         count: usize,
-        /// The kind of the items, as a plural noun.
+        /// What there are too many of, as a plural noun for the error message.
         what: String,
-        /// The limit.
+        /// The maximum number of such items.
         max: usize,
     },
     /// The process cannot allocate the memory for the input.
     #[error("{count} {what} need about {mib} MiB, which is over this process' memory limit")]
     OutOfMemory {
-        /// The number of items.
+        /// How many items, such as machines or tasks, the input needs memory for.
         count: usize,
         /// The kind of the items, as a plural noun.
         what: String,
-        /// The estimated memory.
+        /// The estimated memory that the items would need, in MiB.
         mib: usize,
     },
     /// A shape has a role, an application or constraints, but the command ignores these.
     #[error("'{given}': only amounts and GPU models count here: write {plain}")]
     UnsupportedRules {
-        /// The shape as the value of a flag.
+        /// The task shape, written as it would be in a flag's value.
         given: String,
-        /// The same shape without the role, the application and the constraints.
+        /// The value to suggest instead: the given task shape without its role, application and
+        /// constraints.
         plain: String,
     },
     /// A shape has other constraints than the running application with this name.

@@ -27,7 +27,8 @@ fn refused(why: &AllocatorError) -> PlanError {
 }
 
 impl<T> Frameworks<T> {
-    /// One framework for each role, with its id. Agents are numbered in the order of `agents`.
+    /// Creates one framework for each role, and assigns it an id. Agents are numbered in the order
+    /// of `agents`.
     pub(crate) fn new(
         options: Options,
         seed: u64,
@@ -73,7 +74,8 @@ impl<T> Frameworks<T> {
         }
     }
 
-    /// Returns resources that a framework has on a machine, with a filter of this duration.
+    /// Gives resources that a framework was offered on a machine back to the allocator. If `refuse`
+    /// is set, the framework also declines them for that long.
     pub(crate) fn give_back(
         &mut self,
         (now, number, machine): (Time, usize, usize),

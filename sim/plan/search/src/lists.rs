@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use tepui_core::placement::Amounts;
 
-/// The sum of amounts.
+/// Returns the sum of all the given resource amounts.
 pub fn total(all: impl IntoIterator<Item = Amounts>) -> Amounts {
     let mut sum = Amounts::default();
     all.into_iter().for_each(|one| sum += one);

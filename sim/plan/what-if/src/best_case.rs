@@ -20,11 +20,13 @@ use tepui_plan::place::bounds::{by_shape, least_machines};
 /// The maximum length of a chain in which one task displaces the next.
 const DEPTH: usize = 2;
 
-/// Limits how often tasks are displaced for each placement order. It is divided by the number of
-/// machines, because the time for each displacement grows with that number.
+/// The budget for displacing tasks, for each placement order that is tried. The number of
+/// displacements is this value divided by the number of machines, because each displacement takes
+/// longer on a larger cluster.
 const EFFORT: usize = 200_000;
 
-/// The range to which the effort for each order is clamped.
+/// The minimum and maximum number of times that tasks may be displaced for each placement order,
+/// regardless of the number of machines.
 const EFFORT_EACH: (usize, usize) = (20, 3000);
 
 /// On clusters with at least this many machines, the search uses the minimum effort if a lower
@@ -32,7 +34,8 @@ const EFFORT_EACH: (usize, usize) = (20, 3000);
 /// leave no budget for finding the machines to add.
 const LARGE: usize = 200;
 
-/// The fewest tasks that wait after a change.
+/// The minimum number of additional tasks that must wait after a change, if tasks are placed as
+/// well as possible. It is given as a lower and an upper bound.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct BestCase {
     /// The lost machines, as in [`Answer::lost`].
@@ -41,7 +44,7 @@ pub struct BestCase {
     pub least: usize,
     /// The number of additional waiting tasks in the best placement that was found.
     pub most: usize,
-    /// How many more tasks wait in the best placement in which no running task is moved.
+    /// The number of additional waiting tasks in the best placement that moves no running task.
     pub without_moves: usize,
     /// How many running tasks the best placement moves.
     pub moved: usize,
@@ -75,7 +78,7 @@ pub struct Placed {
     /// The machine that the task moves away from; `None` if the task was waiting, or if its machine
     /// is lost.
     pub from: Option<String>,
-    /// The machine on which it fits.
+    /// The machine on which the task is placed.
     pub to: String,
 }
 

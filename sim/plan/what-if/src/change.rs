@@ -20,7 +20,7 @@ pub struct Loss {
     pub value: String,
 }
 
-/// Machines that are added.
+/// A what-if change that adds `count` machines of one kind to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Addition {
     /// The machine to copy: the name of a machine, a value of the attribute `type`, or amounts such
@@ -33,9 +33,9 @@ pub struct Addition {
 /// An application that grows.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Growth {
-    /// Its name.
+    /// The name of the application that grows.
     pub application: Arc<str>,
-    /// How many instances the application gets.
+    /// By how much the application's number of instances grows.
     pub by: GrowBy,
 }
 
@@ -53,7 +53,7 @@ pub enum GrowBy {
 pub struct QuotaChange {
     /// The name of the role.
     pub role: String,
-    /// Its guaranteed amounts.
+    /// The amount of each resource that the quota guarantees to the role.
     pub guarantees: BTreeMap<Dimension, i64>,
     /// The most that the role may use.
     pub limits: BTreeMap<Dimension, i64>,
@@ -78,9 +78,9 @@ pub struct Changes {
     pub add: Vec<Addition>,
     /// Applications that grow.
     pub grow: Vec<Growth>,
-    /// Quota to set.
+    /// The quotas that the simulated change sets.
     pub quotas: Vec<QuotaChange>,
-    /// Weights to set.
+    /// The role weights that the simulation sets.
     pub weights: Vec<WeightChange>,
 }
 
@@ -183,7 +183,8 @@ impl Loss {
     }
 }
 
-/// The indices of the machines by their value of a field. A host is also found by its name.
+/// Groups the indices of `machines` by each machine's value of `field`. If the field is the host,
+/// each machine is also listed under its own name.
 pub(super) fn by_value<'a>(machines: &'a [Machine], field: &str) -> BTreeMap<&'a str, Vec<usize>> {
     let (by_name, mut all) = (is_host(field), BTreeMap::<_, Vec<_>>::new());
     for (number, machine) in machines.iter().enumerate() {

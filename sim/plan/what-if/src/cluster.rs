@@ -25,9 +25,10 @@ pub(super) enum Standing {
     /// The change that adds the task has not happened yet.
     ToCome,
     Waiting,
-    /// It runs on the machine with this index.
+    /// The task is running on the machine with this index.
     Runs(usize),
-    /// It has ended with its machine, because it belonged to a per-host daemon.
+    /// The task belonged to a per-host daemon, so it stopped when its machine was lost, and is not
+    /// placed elsewhere.
     Ended,
 }
 
@@ -49,12 +50,13 @@ pub(super) struct Cluster {
     pub(super) standings: Vec<Standing>,
     /// The waiting tasks of each framework.
     pub(super) waiting: Vec<Vec<usize>>,
-    /// The running tasks, for orders of agents that depend on them.
+    /// The running tasks, counted by shape. Some policies use these counts to decide in which order
+    /// agents are offered.
     pub(super) mix: Mix,
     pub(super) policy: Policy,
     pub(super) random: SplitMix64,
     pub(super) now: Time,
-    /// The work that was not charged to a budget yet.
+    /// The number of simulation steps that have been performed, but not yet deducted from a budget.
     pub(super) steps: u64,
 }
 
@@ -138,7 +140,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Counts a task as running. The allocator has given it its resources already.
+    /// Records the task `unit` as running on `machine`. The allocator must already have allocated
+    /// the task's resources.
     pub(super) fn run(&mut self, unit: usize, (machine, devices): (usize, Devices)) {
         let number = self.plan.units[unit].request;
         let free = self.free[machine].as_mut().expect("it was offered");

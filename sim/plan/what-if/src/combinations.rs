@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use tepui_core::rng::SplitMix64;
 
-/// The number of combinations, saturating at `u64::MAX`.
+/// The number of ways to choose `times` of `count` items, saturating at `u64::MAX`.
 pub(super) fn number(count: usize, times: usize) -> u64 {
     let mut ways: u128 = 1;
     for chosen in 0..times.min(count - times) {
@@ -16,7 +16,7 @@ pub(super) fn number(count: usize, times: usize) -> u64 {
     ways as u64
 }
 
-/// All combinations, in ascending order.
+/// Returns all ways to choose `times` of the indices `0..count`, in ascending order.
 pub(super) fn all(count: usize, times: usize) -> Vec<Vec<usize>> {
     let mut chosen = Vec::from_iter(0..times);
     let mut all = vec![chosen.clone()];
@@ -28,7 +28,8 @@ pub(super) fn all(count: usize, times: usize) -> Vec<Vec<usize>> {
     all
 }
 
-/// Adds random combinations until there are `wanted`, which must not exceed their [`number`].
+/// Adds random combinations, each of `times` items out of `count`, to `drawn` until it contains
+/// `wanted` combinations. `wanted` must not exceed the [`number`] of possible combinations.
 pub(super) fn draw(
     drawn: &mut BTreeSet<Vec<usize>>,
     wanted: usize,
@@ -38,7 +39,8 @@ pub(super) fn draw(
 ) {
     assert!(wanted as u64 <= number(count, times));
     while drawn.len() < wanted {
-        // Floyd's algorithm needs one random number for each member.
+        // Choose a random subset with Floyd's algorithm, which needs only one random number per
+        // chosen element.
         let mut chosen = BTreeSet::new();
         for last in count - times..count {
             if !chosen.insert(random.below(last + 1)) {

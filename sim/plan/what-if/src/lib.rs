@@ -64,7 +64,8 @@ impl Settings {
 /// The state of the cluster after one step of the simulation, once no more offers are made.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Stage {
-    /// The step: `now`, `changed` or `lost`.
+    /// The name of the simulation step after which this state was taken: `now`, `changed` or
+    /// `lost`.
     pub after: &'static str,
     /// The state of the cluster after this step. It is an `Arc` because the simulations of
     /// different losses share the states before the loss.
@@ -81,7 +82,7 @@ pub struct Answer {
     pub hit: usize,
     /// How many tasks of per-host daemons ran on the lost machines. They end with these machines.
     pub ended: usize,
-    /// The seed.
+    /// The random seed of the simulation that produced this answer.
     pub seed: u64,
     /// Whether all tasks that ran before still run, all added tasks run, and the master accepted
     /// all operator requests.

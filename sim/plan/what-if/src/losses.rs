@@ -19,7 +19,7 @@ use tepui_plan::lists::total;
 /// If there are at most this many possible losses, the answer includes a full simulation of each.
 pub const ALL_MAX: usize = 64;
 
-/// The most losses that can be checked, whatever the user asks for.
+/// The maximum number of machine losses that are checked, even if the user asks for more.
 pub const DRAWS_MAX: usize = 1_000_000;
 
 /// If there are more possible losses than this, only a random sample is considered, unless the user
@@ -30,7 +30,8 @@ const LISTED_MAX: usize = 50_000;
 /// losses.
 const SAMPLE: usize = 1000;
 
-/// The most machines or racks in all considered losses together, which bounds their memory.
+/// The maximum total number of machines or racks in all the losses that are considered. This bounds
+/// the memory that the list of losses needs.
 const MEMBERS_MAX: usize = 10_000_000;
 
 /// How many of the riskiest losses are simulated before any random ones. These are the losses whose
@@ -46,12 +47,15 @@ const SURVIVED_SHOWN: usize = 8;
 /// the verdict.
 const STEPS_MAX: u64 = 1_000_000_000;
 
-/// The loss of any `times` values of a field together.
+/// A request to simulate the simultaneous loss of any `times` failure domains of one kind, such as
+/// any two racks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnyLoss {
-    /// `host`, or the name of an attribute.
+    /// The field by which machines are grouped into losses: `host`, or the name of an attribute
+    /// such as the rack.
     pub field: String,
-    /// How many values are lost together.
+    /// How many values of `field`, such as hosts or racks, lose all their machines at the same
+    /// time.
     pub times: usize,
     /// How many random losses to simulate in addition to the likely worst ones. `None` simulates as
     /// many as the step limit allows.
@@ -60,7 +64,7 @@ pub struct AnyLoss {
     pub seeds: RangeInclusive<u64>,
 }
 
-/// The losses that an answer is about.
+/// The losses of machines that were selected for evaluation, and how they were chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Losses {
     /// The losses to simulate in full for the answer. Each entry lists the machines that are lost
@@ -70,20 +74,22 @@ pub struct Losses {
     pub survived: usize,
     /// How many losses are possible; `u64::MAX` stands for any larger number too.
     pub possible: u64,
-    /// A text for the user on how the losses were chosen.
+    /// An explanation for the user of how these losses of machines were chosen from all possible
+    /// ones.
     pub how: String,
     /// A name for all possible losses together, such as `any one rack`.
     pub name: String,
 }
 
 impl Losses {
-    /// How many losses are checked.
+    /// The number of failure cases (sets of lost machines) that are checked, including those
+    /// already known to be survivable.
     #[must_use]
     pub fn tried(&self) -> usize {
         self.sets.len() + self.survived
     }
 
-    /// Whether some possible losses are not checked.
+    /// Whether only a sample of the possible losses is checked, rather than all of them.
     #[must_use]
     pub fn is_sample(&self) -> bool {
         (self.tried() as u64) < self.possible
@@ -93,25 +99,28 @@ impl Losses {
 /// A failure domain: the machines that have one value of the field, such as one rack.
 struct Domain {
     machines: Vec<usize>,
-    /// Machines that may belong to this domain too, because their value is missing or is spelt
-    /// differently.
+    /// Machines that may belong to this failure domain too, because their value of the attribute
+    /// (such as `rack`) is missing or is spelt differently.
     unsure: Vec<usize>,
     /// What the tasks on these machines request.
     used: Amounts,
 }
 
-/// The check of many losses. A loss is a sorted list of indices into `domains`.
+/// Checks whether the cluster survives each of many possible losses of failure domains. A loss is a
+/// sorted list of indices into `domains`.
 struct Check<'a> {
     simulator: &'a Simulator<'a>,
     any: &'a AnyLoss,
     changes: &'a Changes,
     settings: &'a Settings,
     domains: Vec<Domain>,
-    /// The machines that the user's other changes already lose, in addition to each checked loss.
+    /// The machines that are lost because of the user's other changes. They are missing in every
+    /// simulation, in addition to the machines whose loss is being checked.
     always: Vec<usize>,
 }
 
-/// The results of the check.
+/// The results of checking the possible losses of machines: which ones the cluster survives, and
+/// which ones it does not.
 #[derive(Default)]
 struct CheckResults {
     failed: Vec<Vec<usize>>,
@@ -121,12 +130,12 @@ struct CheckResults {
 }
 
 impl Simulator<'_> {
-    /// Checks the losses that `any` describes, and chooses those to include in the answer. The
-    /// losses happen after `changes`.
+    /// Checks whether the cluster survives each loss of machines that `any` describes, and chooses
+    /// the losses to include in the answer. `changes` are applied to the cluster before each loss.
     ///
     /// # Errors
-    /// If `times` is 0 or larger than the number of values. Also the same errors as
-    /// [`Simulator::what_if`].
+    /// If `any.times` is 0, or larger than the number of values that `any.field` has among the
+    /// machines. Also the same errors as [`Simulator::what_if`].
     pub fn losses(
         &self,
         any: &AnyLoss,
@@ -243,7 +252,8 @@ impl<'a> Check<'a> {
         budget.tell("counting the places of the tasks after each loss");
         let mut random = SplitMix64::new(self.settings.seed);
         let mut candidates = self.candidates(possible, &by_weight, &mut random)?;
-        // The heaviest loss is simulated in any case, so that the answer has one to show.
+        // Remove the heaviest loss from the candidates. It is always simulated, so that the result
+        // has at least one loss to show.
         candidates.retain(|loss| *loss != heaviest);
         let margins = self.margins(&candidates)?;
         let mut open = Vec::from_iter(margins.into_iter().zip(candidates));

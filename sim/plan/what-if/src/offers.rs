@@ -27,11 +27,12 @@ const CYCLES_MAX: u32 = 24 * 3600;
 /// fewer machines, so they must start before the others use up the cpus there.
 const GPU_CYCLES: u32 = 2;
 
-/// The budget steps that are charged for making and declining an offer, and for launching a task.
+/// How many steps are deducted from the budget when an offer is sent and declined (`OFFER_STEPS`),
+/// and when a task is launched (`LAUNCH_STEPS`).
 const OFFER_STEPS: u64 = 150;
 const LAUNCH_STEPS: u64 = 500;
 
-/// What a role may use of one machine.
+/// The resources of one machine that a role may use.
 pub(super) struct Offer {
     pub(super) machine: usize,
     pub(super) free: Free,
@@ -138,8 +139,8 @@ impl Cluster {
         !made.is_empty()
     }
 
-    /// Launches the waiting tasks that fit, and adds their applications to `evened` if these have
-    /// `GROUP_BY`.
+    /// Launches the framework's waiting tasks that fit on `offers`. Adds a launched task's
+    /// application to `evened` if that application has a `GROUP_BY` constraint.
     fn launch_all(
         &mut self,
         framework: usize,

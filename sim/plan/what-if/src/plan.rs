@@ -10,19 +10,21 @@ use tepui_plan::PlanError;
 use tepui_plan::cluster::{Daemons, Demand, Machine, Running, Snapshot, Task, offered, roles};
 use tepui_plan::input::Platform;
 
-/// The most machines of a simulation. Larger ones take minutes, and several GiB.
+/// The maximum number of machines in a simulation. Larger simulations take minutes, and need
+/// several GiB of memory.
 const MACHINES_MAX: usize = 20_000;
-/// The most tasks of a simulation, for the same reason.
+/// The maximum number of tasks in a simulation. Larger simulations take minutes, and several GiB of
+/// memory.
 const TASKS_MAX: usize = 200_000;
-/// With more applications than this, the applications of a role share a framework, because every
-/// framework is offered every machine.
+/// If there are more applications than this, all applications of a role share one simulated
+/// framework. That limits the work, because every framework is offered every machine.
 const FRAMEWORKS_MAX: usize = 200;
 
 /// A task in the simulation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unit {
     pub(super) name: Arc<str>,
-    /// The index of its entry in [`Plan::requests`].
+    /// The index of the task's request in [`Plan::requests`].
     pub(super) request: usize,
     /// The machine and the GPUs of the task in the snapshot; `None` if it waits there.
     pub(super) home: Option<(usize, Devices)>,
@@ -31,9 +33,10 @@ pub(super) struct Unit {
     pub(super) fits_home: bool,
     /// Whether the task is added by the simulated change, rather than being in the snapshot.
     pub(super) to_come: bool,
-    /// Whether the task ends with its machine, because it belongs to a per-host daemon.
+    /// Whether the task belongs to a per-host daemon, and therefore disappears with its machine
+    /// instead of moving to another one.
     pub(super) ends: bool,
-    /// Whether it cannot be moved while its machine runs.
+    /// Whether the task cannot be moved to another machine while its own machine runs.
     pub(super) pinned: bool,
 }
 
@@ -61,7 +64,7 @@ pub(super) struct Plan {
     pub(super) requests: Vec<Request>,
     /// The role of each framework.
     pub(super) frameworks: Vec<Role>,
-    /// All resources of each machine.
+    /// The total resources of each machine, both used and free.
     pub(super) totals: Vec<Resources>,
     /// For each machine of the snapshot, the resources that each framework uses on it.
     pub(super) used: Arc<Vec<BTreeMap<usize, Resources>>>,
@@ -157,7 +160,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Takes the resources of the running tasks from their machines.
+    /// Subtracts the resources of each running task from the free resources of the machine that it
+    /// runs on.
     fn take_homes(&mut self) {
         let mut left = self.totals.clone();
         let mut used = vec![BTreeMap::<usize, Resources>::new(); self.present];

@@ -15,19 +15,20 @@ use tepui_plan::cluster::{Demand, Machine, Snapshot, Task, attribute_names, is_h
 use tepui_plan::fit::Occupied;
 use tepui_plan::grow::{Arrange, Headroom, LeftOut, MachineType, Moment, Question, best};
 
-/// The most kinds of machines to copy. The most frequent kinds are chosen.
+/// The maximum number of machine kinds of which a remedy may add copies. The most frequent kinds
+/// are chosen.
 const KINDS_MAX: usize = 8;
 
 /// The most combinations of attribute values to try for each kind of machine.
 const VALUES_MAX: usize = 12;
 
-/// Stands for a value of an attribute that no machine has yet.
+/// A placeholder for an attribute value that no existing machine has.
 const NEW: &str = "new";
 
 /// Machines to add, and the tasks that still wait after that.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Remedy {
-    /// The machines.
+    /// The machines to add to the cluster.
     pub add: Vec<Addition>,
     /// Tasks that wait, whatever machines are added.
     pub left_out: Vec<LeftOut>,
@@ -138,7 +139,8 @@ fn candidates(
     all
 }
 
-/// One machine of each size, that of the most frequent size first.
+/// Returns one example machine for each of the most common machine sizes, the most common size
+/// first.
 fn usual_kinds(machines: &[Machine]) -> impl Iterator<Item = &Machine> {
     let mut kinds: Vec<(&Machine, usize)> = Vec::new();
     for machine in machines {
@@ -163,8 +165,9 @@ fn size(machine: &Machine) -> i64 {
     (cpu_milli + 1000 * memory_mib / 4096 + 16 * machine.capacity.gpu_milli()).max(1)
 }
 
-/// A type that can be bought: a copy of `machine` with new values for the attributes `new`. Its
-/// name can be used as the value of `--add`. If `priced`, it costs what the machine costs.
+/// Builds a machine type that can be bought: a copy of `machine` with new values for the attributes
+/// in `new`. The type's name can be used as the value of `--add`. If `priced` is set, the type has
+/// the same price as `machine`.
 fn offer(machine: &Machine, new: &BTreeSet<String>, priced: bool) -> MachineType {
     let price = if priced { machine.price_milli } else { None };
     let mut offer = MachineType {

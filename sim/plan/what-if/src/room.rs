@@ -19,18 +19,19 @@ const OFFERED_CPU_MILLI: i64 = 10;
 /// a search through all machines stops early.
 const REMEMBERED_MAX: usize = 512;
 
-/// How much capacity the tasks of some lost machines have elsewhere.
+/// How much capacity the remaining machines have for the tasks of the lost machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Margin {
-    /// Whether all of them start again, in any order.
+    /// Whether all tasks of the lost machines are certain to fit elsewhere, in whatever order they
+    /// are placed.
     pub(super) is_proven: bool,
-    /// The smallest number of alternative places that any lost task has. Counting stops once there
-    /// are enough.
+    /// The number of places where a lost task could start again, for the lost task that has the
+    /// fewest. Counting stops once enough places are found.
     pub(super) places: usize,
 }
 
 impl Margin {
-    /// The margin if no task needs a place.
+    /// The margin for the case in which no task has to be placed elsewhere.
     pub(super) const UNLIMITED: Margin = Margin {
         is_proven: true,
         places: usize::MAX,
@@ -47,7 +48,7 @@ impl Margin {
 /// The free capacity of a simulated cluster that has settled.
 pub(super) struct FreeRoom {
     cluster: Cluster,
-    /// The running tasks by machine.
+    /// For each machine, the indexes of the tasks that run on it.
     tasks: Vec<Vec<usize>>,
     /// For each request, whether a quota or an already waiting instance might keep such a task from
     /// starting. The proof does not cover these cases.
@@ -103,7 +104,8 @@ impl FreeRoom {
         }
     }
 
-    /// The margin after the loss of these machines, which must be sorted.
+    /// Computes how much capacity is left elsewhere for the tasks of the `lost` machines. `lost`
+    /// must be sorted.
     pub(super) fn margin(&mut self, lost: &[usize]) -> Margin {
         self.for_lost_tasks(lost, |cluster, machine, request| {
             cluster.rules.remove(machine, &cluster.tenants[request]);

@@ -1,4 +1,4 @@
-//! Simulates changes of one cluster, and keeps what several simulations have in common.
+//! Simulates changes to one cluster, and caches the state that several simulations share.
 
 use super::change::{Changes, QuotaChange, WeightChange};
 use super::cluster::Cluster;
@@ -25,9 +25,11 @@ pub struct Simulator<'a> {
     pub budget: &'a Budget,
     unchanged: Plan,
     platform: Platform,
-    /// A cache: the most recently simulated changes, without their losses, and the plan for them.
+    /// Caches the most recently simulated changes, leaving out the losses of machines, together
+    /// with the plan that was built for those changes.
     last: RefCell<Option<(Changes, Arc<Plan>)>>,
-    /// The cached clusters for the plan in `last`, one for each seed.
+    /// A cache of the simulated cluster after the changes in `last` and before any machine is lost.
+    /// It has one entry for each seed.
     kept: RefCell<Vec<BeforeLoss>>,
 }
 
@@ -114,8 +116,9 @@ impl<'a> Simulator<'a> {
         Ok(self.before_loss(&plan, changes, settings)?.cluster)
     }
 
-    /// Simulates the changes with the loss of these machines, which must be sorted. Also returns
-    /// the steps for the loss, which are not charged to the budget.
+    /// Simulates the changes together with the loss of the machines in `lost`, which must be
+    /// sorted. Also returns how many computation steps the simulation of the loss took. These steps
+    /// are not charged to the budget.
     pub(super) fn losing(
         &self,
         changes: &Changes,
@@ -218,7 +221,7 @@ fn at_rest(
     Ok(Stage { after, state })
 }
 
-/// The weights and quotas of the snapshot, as changes.
+/// Expresses the snapshot's current role weights and quotas as a set of changes from the defaults.
 fn present_settings(plan: &Plan) -> Changes {
     let mut present = Changes::default();
     for (role, settings) in &plan.empty.roles.0 {

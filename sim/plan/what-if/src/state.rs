@@ -11,7 +11,7 @@ use tepui_plan::cluster::offered::SCALARS;
 use tepui_plan::cluster::roles::covers;
 use tepui_plan::cluster::shape_in_words;
 
-/// An application of a role.
+/// How many instances of one application in one role are wanted, running and waiting.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ApplicationState {
     /// The role of the tasks.
@@ -26,12 +26,12 @@ pub struct ApplicationState {
     pub waits: usize,
 }
 
-/// A role.
+/// The state of one role in the simulated cluster.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct RoleState {
-    /// Its name.
+    /// The role's name.
     pub role: String,
-    /// Its weight.
+    /// The role's weight in the fair sharing of resources.
     pub weight: f64,
     /// The largest share of any resource that the role has, in percent, without regard to its
     /// weight.
@@ -55,20 +55,20 @@ pub struct RoleState {
 /// How many more tasks of a shape fit.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Room {
-    /// The shape as text.
+    /// A description of the task's shape, which is the resources that the task needs.
     pub shape: String,
     /// How many more tasks of this shape fit into free, unreserved resources.
     pub fit_more: i64,
 }
 
-/// The state of a cluster at rest.
+/// A summary of the simulated cluster after it has settled.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct State {
     /// The number of registered machines.
     pub machines: usize,
     /// The number of running tasks.
     pub runs: usize,
-    /// The number of waiting tasks.
+    /// The number of tasks that are waiting to be placed on a machine.
     pub waits: usize,
     /// The part of all GPUs that is idle but useless for typical tasks, in percent. `None` without
     /// GPUs.

@@ -56,7 +56,7 @@ pub fn unsure<'a>(machines: &'a [Machine], loss: &Loss, is_any: bool) -> Vec<&'a
     machines.iter().filter(is_unsure).collect()
 }
 
-/// A copy of `changes` that also loses `machines`.
+/// Returns a copy of `changes` in which `machines` are lost as well.
 #[must_use]
 pub fn losing_too(changes: &Changes, machines: &[&Machine]) -> Changes {
     let mut worse = changes.clone();

@@ -34,8 +34,8 @@ pub struct Waiting {
     /// The number of machines on which a task would fit, but which the master does not offer to the
     /// role.
     pub kept_from_it_on: usize,
-    /// Why the master does not offer these machines: a limit of the role, or guarantees of other
-    /// roles.
+    /// Why the master does not offer the machines counted in `kept_from_it_on` to the role: the
+    /// role's quota limit, or the guarantees of other roles.
     pub kept_because: Option<String>,
     /// Always `null`, and kept for JSON compatibility: only tasks that fit are launched.
     pub refused: (),

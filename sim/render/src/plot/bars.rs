@@ -7,7 +7,7 @@ use super::{COLORS, Plot};
 use crate::table::Cell;
 use plotters::style::RGBColor;
 
-/// The largest width of the names at the left.
+/// The maximum width of the column of names to the left of the bars.
 const NAME_WIDTH_MAX: f64 = 330.0;
 
 /// A name and its values.
@@ -33,7 +33,7 @@ pub struct Groups {
 /// One bar for each row. Each bar consists of several parts.
 #[derive(Clone, Debug)]
 pub struct Stacks {
-    /// The names of the parts.
+    /// The name of each part that the bars are divided into.
     pub kinds: Vec<String>,
     /// The rows, from top to bottom.
     pub rows: Vec<Row>,
@@ -83,15 +83,15 @@ struct Frame {
     axis: Axis,
 }
 
-/// How bars are drawn.
+/// The layout settings for drawing the bars of one plot.
 #[derive(Clone, Copy)]
 struct Look {
     /// Whether the plot is for narrow screens. Then names are above the bars, not to the left of
     /// them.
     narrow: bool,
-    /// The height of a row without its name.
+    /// The height of one row of the plot, not counting the space for the row's name.
     row_height: f64,
-    /// The largest value.
+    /// The largest value that any bar shows.
     high: f64,
     /// Whether all values are whole numbers.
     counts: bool,

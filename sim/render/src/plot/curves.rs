@@ -1,4 +1,4 @@
-//! Lines over linear axes, each with its name at its end.
+//! A plot of lines on linear axes, in which each line is labelled with its name at its end.
 
 use super::sheet::{Axis, GRID, INK, MUTED, Mark, Sheet, Side, TEXT, WIDTH, shortened, width_of};
 use super::{COLORS, Plot};
@@ -7,10 +7,10 @@ use plotters::style::RGBColor;
 const HEIGHT: f64 = 460.0;
 /// The least distance between the names at the ends of the lines.
 const NAME_HEIGHT: f64 = 17.0;
-/// The largest width of the names.
+/// The maximum width of the labels at the ends of the lines.
 const NAME_WIDTH_MAX: f64 = 220.0;
 
-/// One line.
+/// One labelled line in a plot of curves.
 #[derive(Clone, Debug)]
 pub struct Curve {
     /// The label at the end of the line.
@@ -26,10 +26,10 @@ pub struct Curve {
     pub band: Vec<(f64, f64)>,
 }
 
-/// Lines over linear axes.
+/// A line chart with linear axes.
 #[derive(Clone, Debug)]
 pub struct Curves {
-    /// The lines.
+    /// The curves to draw in the plot.
     pub curves: Vec<Curve>,
     /// Whether the vertical axis begins at 0.
     pub from_zero: bool,
@@ -180,8 +180,8 @@ impl Curves {
 fn spread(wanted: &[f64], apart: f64, top: f64, bottom: f64) -> Vec<f64> {
     /// Labels that are next to each other without a gap, and are moved together.
     struct Block {
-        /// Each label is closest to its wanted position at some position of the block. This is the
-        /// sum of these block positions; the block is placed at their mean.
+        /// The sum, over the block's labels, of the block position that would put that label
+        /// exactly where it is wanted. The block is placed at the mean of these positions.
         sum: f64,
         count: usize,
     }

@@ -19,7 +19,7 @@ const RAMP: [RGBColor; 6] = [
 /// The colour of cells without a value.
 const NOTHING: RGBColor = RGBColor(236, 236, 238);
 
-/// Coloured cells.
+/// A heat map: a grid in which the colour of each cell shows its value.
 #[derive(Clone, Debug)]
 pub struct Heat {
     /// The names of the rows, at the left.
@@ -28,7 +28,7 @@ pub struct Heat {
     pub columns: Vec<String>,
     /// The values row by row, from 0 to 1; `None` for cells without a value.
     pub cells: Vec<Vec<Option<f64>>>,
-    /// The label of the darkest colour.
+    /// The label for the darkest colour, which stands for the highest value.
     pub most: String,
 }
 

@@ -1,4 +1,4 @@
-//! Lines and bars over logarithmic axes.
+//! Line and bar charts with logarithmic axes.
 
 use super::{COLORS, Drawn, FONT, Plot};
 use plotters::coord::Shift;
@@ -11,7 +11,7 @@ pub(super) const SIZE: (u32, u32) = (900, 480);
 /// One line: its name and its points.
 #[derive(Clone, Debug)]
 pub struct Series {
-    /// Shown in the legend.
+    /// The name of the series, as shown in the legend.
     pub name: String,
     /// The points from left to right. All values must be above 0.
     pub points: Vec<(f64, f64)>,
@@ -137,7 +137,8 @@ impl Plot {
 fn emptiest_corner(series: &[Series], x: (f64, f64), y: (f64, f64)) -> SeriesLabelPosition {
     /// The fractions of the plot's width and height that a legend covers.
     const COVERED: (f64, f64) = (0.4, 0.4);
-    /// How many points of each line segment are checked.
+    /// The number of steps at which each line segment is sampled, to find out which corners it
+    /// passes through.
     const STEPS: u32 = 20;
     let share = |value: f64, (low, high): (f64, f64)| (value / low).ln() / (high / low).ln();
     let mut crowds = [0; 4];

@@ -35,7 +35,7 @@ const COLORS: [RGBColor; 7] = [
     RGBColor(90, 90, 90),
 ];
 
-/// What is drawn.
+/// The kind of a plot, with the data to draw.
 #[derive(Clone, Debug)]
 pub enum Shape {
     /// Lines over two logarithmic axes.
@@ -46,11 +46,11 @@ pub enum Shape {
     Curves(Curves),
     /// Bars side by side.
     Groups(Groups),
-    /// Bars of several parts.
+    /// Stacked bars: each bar is divided into several segments.
     Stacks(Stacks),
-    /// The distribution of values.
+    /// A plot that shows how values are distributed.
     Spread(Spread),
-    /// Coloured cells.
+    /// A heat map: a grid of coloured cells.
     Heat(Heat),
 }
 
@@ -63,7 +63,7 @@ pub struct Plot {
     pub x: String,
     /// The label beside or over the vertical axis.
     pub y: String,
-    /// What is drawn.
+    /// The kind of plot, with the data to draw.
     pub shape: Shape,
 }
 
@@ -98,7 +98,8 @@ impl Plot {
         let tips = sheet.as_ref().map_or_else(String::new, Sheet::tips);
         self.draw(&area, sheet)?;
         drop(area);
-        // Tooltips, which browsers show while the pointer is over a bar or a cell.
+        // Add the tooltips at the end of the SVG. Browsers show them while the pointer is over a
+        // bar or a cell.
         Ok(text.replace("</svg>", &format!("{tips}</svg>")))
     }
 

@@ -30,10 +30,10 @@ pub(super) const MUTED: RGBColor = RGBColor(95, 95, 95);
 pub(super) const GRID: RGBColor = RGBColor(222, 222, 222);
 /// The colour of text inside dark bars and cells. Unlike [`INK`], it stays the same in dark mode.
 pub(super) const ON_DARK: RGBColor = RGBColor(254, 254, 254);
-/// Text inside light bars and cells.
+/// The colour of text inside light bars and cells.
 pub(super) const ON_LIGHT: RGBColor = RGBColor(30, 30, 31);
 
-/// Font sizes.
+/// The font sizes of a plot's title and of its ordinary text.
 pub(super) const TITLE: f64 = 19.0;
 pub(super) const TEXT: f64 = 15.0;
 /// The size of text inside bars.

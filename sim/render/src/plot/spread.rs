@@ -9,16 +9,16 @@ use super::{COLORS, Plot};
 pub struct Spread {
     /// The rows, from top to bottom.
     pub rows: Vec<Spreading>,
-    /// The name of the percentile that is marked: `p90`.
+    /// The label of the marked percentile, such as `p90`.
     pub percentile: String,
 }
 
-/// The values of one row, and its name.
+/// One row of a distribution plot: its label and the values whose distribution is drawn.
 #[derive(Clone, Debug)]
 pub struct Spreading {
     /// The label to the left of the row.
     pub name: String,
-    /// All values.
+    /// All values that this row of the plot shows.
     pub values: Vec<f64>,
     /// The median of `values`.
     pub median: f64,

@@ -24,7 +24,7 @@ pub(crate) struct Settings {
     due: usize,
     /// When the burst is due, counted from the start of the run.
     at: Duration,
-    /// The maximum delay until the last job of the burst starts.
+    /// The time after `at` within which all due jobs of the burst must start.
     within: Duration,
     /// How many of the jobs have a constraint with a unique regular expression. All agents match
     /// these constraints.

@@ -14,7 +14,8 @@ const MISSED: &str = "jobs.no-run-is-missed";
 /// longer than all retry delays.
 const PROGRESS_WITHIN: i64 = 25_000;
 
-/// How strictly scheduled times are checked.
+/// Settings for the check that a job misses no scheduled run. They determine what excuses a missed
+/// run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
     /// Whether the time spent on elections and registrations counts as fault-free, so that it does

@@ -27,12 +27,13 @@ impl Periods {
         self.is_open = holds;
     }
 
-    /// Records that the condition was false between two samples.
+    /// Closes the current period, because the tracked condition was false at some time since the
+    /// last sample.
     pub(super) fn interrupt(&mut self) {
         self.is_open = false;
     }
 
-    /// Finds a period that covers at least 10 s of the window.
+    /// Finds a recorded period that overlaps the interval between `from` and `to` by at least 10 s.
     pub(super) fn calm_in(&self, from: i64, to: i64) -> Option<(i64, i64)> {
         let mut all = self.all.iter().copied();
         all.find(|(start, end)| to.min(*end) - from.max(*start) >= CALM)
@@ -44,8 +45,8 @@ struct Agent {
     hostname: String,
     /// Since when the agent has been usable, if it is.
     usable_since: Option<i64>,
-    /// Since when the agent has been away. A return that is too short to answer a ping does not
-    /// reset this time.
+    /// The time since which the agent has been unavailable. This time is not reset if the agent
+    /// comes back too briefly to answer a ping.
     away_since: Option<i64>,
     /// The latest time at which a master may have marked the agent as unreachable.
     maybe_unreachable: i64,

@@ -205,8 +205,9 @@ impl Experiment {
     }
 
     fn reschedule(&mut self, before: &JobStatus) -> Result<(), Broken> {
-        // No existing job has this period, so the schedule really changes. Its start is recent
-        // enough to be within any job's epsilon.
+        // Use a period that no existing job has, so that the schedule really changes. The new
+        // schedule starts only 3 s in the past, which is within every job's epsilon (the delay
+        // allowed for a run).
         let series = Series {
             zone: UTC,
             start: self.now.wall.0 - 3_001,

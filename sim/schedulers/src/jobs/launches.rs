@@ -8,8 +8,8 @@ use super::{Broken, Context, require};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_jobs::OnLost;
 
-/// A launch whose task has no process is no longer tracked once its agent has been usable, and a
-/// leader present, for this many milliseconds. That is long enough for one lost update to be
+/// How long a launch whose task has no process is tracked, in milliseconds. The task's agent must
+/// be usable, and a leader present, for this time. That is long enough for one lost update to be
 /// resent.
 const SETTLED_AFTER: i64 = 15_000;
 /// If a launch is unanswered for this many milliseconds, the scheduler must prefer other agents.

@@ -18,7 +18,7 @@ pub(super) const WINDOW_MARGIN: i64 = 5_000;
 /// The retry delay of jobs that do not set one.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(4);
 
-/// A process that really ran.
+/// A record of a task's process that actually started in the simulation.
 #[derive(Clone, Debug)]
 pub(super) struct Start {
     pub(super) task_id: TaskId,
@@ -30,7 +30,7 @@ pub(super) struct Start {
 /// A change to a job. It is resent until it is acknowledged.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
-    /// Creates, disables or enables the job.
+    /// Creates the job, or disables or enables the existing job.
     Switch,
     /// Posts the model's definition again, with this schedule in place of its own. The scheduler
     /// must not lose any scheduled time because of the post.
@@ -51,18 +51,19 @@ pub(super) struct Model {
     /// The only host on which the job may run.
     pub(super) host: Option<String>,
     pub(super) pending: Option<Change>,
-    /// When the first post was acknowledged.
+    /// When the first request that posted this job was acknowledged.
     pub(super) created: Option<i64>,
     pub(super) is_deleted: bool,
     pub(super) was_disabled: bool,
     /// The shortest time limit that the job has had.
     pub(super) least_time_limit: Option<Duration>,
-    /// Scheduled times up to this time are not required to start, because the job was new, disabled
-    /// or killed.
+    /// The job need not run for scheduled times up to this one, because it was new, disabled or
+    /// killed then.
     pub(super) excused_until: i64,
     /// When the latest change was answered.
     pub(super) changed_at: Option<Duration>,
-    /// How many manual runs were sent, and how many of them were acknowledged.
+    /// How many requests to run the job manually were sent, and how many of them the scheduler
+    /// acknowledged.
     pub(super) manual: (usize, usize),
     /// How many kills were sent, and how many of them are not answered yet.
     pub(super) kills: (usize, usize),
@@ -76,12 +77,14 @@ pub(super) struct Model {
     pub(super) launches: BTreeMap<TaskId, Launch>,
     /// Whether one of `launches` blocked the job at the latest sample.
     pub(super) has_uncertain_launch: bool,
-    /// [`Launch::is_blind`] of the latest launch that held up the job.
+    /// The value of [`Launch::is_blind`] for the latest launch that blocked this job.
     pub(super) was_blind: bool,
-    /// The time of the latest launch, or of the latest end of a process.
+    /// When a task of this job was last launched, or one of its processes last exited, whichever is
+    /// later.
     pub(super) last_activity: i64,
     pub(super) calm: Periods,
-    /// The index of the first scheduled time whose window was not checked yet.
+    /// The index of the job's first scheduled time for which it has not been checked yet whether a
+    /// run started within the allowed window.
     pub(super) judged: u64,
 }
 
@@ -127,7 +130,8 @@ impl Model {
         self.least_time_limit = limits.min();
     }
 
-    /// Whether the job must exist.
+    /// Whether the scheduler is expected to have this job: the job was created, and its deletion is
+    /// neither done nor pending.
     pub(super) fn exists(&self) -> bool {
         self.created.is_some() && !self.is_deleted && !matches!(self.pending, Some(Change::Delete))
     }

@@ -25,14 +25,14 @@ use tepui_core::scheduler::replicated::Failure;
 use tepui_jobs::{Answer, Config, Error, JobName, Jobs, Outcome, Output};
 use tepui_sim::replicated::{Process, Users};
 
-/// How often the cluster is examined, and unacknowledged changes are sent again.
+/// How often the simulated users examine the cluster, and resend their unacknowledged changes.
 const SAMPLE_EVERY: Duration = Duration::from_millis(500);
 const AUDIT_EVERY: Duration = Duration::from_secs(30);
 /// Simulated executors ignore time limits, so the users kill a process this long after its limit,
 /// on behalf of its agent. The scheduler's own kill comes earlier.
 const LIMIT_MARGIN: i64 = 4_000;
 
-/// The settings that a scenario can change.
+/// The settings of the simulated job owners, which a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// Whether to use the jobs of Jepsen's Chronos test. They are never changed, and slow elections
@@ -41,7 +41,7 @@ pub(crate) struct Settings {
     /// Whether the jobs are scheduled in time zones. All such jobs are created by the first action,
     /// so that the scenario can then make the clocks jump through the year.
     zoned: bool,
-    /// The mean time between two actions.
+    /// The mean time between two random actions of the simulated job owners.
     every: Duration,
     /// The time after which the owners take no more actions. The default is when all faults are
     /// healed.
@@ -58,8 +58,8 @@ pub(crate) struct Settings {
     agent_timeout: Duration,
     /// How many sequences of inputs are compared with the reference model, at the start of the run.
     sequences: u32,
-    /// How many schedules are compared with lists of their scheduled times, at the start of the
-    /// run.
+    /// How many schedules are checked at the start of the simulation, by comparing each with a list
+    /// of its expected run times.
     calendars: u32,
 }
 
@@ -154,7 +154,7 @@ impl Owners {
     }
 
     fn experiment(&mut self, cx: &mut Context<'_>) {
-        // Jepsen's workload has many identical jobs, so check it less often.
+        // Run the experiments less often for Jepsen's workload, because it has many identical jobs.
         let one_in = if self.settings.jepsen { 120 } else { 12 };
         if self.rng.chance(1, one_in)
             && let Some((jobs, now)) = cx.leader().zip(cx.leader_now())
@@ -165,8 +165,8 @@ impl Owners {
         }
     }
 
-    /// Runs the comparisons with the reference model and the calendars. Only the first call has an
-    /// effect.
+    /// Runs the configured number of random calendar checks, and of input sequences that are
+    /// compared with the reference model. Only the first call has an effect.
     fn compare_with_references(&mut self, cx: &mut Context<'_>) {
         for _ in 0..std::mem::take(&mut self.settings.calendars) {
             report(cx, calendars::check(&mut self.rng));
@@ -211,7 +211,8 @@ impl Owners {
     }
 }
 
-/// Checks that the runs up to `newest` have stopped, or are being stopped.
+/// Checks that a request to kill the job's runs took effect: each run with an id up to `newest` has
+/// stopped, or is being killed.
 fn check_killed(cx: &Context<'_>, name: &JobName, newest: Option<u64>) -> Result<(), Broken> {
     let status = cx.leader().and_then(|jobs| jobs.job(name.as_str()));
     let mut runs = status.into_iter().flat_map(|status| status.runs());

@@ -34,8 +34,8 @@ impl Model {
         self.series.is_some() && !is_manual(task_id)
     }
 
-    /// Checks a launch of the latest leader. `latest_clock` is the latest time that any leader's
-    /// clock has shown.
+    /// Checks a task launch made by the most recent leader. `latest_clock` is the latest time that
+    /// any leader's clock has shown.
     pub(super) fn on_launch(
         &self,
         task: &TaskInfo,

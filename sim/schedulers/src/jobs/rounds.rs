@@ -78,8 +78,8 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
         .all(|times| times.last().is_some_and(|at| *at > since));
     let is_idle = status.runs().is_empty() && model.running == 0;
     let is_forgotten = !ends.is_empty() && is_complete && is_idle && !may_wait;
-    // If the scheduler gave up a task and its agent later returns, the task blocks the job until it
-    // is killed.
+    // The job may have a valid reason not to run. If the scheduler gave up on one of its tasks and
+    // that task's agent later returns, the task blocks the job until the task is killed.
     let is_held_up = || {
         let suffix = format!(":{name}:");
         let tasks = tepui_core::scheduler::replicated::Replicated::tasks(jobs);

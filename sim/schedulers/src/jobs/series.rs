@@ -16,7 +16,7 @@ pub(super) struct Zone {
     pub(super) name: &'static str,
     /// The UTC offset in January.
     pub(super) january: i64,
-    /// The UTC offset between the two instants of `changes`.
+    /// The UTC offset in July. It applies between the two clock changes in `changes`.
     pub(super) july: i64,
     pub(super) changes: [i64; 2],
 }

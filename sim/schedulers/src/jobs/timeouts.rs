@@ -32,8 +32,8 @@ pub(super) struct Timeouts {
     pub(super) tenure: Tenure,
     /// When each task was first seen to have started.
     started_at: BTreeMap<TaskId, Time>,
-    /// Since when each process has been running without a job run, on an agent that the leader can
-    /// use.
+    /// For each process that belongs to no run of a job: since when it has been running that way on
+    /// an agent that the leader can use.
     unwanted_since: BTreeMap<TaskId, Time>,
     signalled: BTreeSet<TaskId>,
 }
@@ -44,7 +44,8 @@ fn has_task(jobs: &Jobs, status: &JobStatus) -> bool {
 }
 
 impl Timeouts {
-    /// Called when the leader sends a kill. `model` is the model of the job that the task id names.
+    /// Records and checks a kill that the leader sends for `task_id`. `model` is the model of the
+    /// job to which that task belongs, according to its id.
     pub(super) fn on_kill(
         &mut self,
         cx: &Context<'_>,

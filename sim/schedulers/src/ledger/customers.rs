@@ -16,11 +16,13 @@ pub(crate) struct Settings {
     every: Duration,
     /// The maximum number of requests in one burst.
     burst: u64,
-    /// One transfer in this many has an attachment; zero for never.
+    /// On average, one in every `large_one_in` transfers has an attachment. Zero means that none
+    /// has.
     large_one_in: u64,
-    /// The size of an attachment.
+    /// The size of a transfer's attachment, in bytes.
     large_bytes: usize,
-    /// One burst in this many ends with the leader stepping down; zero for never.
+    /// On average, the leader is asked to step down after one in this many bursts of requests. Zero
+    /// means never.
     abdicate_one_in: u64,
     /// The longest allowed time between two answered transfers.
     pause_max: Option<Duration>,
@@ -63,7 +65,7 @@ pub(crate) struct Customers {
     rng: Rng,
     tokens: u64,
     open: BTreeMap<u64, Open>,
-    /// The token of each answered transfer by its number.
+    /// Maps the number of each answered transfer to the token of its request.
     answered: BTreeMap<u64, u64>,
     /// The tokens of transfers that failed with an error which guarantees that nothing changed.
     rejected: BTreeSet<u64>,

@@ -18,7 +18,7 @@ const TASKS: usize = 2;
 /// run.
 pub(super) const RECEIPTS_KEPT: u64 = 4_096;
 
-/// What customers request.
+/// A request that a simulated customer sends to the ledger scheduler.
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
     /// Moves money between two accounts.
@@ -31,7 +31,7 @@ pub(crate) enum Request {
         /// accounts, to make the step large.
         attachment: usize,
     },
-    /// Reads the number of transfers.
+    /// Requests the number of transfers that the ledger has recorded so far.
     Count,
     /// Stops the ledger from starting further tasks.
     Close,
@@ -44,7 +44,7 @@ pub(crate) struct Ledger {
     template: TaskTemplate,
     /// The number of transfers so far.
     count: u64,
-    /// Each transfer's token by its number.
+    /// Maps the sequence number of each transfer to the token from its request.
     receipts: BTreeMap<u64, u64>,
     /// How much each account has sent, and received.
     sent: BTreeMap<u64, u64>,
@@ -117,7 +117,7 @@ impl Ledger {
 impl Replicated for Ledger {
     type Config = ();
     type Request = Request;
-    /// The number of transfers.
+    /// The answer to a request is the number of transfers in the ledger.
     type Answer = u64;
     type Output = ();
 

@@ -32,7 +32,7 @@ pub type JobVersion = (Arc<Job>, Behaviour);
 /// The validated settings, steps and assertions of a scenario's jobs.
 #[derive(Debug, Default)]
 pub struct JobScript {
-    /// The first definitions.
+    /// The job definitions with which the scenario starts, before any step changes them.
     pub first: Vec<JobVersion>,
     /// The jobs that steps deploy, by the index of the step in the scenario.
     pub steps: BTreeMap<usize, Vec<JobVersion>>,

@@ -25,8 +25,8 @@ use tepui_sim::scenario::Behaviour;
 
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
-/// Draws the behaviour of one process. `script` is the process's command, if the simulator can
-/// interpret it.
+/// Chooses the behaviour of one simulated process at random, within the ranges that `how` gives.
+/// `script` is the process's command, if the simulator can interpret it.
 fn program(how: &Behaviour, script: Option<Script>, process: &Process, rng: &mut Rng) -> Program {
     let start = process.started + process.delay;
     let exit = match how.runs_for {
@@ -78,7 +78,8 @@ impl<T> Agenda<T> {
         Agenda { last: 0, due }
     }
 
-    /// Adds an action, and returns the token for its wake-up.
+    /// Adds an action to the agenda, and returns the token with which `take` retrieves the action
+    /// when it is due.
     fn add(&mut self, what: T) -> u64 {
         self.last += 1;
         self.due.insert(self.last, what);

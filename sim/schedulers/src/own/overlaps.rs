@@ -24,7 +24,8 @@ impl Overlaps {
         Overlaps(jobs.iter().map(entry).collect())
     }
 
-    /// Records the start of a process. Returns a description if this is the job's first overlap.
+    /// Records that a process of `job` has started. If another process of the job is still running,
+    /// and this has not happened to the job before, returns a description of the overlap.
     pub fn on_start(&mut self, job: &str, process: &Process) -> Option<String> {
         let watched = self.0.get_mut(job)?;
         let task_id = &process.task.task_id;

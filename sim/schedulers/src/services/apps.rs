@@ -27,10 +27,11 @@ pub(super) const IDS: [&str; 7] = [
     "/batch/worker",
 ];
 
-/// An app that has volumes like `db`, but is resized, and may have all its volumes on one agent.
+/// The id of an app that has volumes, like `db`. Unlike `db`, it gets resized, and all its volumes
+/// may be on the same agent.
 pub(super) const STORE: &str = "/shop/store";
 
-/// What the tasks of a build do.
+/// How the simulated tasks of one build of an app behave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
     Good,
@@ -44,7 +45,7 @@ pub(super) enum Behaviour {
     Crashing,
     /// The tasks fit on no agent.
     Huge,
-    /// The tasks pass their checks, and exit some seconds later.
+    /// The tasks pass their health checks at first, and exit a few seconds later.
     Fading,
 }
 

@@ -18,8 +18,9 @@ use tepui_services::{AppView, Config, PathId, Services};
 /// leader's monotonic clock may drift.
 const DRIFT_MAX: Duration = Duration::from_millis(100);
 
-/// Compares the leader with a restored scheduler. `is_clock_right` means that no leader's wall
-/// clock has ever jumped.
+/// Restores a second scheduler from the stored entries, as a new leader would, and checks that its
+/// state matches that of the current leader. `is_clock_right` means that no leader's wall clock has
+/// ever jumped.
 pub(super) fn check(
     cx: &mut Context<'_>,
     config: &Config,

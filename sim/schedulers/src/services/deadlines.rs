@@ -16,7 +16,8 @@ const EARLY: &str = "services.nothing-is-early";
 /// The number of crashes that fails a deployment before its deadline.
 const CRASHES_MAX: usize = 3;
 
-/// The progress of a deployment. Any change to it may restart the deadline.
+/// A summary of a deployment's progress. When any of these values changes, the scheduler may
+/// restart the deployment's deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Standing {
     phase: Phase,

@@ -48,7 +48,7 @@ impl Decisions {
         Ok(())
     }
 
-    /// Called when the leader sends a kill for this instance.
+    /// Checks the timing of a kill that the scheduler's leader sends for the task `task_id`.
     pub fn on_kill(&mut self, cx: &Context<'_>, task_id: &TaskId) -> Verdict {
         let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
             return Ok(());

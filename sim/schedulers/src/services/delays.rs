@@ -34,8 +34,9 @@ impl Streak {
         }
     }
 
-    /// Records that a task has exited on its own. `backoff` is `None` if the exit may not count as
-    /// a failure. Returns whether the delay has grown.
+    /// Records that a task has exited without being killed, and updates the expected launch delay.
+    /// Pass `None` as `backoff` if the scheduler might not count this exit as a failure. Returns
+    /// whether the delay has grown.
     pub fn on_end(&mut self, life: &Life, backoff: Option<Backoff>, now: Duration) -> bool {
         self.active.1 += 1;
         // Tasks that fail together count as one failure. The delay grows only if this task was
@@ -92,7 +93,7 @@ impl Streak {
 
     pub fn on_launch(&self, now: Duration) -> Verdict {
         match self.delay {
-            // Allow 1% of drift in the leader's clock.
+            // Require only 99% of the backoff delay, because the leader's clock may drift by 1%.
             Some((at, delay)) if now - at < delay.mul_f64(0.99) => {
                 let found = format!(
                     "a launch follows {:?} after a failure; its backoff is {delay:?}",

@@ -1,4 +1,5 @@
-//! Computes what each request must achieve, and compares that with the leader after the answer.
+//! Computes the effect that each request must have, and checks that the leader's state shows this
+//! effect once the request is answered.
 
 use super::{Context, Verdict};
 use std::collections::BTreeMap;

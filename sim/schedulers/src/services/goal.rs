@@ -74,7 +74,8 @@ pub(super) fn remains(cx: &Context<'_>) -> Option<String> {
     let Some(stored) = cx.stored() else {
         return Some("no master leads".into());
     };
-    // The last versions of the root group are kept, and subscribers stay registered.
+    // Some stored entries rightly remain after all apps were removed: the last versions of the root
+    // group, and the registrations of subscribers. Do not report them as leftovers.
     let is_history = |key: &&String| {
         let mut kinds = [
             "definition:",

@@ -1,4 +1,5 @@
-//! Checks the unreachable strategy against the true time. It needs a leader without faults.
+//! Checks that the scheduler follows each app's unreachable strategy, measured in true simulated
+//! time. The check requires a leader that suffers no faults.
 
 use super::truth::Truth;
 use super::{Context, Verdict};
@@ -87,8 +88,8 @@ impl Outages {
             };
             task.kill.is_none() && self.length(&task.id, now).saturating_sub(TOLERANCE) > limit
         };
-        // An app that waits for its deployment step still follows its previous unreachable
-        // strategy.
+        // Report a late task only if the app has no deployment. An app that waits for its step in a
+        // deployment still follows its previous unreachable strategy.
         match view.tasks.values().find(|task| is_late(task)) {
             Some(task) if view.deployment.is_none() => {
                 Err((PROMISE, format!("{} is awaited for too long", task.id)))

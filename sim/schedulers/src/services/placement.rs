@@ -1,4 +1,4 @@
-//! Constraints and host ports, computed without the scheduler's code.
+//! Checks placement constraints and host ports, independently of the scheduler's own code.
 
 use super::Verdict;
 use tepui_core::model::TaskInfo;
@@ -6,7 +6,7 @@ use tepui_core::resources::Value;
 use tepui_services::App;
 use tepui_workload::{Agent, Constraint, Operator};
 
-/// The scenarios have the racks `a` and `b`.
+/// The number of racks in the scenarios, which use the racks `a` and `b`.
 const RACKS: usize = 2;
 
 fn beside(constraint: &Constraint, agent: &Agent, others: &[&Agent]) -> usize {
@@ -15,7 +15,8 @@ fn beside(constraint: &Constraint, agent: &Agent, others: &[&Agent]) -> usize {
     others.iter().filter(is_equal).count()
 }
 
-/// Finds a constraint that a task on `agent` would violate, given equivalent tasks on `others`.
+/// Finds a constraint of `app` that a new task on `agent` would violate. `others` has the agent of
+/// each equivalent task that exists already.
 pub(super) fn broken_constraint(app: &App, agent: &Agent, others: &[&Agent]) -> Option<String> {
     let is_broken = |constraint: &&Constraint| {
         let value = agent.field(&constraint.field);

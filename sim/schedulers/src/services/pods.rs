@@ -81,7 +81,8 @@ pub(super) fn healthy_program() -> Program {
     }
 }
 
-/// Checks that no instance is healthy once the leader shows that its checked container has exited.
+/// Checks that a pod instance no longer counts as healthy once the leader shows that its container
+/// with the health check has exited.
 pub(super) fn checks_end_with_containers(cx: &mut Context<'_>, view: &AppView) -> Verdict {
     for task in view.tasks.values() {
         let has_ended = task

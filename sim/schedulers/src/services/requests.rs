@@ -13,9 +13,10 @@ use tepui_services::{
 pub(super) struct Requests {
     rng: Rng,
     builds: u64,
-    /// The apps that this run uses. With few of them, changes collide more often.
+    /// The ids of the apps that this run's requests may change. The fewer there are, the more often
+    /// two changes affect the same app.
     ids: Vec<&'static str>,
-    /// Whether no app has a health check.
+    /// Whether all apps in this run are generated without health checks.
     is_unchecked: bool,
     is_adaptive: bool,
 }
@@ -66,7 +67,8 @@ impl Requests {
         app
     }
 
-    /// Takes the stored app, or a new app if there is none, and applies random changes to it.
+    /// Returns the stored definition of the app `id`, or a new one if there is none, with random
+    /// changes applied.
     fn changed(&mut self, id: &str, leader: &Services) -> App {
         let mut app = self.edited(id, leader);
         if self.is_adaptive {
@@ -85,7 +87,8 @@ impl Requests {
             if self.is_unchecked {
                 app.health_checks.clear();
             }
-            // Canaries and rollbacks require a version that has been ready.
+            // Adaptive runs usually start an app with a good version, because canaries and
+            // rollbacks require an earlier version that has been ready.
             let is_good = self.is_adaptive && self.rng.chance(3, 4);
             return self.rebuilt(app, if is_good { Behaviour::Good } else { behaviour });
         };
@@ -102,8 +105,8 @@ impl Requests {
         }
     }
 
-    /// If a rolling update has a running canary, often returns a request that forces the deployment
-    /// of another build.
+    /// If a rolling update has a running canary, returns, with a probability of one in four, a
+    /// request that forces the deployment of another build of that app.
     pub fn supersede(&mut self, leader: &Services) -> Option<Request> {
         let has_canary = |view: &AppView| {
             let tasks = || view.tasks.values();
@@ -119,8 +122,8 @@ impl Requests {
         Some(forced(put(vec![app])))
     }
 
-    /// Draws a random request. Returns `None` if the drawn kind of request does not apply to the
-    /// leader's current state.
+    /// Generates a random request. Returns `None` if the randomly chosen kind of request does not
+    /// apply to the leader's current state.
     pub fn draw(&mut self, leader: &Services) -> Option<Request> {
         let id = pick(&mut self.rng, &self.ids);
         let change = match self.rng.below(28) {
@@ -236,7 +239,8 @@ impl Requests {
         Change::Group { group, mode }
     }
 
-    /// Deploys a good build of every app whose definition, or one of whose tasks, does not work.
+    /// Returns a request that deploys a working build of every app that has a broken definition or
+    /// a broken task.
     pub fn repair(&mut self, leader: &Services) -> Option<Request> {
         let mut repaired = Vec::new();
         let deployments = leader.deployments();

@@ -101,7 +101,9 @@ impl Timeouts {
         own.unwrap_or(self.config.min_uptime)
     }
 
-    /// Call this when the tasks of an app have changed. `earlier` is empty for a new leader.
+    /// Updates the tracked timeouts after the tasks of an app have changed, and checks that none
+    /// expired early. `earlier` contains the tasks before the change, and is empty for a new
+    /// leader.
     pub fn on_tasks(&mut self, now: Now, view: &AppView, earlier: &Tasks) -> Verdict {
         for id in earlier.keys().filter(|id| !view.tasks.contains_key(*id)) {
             self.watches.remove(id);

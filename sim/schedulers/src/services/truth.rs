@@ -36,14 +36,14 @@ pub(super) struct Life {
     pub failed_probes: u32,
     /// Consecutive check failures that must count, because the grace period was over.
     pub failed_after_grace: u32,
-    /// Consecutive check failures that may count, because they were near the end of the grace
-    /// period.
+    /// The number of consecutive health check failures close to the end of the grace period. The
+    /// scheduler is free to count or to ignore these.
     pub failed_near_grace: u32,
     /// Whether the task's process has exited with an error.
     pub has_crashed: bool,
     /// How many of the task's next health checks fail.
     pub hiccups: u32,
-    /// Whether this one task has stopped answering.
+    /// Whether this particular task hangs and has stopped answering.
     pub is_stuck: bool,
     /// Whether a container with a health check has exited.
     pub has_lost_check: bool,
@@ -106,7 +106,7 @@ impl Life {
 pub(super) struct Truth {
     /// Whether the run has no faults.
     pub is_calm: bool,
-    /// Whether only agents can fail, and none is due for maintenance.
+    /// Whether the run's faults affect only agents, and no agent is scheduled for maintenance.
     pub is_steady: bool,
     pub min_uptime: Duration,
     pub lives: BTreeMap<TaskId, Life>,
@@ -115,7 +115,7 @@ pub(super) struct Truth {
     /// The tasks that the last request selects for killing. The selection may also match tasks that
     /// were launched after the request was sent.
     pub killing: Option<Selection>,
-    /// The app whose backoff the open request resets.
+    /// The app whose launch backoff is reset by the request that is currently in progress.
     pub resetting: Option<PathId>,
     /// The apps that users have asked to restart, or have removed.
     pub restarted: BTreeSet<PathId>,
@@ -159,7 +159,9 @@ impl Truth {
         self.doomed.contains(&task.id) || killing.any(|selection| is_selected(selection, task))
     }
 
-    /// Whether the scheduler may count the task as ready.
+    /// Whether it is correct for the scheduler to count the task as ready. The task must have been
+    /// ready at some time and, in a run without faults, must not have exited more than
+    /// `REPORT_DELAY` ago.
     pub fn may_serve(&self, task_id: &TaskId, now: Duration) -> bool {
         self.lives.get(task_id).is_some_and(|life| {
             let is_long_gone = life.ended_at.is_some_and(|at| at + REPORT_DELAY < now);
@@ -172,7 +174,7 @@ impl Truth {
     pub fn has_lasted(&self, life: &Life, now: Duration) -> bool {
         let reported = if self.is_calm { life.ended_at } else { None };
         let until = reported.map_or(now, |at| now.min(at + REPORT_DELAY));
-        // Allow 1% of drift in the leader's clock.
+        // Require only 99% of the trial period, because the leader's clock may drift by 1%.
         life.age(until) >= life.trial.mul_f64(0.99)
     }
 

@@ -26,17 +26,18 @@ use tepui_services::{
 };
 use tepui_sim::replicated::{Process, Users};
 
-/// The settings that a scenario can change.
+/// The settings of the simulated users and their cluster, which a scenario can override.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// The mean time between two requests.
+    /// The mean time between two requests of the simulated users.
     every: Duration,
     /// How many agents the cluster has; at least four, in the racks `a` and `b`. With
     /// `adaptive`, two are enough.
     agents: usize,
     /// The scenario has no faults, which allows stricter checks.
     calm: bool,
-    /// Only agents fail, and none is due for maintenance.
+    /// Whether agents are the only nodes that fail in the scenario, and no agent is scheduled for
+    /// maintenance.
     steady: bool,
     /// The percentage of runs in which no app has a health check.
     unchecked: u64,
@@ -45,7 +46,7 @@ pub(crate) struct Settings {
     /// Users also use canaries, deadlines and autoscaling, move tasks, and resize and recover
     /// volumes.
     adaptive: bool,
-    /// Users also run each of the [`experiments`] once, at the start.
+    /// Whether the simulated users also run each of the [`experiments`] once, at the start.
     experiments: bool,
 }
 
@@ -111,7 +112,8 @@ impl Deployers {
         self.open = Some((cx.request(request.clone()), request));
     }
 
-    /// Makes one process crash, or stop answering for a moment or forever.
+    /// Injects a fault into the process of a random task: the process exits, or stops responding
+    /// either briefly or permanently.
     fn harm(&mut self, cx: &mut Context<'_>) {
         let tasks: Vec<&TaskId> = cx.processes().keys().collect();
         if tasks.is_empty() {

@@ -14,7 +14,8 @@ const PROMISE: &str = "services.volumes-are-kept";
 
 #[derive(Debug, Default)]
 pub(super) struct Volumes {
-    /// The volumes that a process has used, and that no user has given up.
+    /// The ids of the volumes whose data must not be lost: a process has used them, and no user has
+    /// given them up.
     precious: BTreeSet<String>,
     /// The tasks that were placed on a new volume although every instance of the app already had a
     /// volume.

@@ -171,7 +171,8 @@ impl Run<'_> {
             match group.filter(|group| group.leader(&self.world).is_some_and(leads)) {
                 Some(group) => format!("\"leader of {}\"", group.name()),
                 None if self.leader() == Some(*index) => "leader".into(),
-                // Steps can name neither spare masters nor executors.
+                // A scenario step cannot refer to a spare master or an executor by name, so use a
+                // generic selector for these nodes.
                 None if node.role == Role::Master && index.slot() >= founders => "follower".into(),
                 None if node.role == Role::Executor => "random executor".into(),
                 None => format!("{:?}", node.name),

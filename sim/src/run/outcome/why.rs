@@ -15,7 +15,7 @@ const SCHEDULERS_MAX: usize = 3;
 pub struct Why {
     /// The kind of the reason, without any names or numbers.
     pub code: &'static str,
-    /// The reason, and what would help.
+    /// A human-readable explanation of why the scheduler waits, and of what would help.
     pub text: String,
 }
 

@@ -69,7 +69,8 @@ impl<'a> Fields<'a> {
         text.ok_or_else(|| format!("'{key}' is missing"))
     }
 
-    /// A string that `parse` reads.
+    /// Reads the string in the field `key` and converts it with `parse`. Returns `None` if the
+    /// field is missing.
     pub(super) fn parsed<T, E: Display>(
         self,
         key: &str,
@@ -101,7 +102,8 @@ impl<'a> Fields<'a> {
         self.read(key, "a whole number in its range", read)
     }
 
-    /// One of the named values, in any case. The first one is the default.
+    /// Reads the field `key`, which must be one of the names in `choices`, ignoring case, and
+    /// returns the value for that name. If the field is missing, returns the first choice's value.
     pub(super) fn choice<T: Copy>(self, key: &str, choices: &[(&str, T)]) -> Result<T, String> {
         let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
         let read = |value: &Value| {
@@ -137,7 +139,8 @@ impl<'a> Fields<'a> {
         self.list(key, |item| read(Fields::of(item, "it")?))
     }
 
-    /// A list of objects with the fields `name_key` and `value`.
+    /// Reads the field `key` as a list of objects, and returns the fields `name_key` and `value` of
+    /// each object as a pair.
     pub(super) fn pairs(self, key: &str, name_key: &str) -> Result<Vec<(String, String)>, String> {
         self.objects(key, |pair| {
             Ok((pair.required_text(name_key)?, pair.text("value")?))

@@ -10,7 +10,8 @@ use serde_json::Value;
 use tepui_jobs::{Job, Trigger};
 use tepui_workload::Network;
 
-/// Adds the hints for `job`, which was read from `posted`.
+/// Adds warnings to `hints` about parts of `job` that will not behave as written. `posted` is the
+/// JSON from which `job` was parsed.
 pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
     let name = &job.name;
     if matches!(job.trigger, Trigger::Parents(_)) && is_given(&posted["schedule"]) {

@@ -23,11 +23,11 @@ use tepui_workload::{Constraint, Fetch};
 pub struct Defaults {
     /// The number of CPUs.
     pub cpus: f64,
-    /// An amount in MiB.
+    /// The default memory of a job, in MiB.
     pub mem: f64,
-    /// An amount in MiB.
+    /// The default disk space of a job, in MiB.
     pub disk: f64,
-    /// How late a scheduled time may still start.
+    /// How long after its scheduled time a run may still start.
     pub epsilon: Duration,
 }
 
@@ -43,7 +43,7 @@ impl Default for Defaults {
 }
 
 impl Defaults {
-    /// The amounts, as the scheduler stores them.
+    /// The default CPUs, memory and disk of a job, in the form in which the scheduler stores them.
     #[must_use]
     pub fn size(&self) -> DefaultSize {
         let scalar = |amount: f64| Scalar::from_f64(amount).unwrap_or(Scalar::MAX);
@@ -160,7 +160,8 @@ fn resource(fields: Fields, key: &str, default: f64) -> Result<Scalar, String> {
     Scalar::from_f64(amount.unwrap_or(default)).map_err(|why| format!("'{key}': {why}"))
 }
 
-/// A number of seconds, or an ISO 8601 duration.
+/// Reads the field `key` as a duration. Its value may be a number of seconds or an ISO 8601
+/// duration.
 fn duration(fields: Fields, key: &str) -> Result<Option<Duration>, String> {
     let seconds = fields.amount(key).ok().flatten();
     match seconds.filter(|seconds| *seconds < f64::from(u32::MAX)) {
@@ -171,7 +172,8 @@ fn duration(fields: Fields, key: &str) -> Result<Option<Duration>, String> {
     }
 }
 
-/// Returns a duration as it was written. Tools compare what they read with what they posted, so
+/// Returns the duration in the field `key` as the user wrote it, or `None` if it is missing,
+/// invalid or already in the canonical form. Tools compare what they read with what they posted, so
 /// `PT15M` must not become `PT900S`.
 fn iso_text(fields: Fields, key: &str) -> Option<String> {
     let text = fields.get(key)?.as_str()?.trim();

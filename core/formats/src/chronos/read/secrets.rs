@@ -28,7 +28,8 @@ pub(super) fn add(posted: Fields, plain: &Job) -> Result<Option<Job>, String> {
     Ok(Some(job))
 }
 
-/// Reads `secrets`, and the references in variables and in the container.
+/// Reads the job's `secrets` field, and the references to secrets in its environment variables and
+/// its container.
 fn read(job: Fields) -> Result<Secrets, String> {
     let mut secrets = Secrets::default();
     secrets
@@ -41,7 +42,7 @@ fn read(job: Fields) -> Result<Secrets, String> {
         let login = login.and_then(|login| Fields::of(login, "pullConfig").ok());
         secrets.pull_config = login.and_then(alias_of).map(str::to_owned);
     }
-    // Definitions of secrets are ignored unless the job refers to one.
+    // Read the job's `secrets` definitions only if the job refers to at least one secret.
     let sources = if secrets.is_empty() {
         None
     } else {

@@ -1,4 +1,4 @@
-//! Reads an app.
+//! Parses the definition of an app from Marathon's JSON format.
 
 use super::{Field, adaptive, checks, container, either, ignored, lists, network};
 use alloc::borrow::ToOwned;
@@ -22,7 +22,7 @@ pub struct ReadContext<'a> {
     pub listed: Option<&'a BTreeSet<PathId>>,
 }
 
-/// Replaces the fields of `app` that the object has.
+/// Overwrites each field of `app` for which the JSON object `json` has a value.
 pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     let was_resident = app.is_resident();
     command(json, app);
@@ -232,7 +232,8 @@ fn dependency(item: &Field<'_>, app: &PathId, listed: Option<&BTreeSet<PathId>>)
         id.as_ref()
             .is_ok_and(|id| listed.is_some_and(|listed| listed.contains(id)))
     };
-    // An app has no children, so a plain name such as `db` can only mean a sibling.
+    // Only a path that starts with `..` can be relative to the app itself. A plain name such as
+    // `db` is relative to the app's group, because an app has no children.
     let starts_at_app = text.starts_with("..")
         && (listed.is_none()
             || from_group.is_err()
@@ -274,7 +275,8 @@ pub fn backoff(json: &Field<'_>, [first, max]: [&str; 2], app: &mut App) {
     backoff.max = json.at(max).seconds().unwrap_or(backoff.max);
 }
 
-/// Reads the strategies. `upgrade` is the key of the upgrade strategy, which differs between apps
+/// Reads an app's or pod's strategies, such as its kill selection and its upgrade strategy, from
+/// `json` into `app`. `upgrade` is the JSON key of the upgrade strategy, which differs between apps
 /// and pods.
 pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
     let selections = [
@@ -305,7 +307,7 @@ pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
         let disabled = strategy.choice(&[("disabled", UnreachableStrategy::Disabled)]);
         app.unreachable = disabled.unwrap_or(app.unreachable);
     } else if strategy.object().is_some() {
-        // The alternative keys are those of the first Marathon 1.4 releases.
+        // Also accept the older key names, which the first Marathon 1.4 releases used.
         let seconds = |key, old| strategy.at(key).seconds().or(strategy.at(old).seconds());
         let inactive = seconds("inactiveAfterSeconds", "unreachableInactiveAfterSeconds");
         let expunge = seconds("expungeAfterSeconds", "unreachableExpungeAfterSeconds");

@@ -38,10 +38,10 @@ pub fn definition(json: &Value) -> Result<(Change, Hints), Error> {
     Ok((Change::Apps { apps, mode }, hints))
 }
 
-/// The body of `POST /v2/apps`.
+/// Parses the body of `POST /v2/apps`.
 ///
 /// # Errors
-/// Each invalid field.
+/// If any field is invalid. The error lists all such fields.
 pub fn new_app(body: &Value, hints: &mut Hints) -> Result<(PathId, AppChange), Error> {
     let problems = Problems::default();
     let json = problems.root(body).required();
@@ -54,10 +54,10 @@ pub fn new_app(body: &Value, hints: &mut Hints) -> Result<(PathId, AppChange), E
     problems.or((app.id.clone(), AppChange::Replace(Arc::new(app))))
 }
 
-/// The body of a request for a pod. `path` is the id in the URL.
+/// Parses the body of a request that defines a pod. `path` is the pod's id from the URL.
 ///
 /// # Errors
-/// Each invalid field.
+/// If any field is invalid. The error lists each invalid field.
 pub fn new_pod(
     body: &Value,
     path: Option<PathId>,
@@ -76,10 +76,10 @@ pub fn new_pod(
     problems.or((app.id.clone(), AppChange::Replace(Arc::new(app))))
 }
 
-/// The body of a request for the group at `path`.
+/// Parses the body of a request for the group at `path` into a change.
 ///
 /// # Errors
-/// Each invalid field.
+/// If any fields are invalid. The error lists all of them.
 pub fn group_change(
     body: &Value,
     path: &PathId,
@@ -121,7 +121,8 @@ pub fn group_change(
     problems.or(Change::Group { group, mode })
 }
 
-/// The object's id, relative to `group`.
+/// Reads the `id` field of a JSON object, and resolves it relative to `group`. If the id is missing
+/// or invalid, records the problem and returns `group`.
 pub(super) fn id(json: &Field<'_>, group: &PathId) -> PathId {
     let field = json.at("id").required();
     let is_relative = |text: &str| text.ends_with("/.") || text.ends_with("..");
@@ -168,7 +169,8 @@ fn list_ids(json: &Field<'_>, group: &PathId, listed: &mut BTreeSet<PathId>) {
 /// Reads a group recursively. The recursion is bounded, because serde_json limits the depth of
 /// documents.
 fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdate {
-    // Marathon ignores this list in requests, and its clients send an empty one for any group.
+    // Marathon ignores a group's `pods` list in requests, and Marathon's clients send an empty
+    // `pods` list for any group.
     let pods = json.at("pods").if_set();
     let pod = |item: Field<'_>| pod::read(&item, id(&item, &own));
     let app = |item: Field<'_>| {
@@ -181,7 +183,9 @@ fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdat
     let inner = |item: Field<'_>| group(&item, id(&item, &own), listed);
     let dependency = |item: Field<'_>| {
         let text = item.text()?;
-        // A group cannot depend on its own members, so `db` can only be a sibling.
+        // Resolve a relative id such as `db` against the parent group, so that it names a sibling:
+        // a group cannot depend on its own members. An id that starts with `..` is resolved against
+        // the group itself.
         let start = if text.starts_with("..") {
             None
         } else {

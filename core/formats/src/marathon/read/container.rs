@@ -1,4 +1,5 @@
-//! Reads a container without its network and ports.
+//! Parses the `container` object of a Marathon definition, except for its network and port
+//! settings.
 
 use super::{Field, app, unsupported};
 use alloc::string::String;

@@ -20,7 +20,7 @@ use tepui_workload::Container;
 /// The longest accepted duration, about 30 years.
 const SECONDS_MAX: f64 = 1e9;
 
-/// The problems of one document.
+/// Collects the errors and hints that are found while one JSON document is read.
 #[derive(Debug, Default)]
 pub struct Problems {
     wrong_types: RefCell<Vec<WrongType>>,
@@ -39,7 +39,7 @@ impl Problems {
         }
     }
 
-    /// The whole document.
+    /// Wraps the whole document `value` as the root field, whose problems are collected in `self`.
     pub fn root<'a>(&'a self, value: &'a Value) -> Field<'a> {
         Field {
             value,
@@ -70,7 +70,7 @@ impl Problems {
         hints.append(self.hints.take());
     }
 
-    /// Returns `read` if there was no problem.
+    /// Returns the value `read` unless a problem was recorded while it was being read.
     ///
     /// # Errors
     /// The problems that reading has found.
@@ -121,7 +121,7 @@ impl<'a> Field<'a> {
         hints.add_of_container(app, container, maps_ports);
     }
 
-    /// `null` if the value is missing.
+    /// The field's raw JSON value, which is `null` if the field is missing.
     pub fn value(&self) -> &'a Value {
         self.value
     }
@@ -135,7 +135,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Whether it is absent or `null`.
+    /// Whether the field is absent from the JSON, or is `null`.
     pub fn is_missing(&self) -> bool {
         self.value.is_null()
     }
@@ -173,12 +173,13 @@ impl<'a> Field<'a> {
         object.map(|_| self)
     }
 
-    /// A string, borrowed from the document.
+    /// Reads this field as a string, borrowed from the document. `None` if it is not a string.
     pub fn text(&self) -> Option<&'a str> {
         self.expect(Mismatch::NotString, Value::as_str)
     }
 
-    /// A copy of a string.
+    /// Reads the field as an owned string. In lenient mode, a number or a boolean is converted to
+    /// text.
     pub fn string(&self) -> Option<String> {
         if self.is_lenient() && (self.value.is_number() || self.value.is_boolean()) {
             return Some(self.value.to_string());
@@ -224,7 +225,7 @@ impl<'a> Field<'a> {
         T::try_from(libm::ceil(number) as u64).ok()
     }
 
-    /// The amount of a resource.
+    /// Reads the field as the amount of a resource: a number from 0 to 10^12.
     pub fn amount(&self) -> Option<Scalar> {
         Scalar::from_f64(self.within(0.0, 1e12)?).ok()
     }
@@ -285,12 +286,12 @@ impl<'a> Field<'a> {
             })
     }
 
-    /// The items of a list of objects.
+    /// Iterates over the items of this list that are JSON objects.
     pub fn objects(&self) -> impl Iterator<Item = Field<'a>> {
         self.items().filter(|item| item.object().is_some())
     }
 
-    /// The items of a list of strings.
+    /// Reads the field as a list of strings.
     pub fn strings(&self) -> Vec<String> {
         self.items().filter_map(|item| item.string()).collect()
     }

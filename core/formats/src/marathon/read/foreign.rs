@@ -6,14 +6,14 @@ use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_services::{App, PathId, Problem};
 
-/// All that could be read of an app or a pod.
+/// The parts of an app or pod definition that could be read, and the problems with the rest.
 #[derive(Clone, Debug)]
 pub struct Lenient {
     /// The app, with defaults in place of invalid values. Its id is not read, and is the root path.
     pub app: App,
-    /// What could not be read. The caller decides which of these matter.
+    /// The problems found while reading the definition. The caller decides which of them matter.
     pub problems: Vec<Problem>,
-    /// Whether it has volumes of a storage plugin, which [`App`] cannot describe.
+    /// Whether the definition has volumes from a storage plugin, which [`App`] cannot describe.
     pub has_external_volumes: bool,
 }
 
@@ -41,7 +41,8 @@ pub fn lenient(definition: &Value) -> Lenient {
 /// An app in an answer of `GET /v2/apps`.
 #[derive(Clone, Debug)]
 pub struct Shown {
-    /// As [`Lenient::app`]. Its labels, ports and health checks are those that the answer lists.
+    /// The app's definition, as in [`Lenient::app`]. Its labels, ports and health checks are
+    /// exactly those that the response lists.
     pub app: App,
     /// Whether its definition has no instances. An app that autoscaling has put to sleep shows no
     /// instances either, but a request wakes it.

@@ -28,8 +28,8 @@ const DEFAULT_PORT_NAME: &str = "default";
 /// the health checks and readiness checks have been read.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     read(json, app, current);
-    // Marathon always adds a default mapping and names the default port. Tepui does so only for an
-    // app that needs them.
+    // Marathon always adds a default port mapping and gives the default port a name. Tepui does so
+    // only if one of the app's checks needs that port or name.
     let needs_port =
         |check: &HealthCheck| check.protocol != HealthProtocol::Command && check.port.is_none();
     let mut readiness = app.readiness_checks.iter();
@@ -193,7 +193,8 @@ fn same_network(old: &Network, new: &Network) -> bool {
     }
 }
 
-/// The fields that all forms of a port share.
+/// Reads the fields that all of Marathon's forms of a port definition share: protocol, name and
+/// labels.
 fn port(json: &Field<'_>) -> Port {
     let protocols = [
         ("tcp", Protocol::Tcp),

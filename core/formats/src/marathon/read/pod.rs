@@ -1,4 +1,4 @@
-//! Reads a pod.
+//! Reads a pod definition in Marathon's JSON format.
 
 use super::{Field, adaptive, app, checks, container, network, unsupported};
 use alloc::boxed::Box;
@@ -39,8 +39,8 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     };
     pod.shares_limits = json.at("legacySharedCgroups").flag().unwrap_or(false);
     app.pod = Some(Box::new(pod));
-    // This clamps the default number of instances to the autoscaling bounds, but not an explicit
-    // one.
+    // Apply the adaptive settings before reading `scaling`, so that the autoscaling bounds clamp
+    // only the default number of instances, and not a number that the user gave.
     adaptive::apply(json, &mut app, None);
     if let Some(scaling) = json.at("scaling").object() {
         scaling.at("kind").choice(&[("fixed", ())]);
@@ -60,7 +60,7 @@ fn amounts(json: &Field<'_>, default: TaskAmounts) -> TaskAmounts {
     }
 }
 
-/// Adds the container's endpoints and its health check to `app`.
+/// Reads one container of a pod, and adds the container's endpoints and its health check to `app`.
 fn member(json: &Field<'_>, app: &mut App) -> PodContainer {
     let mut own = PodContainer::new(json.at("name").required().text().unwrap_or_default());
     if let Some(exec) = json.at("exec").object() {

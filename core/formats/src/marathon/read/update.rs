@@ -1,4 +1,4 @@
-//! Reads the update of an app, whose result depends on the app's current definition.
+//! Reads a request that updates an app. The resulting definition depends on the app's current one.
 
 use super::app::{self, ReadContext};
 use super::{Field, Problems, change};
@@ -8,12 +8,12 @@ use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_services::{App, PathId, Problem, Version};
 
-/// One app of a `PUT` or `PATCH`.
+/// The change that a `PUT` or `PATCH` request makes to one app.
 #[derive(Clone, Debug)]
 pub enum AppUpdate {
     /// Reverts the app to an earlier version.
     Revert(Version),
-    /// Sets fields.
+    /// Sets the app's fields to the values in the request.
     Patch(AppPatch),
 }
 
@@ -40,8 +40,9 @@ pub fn app_update(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
     if !is_whole && let Some(version) = change::version(json) {
         return (id, AppUpdate::Revert(version));
     }
-    // Check the types now, because they do not depend on the current definition and are reported as
-    // a separate kind of error. The other rules are checked when the patch is applied.
+    // Check the JSON types of the fields now: they do not depend on the app's current definition,
+    // and wrong types are reported as a separate kind of error. The other rules are checked when
+    // the patch is applied.
     json.check_types(|json| app::apply(json, &mut App::new(id.clone()), ReadContext::default()));
     let patch = AppPatch {
         id: id.clone(),
@@ -52,10 +53,11 @@ pub fn app_update(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
 }
 
 impl AppPatch {
-    /// The new definition. `current` is `None` if the app does not exist.
+    /// Applies the patch to the app's `current` definition, and returns the new definition.
+    /// `current` is `None` if the app does not exist.
     ///
     /// # Errors
-    /// Each field that breaks a rule.
+    /// Returns a problem for each field that breaks a rule.
     pub fn apply(&self, current: Option<&App>, hints: &mut Hints) -> Result<App, Vec<Problem>> {
         let mut app = match current {
             Some(current) if self.is_partial => current.clone(),

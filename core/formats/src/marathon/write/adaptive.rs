@@ -1,4 +1,4 @@
-//! The labels of an app, and its settings `rollout` and `autoscale`.
+//! Writes an app's labels, and its `rollout` and `autoscale` settings, as Marathon JSON.
 
 use super::{Number, Object, object};
 use crate::marathon::read::{AUTOSCALE_LABEL, EVERY_AGENT_LABEL, ROLLOUT_LABEL};

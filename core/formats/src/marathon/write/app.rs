@@ -1,4 +1,4 @@
-//! The definition of an app.
+//! Writes the definition of an app as JSON in Marathon's format.
 
 use super::{Number, Object, Timestamp, adaptive, container};
 use crate::marathon::read::HEALTH_PROTOCOLS;
@@ -12,13 +12,13 @@ use tepui_services::{
 };
 use tepui_workload::{Constraint, Fetch, Limit, ResourceLimits};
 
-/// All keys of one version of an app, without its status.
+/// Writes the definition of one version of an app to `json`, without the app's status.
 pub fn definition(json: &mut Object<'_>, definition: &Definition) {
     shown(json, definition, definition.app.instances, false);
 }
 
-/// Like [`definition`], but with the app's current number of instances, and with or without
-/// `embed=tepui`.
+/// Like [`definition`], but writes `instances` as the app's number of instances. `with_tepui` adds
+/// the keys that `embed=tepui` requests.
 pub fn shown(json: &mut Object<'_>, definition: &Definition, instances: u32, with_tepui: bool) {
     keys(json, &definition.app, instances, with_tepui);
     version(json, definition);
@@ -39,7 +39,8 @@ pub(crate) fn unversioned(json: &mut Object<'_>, app: &App) {
 }
 
 fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
-    // No `..` here, so that a new field does not compile until it is written.
+    // The pattern names every field and has no `..`, so that adding a field to `App` causes a
+    // compile error until this function handles it.
     let App {
         id,
         cmd,
@@ -56,7 +57,7 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         fetch,
         dependencies,
         instances: _,
-        // Written by `checks`.
+        // The function `checks` writes the next two fields.
         health_checks: _,
         readiness_checks: _,
         // Written by `container_and_ports`.
@@ -71,7 +72,7 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         every_agent: _,
         rollout: _,
         autoscale: _,
-        // Written by `secrets_and_roles`.
+        // The function `secrets_and_roles` writes the following fields.
         secrets: _,
         limits: _,
         check: _,
@@ -181,7 +182,8 @@ pub(super) fn limits(json: &mut Object<'_>, limits: ResourceLimits) {
     });
 }
 
-/// The `command` of an `exec`.
+/// Writes the `command` key of an `exec` object: `line` as a shell command if it is set, and
+/// otherwise `arguments` as `argv`.
 pub(super) fn command(json: &mut Object<'_>, line: Option<&String>, arguments: &[String]) {
     json.object("command", |json| match line {
         Some(line) => json.put("shell", line),
@@ -189,7 +191,8 @@ pub(super) fn command(json: &mut Object<'_>, line: Option<&String>, arguments: &
     });
 }
 
-/// A check in the form with `http`, `tcp` or `exec`. `port` writes the keys for its port.
+/// Writes a health check as an `http`, `tcp` or `exec` object, depending on its protocol. The
+/// callback `port` writes the JSON keys that identify the check's port.
 pub(super) fn by_agent(json: &mut Object<'_>, check: &HealthCheck, port: &dyn Fn(&mut Object<'_>)) {
     match (check.protocol, &check.path) {
         (HealthProtocol::Command, _) => json.object("exec", |json| {
@@ -277,7 +280,7 @@ pub(super) fn strategies(json: &mut Object<'_>, upgrade: &'static str, app: &App
     }
 }
 
-/// The keys of one entry of `healthChecks`.
+/// Writes `check` into `json`, as one entry of an app's `healthChecks` list.
 pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
     let named = HEALTH_PROTOCOLS
         .iter()

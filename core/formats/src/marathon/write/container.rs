@@ -1,4 +1,5 @@
-//! The container, the networks and the ports of an app, each in its old and its new spelling.
+//! Writes an app's container, networks and ports as Marathon JSON, each in both Marathon's older
+//! and its newer format.
 
 use super::Object;
 use crate::marathon::read::DISK_KINDS;
@@ -40,7 +41,7 @@ fn ports(json: &mut Object<'_>, app: &App) {
         }),
         _ => json.null("ipAddress"),
     }
-    // The load balancer Bamboo reads `ports`, whatever the network is.
+    // Write `ports` for every network mode, because the load balancer Bamboo always reads it.
     json.values("ports", app.service_ports());
     json.objects("portDefinitions", &app.ports, |json, port| {
         json.put("port", port.service_port);

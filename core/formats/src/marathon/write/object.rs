@@ -7,21 +7,23 @@ use serde::{Serialize, Serializer};
 use tepui_core::time::Wall;
 use tepui_services::Version;
 
-/// An object that is being written.
+/// Writes the keys and values of one JSON object to a buffer.
 #[derive(Debug)]
 pub struct Object<'a> {
     out: &'a mut Vec<u8>,
     is_empty: bool,
 }
 
-/// A document that is one object.
+/// Returns the bytes of a JSON document that consists of one object. The closure `keys` writes the
+/// object's fields.
 pub fn object(keys: impl FnOnce(&mut Object<'_>)) -> Vec<u8> {
     let mut out = Vec::new();
     write_object(&mut out, keys);
     out
 }
 
-/// A document that is a list with one object for each item.
+/// Serializes `items` as a JSON array with one object for each item. `keys` writes the contents of
+/// each object.
 pub fn array<T>(
     items: impl IntoIterator<Item = T>,
     keys: impl FnMut(&mut Object<'_>, T),
@@ -54,41 +56,41 @@ fn write_array<T>(
 }
 
 impl Object<'_> {
-    /// A key with any value.
+    /// Writes `key` with `value`, which can be of any serializable type.
     pub fn put(&mut self, key: &'static str, value: impl Serialize) {
         let written = serde_json::to_writer(self.key(key), &value);
         written.expect("the keys of all maps are strings, and writing to a Vec cannot fail");
     }
 
-    /// Omits the key if there is no value.
+    /// Writes `key` with `value`, or omits the key if `value` is `None`.
     pub fn put_some(&mut self, key: &'static str, value: Option<impl Serialize>) {
         if let Some(value) = value {
             self.put(key, value);
         }
     }
 
-    /// A key with the value `null`.
+    /// Writes `key` with the value `null`.
     pub fn null(&mut self, key: &'static str) {
         self.key(key).extend_from_slice(b"null");
     }
 
-    /// A key with the value `[]`.
+    /// Writes `key` with an empty list (`[]`) as its value.
     pub fn empty_list(&mut self, key: &'static str) {
         self.key(key).extend_from_slice(b"[]");
     }
 
-    /// A list of plain values.
+    /// Writes `key` with a JSON array of `items` as its value.
     pub fn values(&mut self, key: &'static str, items: impl IntoIterator<Item: Serialize>) {
         let written = serde_json::Serializer::new(self.key(key)).collect_seq(items);
         written.expect("the keys of all maps are strings, and writing to a Vec cannot fail");
     }
 
-    /// A key whose value is an object.
+    /// Writes the key `key` with an object as its value. `keys` writes the contents of that object.
     pub fn object(&mut self, key: &'static str, keys: impl FnOnce(&mut Object<'_>)) {
         write_object(self.key(key), keys);
     }
 
-    /// A list with one object for each item.
+    /// Writes a JSON list under `key`, with one object for each of `items`.
     pub fn objects<T>(
         &mut self,
         key: &'static str,

@@ -1,4 +1,4 @@
-//! The definition of a pod.
+//! Writes the definition of a pod in Marathon's JSON format.
 
 use super::{Number, Object, Timestamp, adaptive, app, container};
 use tepui_core::resources::Role;
@@ -10,7 +10,8 @@ pub fn definition(json: &mut Object<'_>, definition: &Definition) {
     shown(json, definition, false);
 }
 
-/// Like [`definition`], with or without `embed=tepui`.
+/// Writes one version of a pod like [`definition`]. `with_tepui` says whether the request has
+/// `embed=tepui`.
 pub fn shown(json: &mut Object<'_>, definition: &Definition, with_tepui: bool) {
     json.put("id", definition.app.id.as_str());
     if definition.app.pod.is_some() {
@@ -30,7 +31,8 @@ pub(crate) fn unversioned(json: &mut Object<'_>, app: &App) {
 }
 
 fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bool) {
-    // No `..` here, so that a new field does not compile until it is written.
+    // Destructure without `..`, so that adding a field to `App` causes a compile error until this
+    // function handles it.
     let App {
         pod,
         instances,
@@ -46,7 +48,7 @@ fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bo
         every_agent: _,
         rollout: _,
         autoscale: _,
-        // Written by `containers`.
+        // The function `containers` writes the next two fields.
         ports: _,
         health_checks: _,
         // Written by `volume`.
@@ -129,7 +131,7 @@ fn scalars(json: &mut Object<'_>, amounts: TaskAmounts) {
     json.put("disk", Number(amounts.disk.to_f64()));
 }
 
-/// The key `resources` of a container or an instance.
+/// Writes the JSON key `resources` for a pod's container or for a pod instance.
 pub fn resources(json: &mut Object<'_>, amounts: TaskAmounts) {
     json.object("resources", |json| {
         scalars(json, amounts);

@@ -1,4 +1,4 @@
-//! The attempts of a run, from the launch to the end.
+//! Handles each attempt of a job's run, from the launch of its task until the attempt has a result.
 
 use super::{Edit, later};
 use crate::api::status::UsedIds;
@@ -21,7 +21,8 @@ const DROP_WAIT_FIRST: Duration = Duration::from_millis(100);
 const DROP_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Edit<'_> {
-    /// Records a launch, and returns its task. `None` if the run is not queued.
+    /// Records that the run `id` is being launched, and returns the task to launch. Returns `None`
+    /// if the run is not queued.
     pub(in crate::scheduler) fn launch(
         &mut self,
         id: u64,
@@ -273,7 +274,8 @@ impl Edit<'_> {
         self.step.emit(Output::Retrying { job, attempt, at });
     }
 
-    /// Builds the end of an attempt that the scheduler determined itself, at the current time.
+    /// Builds the record of an attempt's end at the current time. It is used when the scheduler
+    /// decides on the outcome itself, so it has no exit status.
     pub(in crate::scheduler) fn end_now(&self, how: Ending, message: &str) -> AttemptEnd {
         AttemptEnd {
             at: self.context.now,

@@ -133,15 +133,16 @@ impl Edit<'_> {
         }
     }
 
-    /// Skips the scheduled times that were already too late when the schedule was posted.
+    /// Skips the scheduled times that were already too far in the past to run when the schedule was
+    /// submitted.
     pub(super) fn skip_past(&mut self) {
         if let Some(until) = self.given_up_before() {
             self.skip_before(until, Skipped::Past);
         }
     }
 
-    /// Skips the scheduled times that wait for an earlier run, because their schedule is being
-    /// replaced.
+    /// Skips the job's scheduled times that are already due but are still waiting for an earlier
+    /// run to finish. Called when the job's schedule is replaced.
     pub(super) fn cancel_due_times(&mut self) {
         let until = Wall(self.context.now.0.saturating_add(1));
         self.skip_before(until, Skipped::Cancelled);
@@ -209,7 +210,8 @@ impl Edit<'_> {
         } else if self.context.is_blocked || runs.iter().any(has_begun) {
             Outcome::Skipped(Skipped::StillRunning)
         } else if runs.is_empty() {
-            // The process was paused, or the clock has jumped.
+            // No run was waiting for an offer, so the scheduled time was missed because the
+            // scheduler's process was paused or its clock jumped.
             Outcome::Missed(Missed::NoLeader)
         } else {
             Outcome::Missed(Missed::NoOffer((self.context.why_no_offer)()))

@@ -25,7 +25,7 @@ use tepui_core::time::Wall;
 /// dependent run.
 const DUE_TRIES_MAX: i64 = 256;
 
-/// What the rules need from the rest of the scheduler.
+/// The settings and scheduler state that are needed to change the state of one job.
 pub(super) struct EditContext<'a> {
     pub(super) config: &'a Config,
     pub(super) now: Wall,
@@ -56,14 +56,16 @@ impl Edit<'_> {
         // run blocked it is recorded with the reason why that run could not start, so the run must
         // still be open.
         self.spend_due_times();
-        // A failed run may disable the job, which closes its other queued runs.
+        // Repeat until no more runs are closed: a run that is closed as failed may disable the job,
+        // and the job's other queued runs must then be closed too.
         while self.close_queued_runs() {
             self.spend_due_times();
         }
         self.start_round();
     }
 
-    /// Replaces the definition.
+    /// Replaces the job's definition with `job`. If the new schedule continues the old one, the job
+    /// keeps its position in the schedule.
     pub(super) fn redefine(&mut self, mut job: Arc<Job>, zones: &mut Zones) {
         let old = Arc::clone(&self.status.job);
         let schedules = old.trigger.schedule().zip(job.trigger.schedule());
@@ -92,8 +94,9 @@ impl Edit<'_> {
         }
     }
 
-    /// Takes over the trigger of a deleted parent: either its parents, or its schedule and
-    /// position.
+    /// Replaces this job's trigger with that of its parent job, which is being deleted. The job
+    /// then either depends on the parent's own parents, or continues the parent's schedule from
+    /// where the parent stopped.
     pub(super) fn inherit(&mut self, parent: &JobStatus) {
         self.set_trigger(parent.job.trigger.clone());
         self.status.calendar = parent.calendar.clone();
@@ -115,7 +118,8 @@ impl Edit<'_> {
         self.status.job = job;
     }
 
-    /// Starts the definition's schedule from its beginning, or removes the earlier one.
+    /// Starts the job's schedule from its beginning. If the job's definition has no schedule,
+    /// clears the state of the previous one.
     pub(super) fn begin_schedule(&mut self, zones: &mut Zones) {
         let now = self.context.now;
         let schedule = self.status.job.trigger.schedule();

@@ -1,4 +1,5 @@
-//! Records results: the history, the counters, and what the children receive.
+//! Records the result of a run: adds it to the job's history and counters, and passes it to the
+//! jobs that depend on this job.
 
 use super::{Edit, ParentResult};
 use crate::api::run::Round;
@@ -14,7 +15,8 @@ use core::mem::discriminant;
 const DURATIONS_MAX: usize = 32;
 
 impl Edit<'_> {
-    /// Ends an open run with its result.
+    /// Removes the run `id` from the job's open runs, and records `outcome` as its result. Does
+    /// nothing if that run is not open.
     pub(super) fn close(&mut self, id: u64, outcome: Outcome) {
         let state = &mut self.status.state;
         let Some(index) = state.runs.iter().position(|run| run.id == id) else {

@@ -13,7 +13,8 @@ use crate::{After, Cause, JobName};
 use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
-/// How many ancestors a round records. Further ones are not compared.
+/// The maximum number of ancestor jobs that one round of dependent runs records. Ancestors beyond
+/// this number are ignored when rounds are compared.
 const ANCESTORS_MAX: usize = 16;
 
 /// The end of a run, as the job's children receive it.
@@ -50,15 +51,16 @@ impl Edit<'_> {
         mark.last = last;
     }
 
-    /// Opens a run if all parents have left their marks. The marks are removed in the same step, so
-    /// each round starts the job once.
+    /// Opens a run of this job if every parent job has left a mark, which records that the parent
+    /// has run. The marks are removed in the same step, so each round of parent runs starts the job
+    /// only once.
     pub(super) fn start_round(&mut self) {
         let status = &*self.status;
         if status.state.marks.is_empty() || status.missing_parents().next().is_some() {
             return;
         }
-        // While an earlier run is unfinished, keep the parents' marks, so that the new run starts
-        // afterwards.
+        // While an earlier run is unfinished, keep the marks that record the parent jobs' runs, so
+        // that the new run can start afterwards.
         if !self.can_open_run() {
             return;
         }

@@ -1,4 +1,4 @@
-//! Retries, lost launches, unreachable agents and time limits.
+//! Tests how the job scheduler handles retries, lost launches, unreachable agents and time limits.
 
 use super::*;
 use TaskState::{Dropped, Failed, Finished, Gone, Killed, Running, Starting, Unknown, Unreachable};

@@ -193,7 +193,8 @@ impl Bench {
         self.offer_agents(&["cpus:100;mem:200000;disk:300000"])
     }
 
-    /// Offers an agent, and reports the one task that must be launched as running.
+    /// Sends an offer, asserts that the scheduler launches exactly one task on it, and reports that
+    /// task as running.
     #[track_caller]
     fn start(&mut self) -> TaskId {
         let launched = self.offer();

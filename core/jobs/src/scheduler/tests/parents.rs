@@ -1,4 +1,4 @@
-//! Rounds of parents and children.
+//! Tests how child jobs are started when their parent jobs finish.
 
 use super::*;
 use TaskState::{Failed, Finished};

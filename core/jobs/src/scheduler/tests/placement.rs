@@ -1,4 +1,5 @@
-//! The order of launches, constraints, and the tasks that are sent.
+//! Tests the order in which jobs are launched, their placement constraints, and the content of the
+//! launched tasks.
 
 use super::*;
 use tepui_core::resources::Scalar;

@@ -1,4 +1,4 @@
-//! Posting, deleting and running by hand.
+//! Tests the requests that post a job, delete a job, or start a run manually.
 
 use super::*;
 use TaskState::{Finished, Killed};
@@ -56,7 +56,8 @@ fn an_edit_starts_nothing() {
                 ..scheduled("a", moved)
             });
             assert_eq!(bench.offer(), []);
-            // A new job still runs within its window.
+            // A job that is new with the same schedule does run, because the window of its first
+            // scheduled time is still open.
             bench.post(scheduled("b", moved));
             assert_eq!(bench.complete(Finished), id(10, 0, "b"));
             bench.wait(3590);

@@ -1,4 +1,4 @@
-//! The stored form of jobs.
+//! Tests the format in which the scheduler stores jobs.
 
 use super::*;
 use crate::api::status::{State, UsedIds};

@@ -1,4 +1,4 @@
-//! The rules for `rollout` and `autoscale`.
+//! Validates the `rollout` and `autoscale` settings of an app.
 
 use super::{INSTANCES_MAX, Rules};
 use crate::definition::{Ratio, SINGLE_INSTANCE_LABEL};
@@ -57,6 +57,7 @@ impl Rules<'_> {
         let message = "is not possible for an app on every agent";
         self.require(!app.every_agent, "/autoscale", message);
         let path = "/autoscale/maxInstances";
+        // `awake` is the range of instances while the app is not scaled to zero.
         let message = format!("must be from {} to {INSTANCES_MAX}", scale.awake().start());
         if !(*scale.awake().start()..=INSTANCES_MAX).contains(&scale.max) {
             return self.require(false, path, &message);

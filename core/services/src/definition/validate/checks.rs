@@ -6,7 +6,8 @@ use alloc::format;
 use core::time::Duration;
 
 const HEALTH_CHECKS_MAX: usize = 16;
-/// Shorter intervals would keep the leader busy.
+/// The minimum interval between two checks of a task. Shorter intervals would put too much load on
+/// the scheduler's leader.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MESSAGE: &str = "must be at least 0.1";
 const PATH_MESSAGE: &str = "must not contain spaces or control characters";

@@ -11,7 +11,7 @@ use tepui_workload::{
 };
 
 const VOLUMES_MAX: usize = 100;
-/// One pebibyte.
+/// The maximum size of a persistent volume, in MiB: one pebibyte.
 const VOLUME_MIB_MAX: u64 = 1 << 30;
 
 impl Rules<'_> {
@@ -101,6 +101,9 @@ impl Rules<'_> {
 
     /// Checks the constraints on the disks of persistent volumes. Patterns that `before` already
     /// has are not compiled again.
+    ///
+    /// A constraint selects a disk by a regular expression on its path, so it needs a volume of the
+    /// type `path` or `mount`. `before` is the app's stored definition, if any.
     pub(super) fn disk_constraints(&mut self, before: Option<&App>) {
         let all = &self.app.disk_constraints;
         let path = "/container/volumes";
@@ -127,6 +130,8 @@ impl Rules<'_> {
     }
 
     /// Checks the rules for apps with persistent volumes, including what may change from `before`.
+    ///
+    /// Such apps are called *resident*.
     pub(super) fn residency(&mut self, before: Option<&App>) {
         let app = self.app;
         if let Some(before) = before.filter(|before| before.is_resident() || app.is_resident()) {
@@ -214,6 +219,7 @@ fn same_host_ports(app: &App, before: &App) -> bool {
     let mut numbers = app.service_ports().zip(before.service_ports());
     Port::needed(&app.ports) == Port::needed(&before.ports)
         && are_required(app) == are_required(before)
-        // Port 0 means that the previous number is kept.
+        // If the service ports are required as host ports, they must be unchanged. A new port of 0
+        // counts as unchanged, because it keeps the previous number.
         && (!are_required(app) || numbers.all(|(new, old)| new == 0 || new == old))
 }

@@ -11,7 +11,8 @@ use tepui_workload::ARGUMENT_BYTES_MAX;
 /// The limit for all arguments and variables together: a quarter of the usual stack limit.
 const ALL_BYTES_MAX: usize = 2 << 20;
 
-/// Linux also counts the pointer to each string, and its terminating NUL.
+/// The overhead that Linux adds to each argument and variable when it checks their total size: 8
+/// bytes for the pointer to the string, and 1 for its terminating NUL.
 const BYTES_BESIDE_EACH: usize = 9;
 
 impl Rules<'_> {
@@ -71,7 +72,8 @@ fn problems(app: &App) -> Vec<Problem> {
         .iter()
         .filter(|(key, value)| key.len().max(value.len()) < LABEL_BYTES_MAX);
     let names: usize = passed.map(|(key, _)| key.chars().count() + 1).sum();
-    // The app's own variable of this name would replace the list.
+    // Check the length of the list of label names. Skip this if the app sets `MARATHON_APP_LABELS`
+    // itself, because its value then replaces the list.
     if !app.env.contains_key("MARATHON_APP_LABELS") {
         let what = "the list of their names in MARATHON_APP_LABELS has";
         limit("MARATHON_APP_LABELS".len() + names, what, &|| {

@@ -103,7 +103,8 @@ impl Services {
             return Err(volume_error(format!("{key} is not a volume of {id}.")));
         }
         let limit = attached.len().max(app.most_instances() as usize);
-        // Otherwise it would be unclear which of the volumes the instances use.
+        // Reject the request if it would leave the app with surplus volumes, because it would be
+        // unclear which of them its instances should use.
         if !attached.is_empty() && attached.len() - replace.len() + volumes.len() > limit {
             let message = format!("{id} has volumes for its instances: name those to replace.");
             return Err(volume_error(message));
@@ -149,7 +150,8 @@ impl Services {
             let retention = self.retention_without_app(key, otherwise);
             self.detach_as_replaced(key, retention, turn);
         }
-        // The time at which a scale-down stopped a volume's task determines its position.
+        // Sort volumes by the time at which a scale-down stopped their task, latest first. Volumes
+        // without such a time come before all others.
         let in_order_of_use = |keys: &BTreeSet<Arc<str>>| {
             let mut ordered = BTreeSet::new();
             for key in keys {
@@ -177,12 +179,17 @@ impl Services {
     /// Unblocks an app that waits for a user to choose between copies of its data, once the user
     /// has attached a volume for every instance. The remaining ("disputed") volumes are then kept
     /// indefinitely.
+    ///
+    /// An app is blocked for as long as it has a disputed volume. A *kept* volume is not attached
+    /// to an app, but has a stored definition. A *stray* was found on an agent, and has none. Both
+    /// kinds can be disputed.
     fn end_disputes_if_decided(&mut self, id: &PathId, turn: &mut Turn<'_>) {
         let instances = self
             .catalog
             .app(id)
             .map_or(0, |definition| definition.app.most_instances());
-        // For a suspended app, it is unknown how many volumes it needs.
+        // Do not end the disputes while some instances lack a volume, or while the app is suspended
+        // (zero instances), because it is then unknown how many volumes the app needs.
         if instances == 0 || self.attached_keys(id).len() < instances as usize {
             return;
         }
@@ -298,7 +305,8 @@ impl Services {
             }
             let retention = self.retention_without_app(key, Retention::Indefinite);
             self.detach_as_replaced(key, retention, turn);
-            // A clone of the volume's host may now provide the volume.
+            // Forget which agents are known to have copies of this volume, so that a clone of its
+            // host may now provide it.
             self.shared.hosts.forget_copies(key, turn.step);
             return Ok(());
         }

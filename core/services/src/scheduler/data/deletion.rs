@@ -39,7 +39,7 @@ pub(super) struct Deletions {
     pending: BTreeSet<Arc<str>>,
     /// The last `DESTROY` operation that this leader has sent for each volume key.
     sent: BTreeMap<Arc<str>, OperationId>,
-    /// The reverse of `sent`.
+    /// The volume key of each operation in `sent`, by operation id.
     by_operation: BTreeMap<OperationId, Arc<str>>,
 }
 
@@ -193,7 +193,7 @@ impl Services {
                 exists: kept.is_confirmed,
             });
         }
-        // A volume that is attached to the app.
+        // In the remaining case, the volume is still attached to the app, so detach it.
         let definition = self.services.get(app)?.active();
         let role = self.role_of(definition.map(|definition| &*definition.app));
         let detached = self.touch_service(app, turn, |service, cx| service.detach(key, cx))??;
@@ -311,7 +311,8 @@ impl Services {
                 // If this leader has sent the `DESTROY`, it waits for the confirmation instead.
                 !deletions.sent.contains_key(key) && lacks_volume(agent_id)
             } else {
-                // The host may return under a new id, and then never reports the deletion.
+                // The agent is unknown, so look for a new agent on the same host that lacks the
+                // volume. A host that returns under a new agent id never reports the deletion.
                 let host = record.deletion.host.as_ref();
                 let mut agents = pool.new_agents().iter();
                 agents.any(|agent| Some(&agent.hostname) == host && lacks_volume(&agent.id))

@@ -58,8 +58,8 @@ impl Services {
         let has_moved = self
             .agent_with(key)
             .is_some_and(|previous| !is_same_host(previous, agent));
-        // A kept volume counts as used, because rolling back the removal of its app reattaches it
-        // without checking its host.
+        // An unattached ("kept") volume that waits to expire counts as used, because rolling back
+        // the removal of its app reattaches it without checking its host.
         let is_timed = self
             .kept
             .get(key)
@@ -69,11 +69,13 @@ impl Services {
         let is_successor = match hosts.absence(home).map(|absence| absence.kind) {
             // The recorded agent is still in the cluster, so this is a different host.
             None => false,
-            // The master accepts a clone that first boots after the original has left, so a
-            // different address is the only sign of it.
+            // This agent has a different address than the volume's recorded host, so treat it as a
+            // clone of that host. The address is the only evidence, because the master accepts a
+            // clone that first boots after the original has left.
             Some(AbsenceKind::Gone | AbsenceKind::Removed) if has_moved && is_used => {
-                // Remember the clone: the original may return under a new id, and then become
-                // unreachable.
+                // Record that this agent has a cloned copy of the volume. The original agent may
+                // return under a new id and later become unreachable, and the clone must not be
+                // accepted in its place then.
                 hosts.mark_copy(key, agent, turn.step);
                 false
             }
@@ -143,7 +145,8 @@ impl Services {
             TaskState::Unreachable => AbsenceKind::Unreachable,
             TaskState::GoneByOperator => AbsenceKind::Gone,
             TaskState::Unknown => AbsenceKind::Removed,
-            // The agent is registered, and does not have the task.
+            // Any other state means that the agent is registered and does not have the task, so
+            // record that the agent is present.
             _ => {
                 self.shared
                     .hosts
@@ -169,8 +172,8 @@ impl Services {
             .hosts
             .set_absent(agent_id, Absence { kind, since }, turn.step)
         {
-            // Request offers: another agent that offered this agent's volumes may now take them
-            // over.
+            // Request offers (a "sweep"): another agent that offered this agent's volumes may now
+            // take them over.
             self.shared.sweep(turn.now);
         }
     }
@@ -196,7 +199,9 @@ impl Services {
             }
             TaskState::GoneByOperator => {
                 self.record_absence(agent_id, AbsenceKind::Gone, status, turn);
-                // A record from a backup may contain the previous id of a host that is still there.
+                // If the volume's record was restored from a backup and is not verified yet, the
+                // agent id that is gone may be only the previous id of a host that is still in the
+                // cluster.
                 let service = self.services.get(task.app_id());
                 let is_verified = service.is_some_and(|service| !service.is_unverified(key));
                 // As in Marathon, the instance restarts with an empty volume. Unlike there, the old

@@ -23,10 +23,12 @@ use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Agent, Fit, Needs, OfferedReservation};
 
 const SPARES_MAX: usize = 1_000;
-/// A connected agent offers a replaced volume within this time, even after a long grace period.
+/// The time within which a connected agent is expected to offer a replaced volume, even if the task
+/// that used the volume had a long grace period.
 const SEEN_WITHIN: Duration = Duration::from_secs(3600);
-/// The keep time of volumes that never expire. Release 0.2.0 ignores [`Retention`], and deletes
-/// every kept volume at its `until`.
+/// The retention time (100 years) that is stored for volumes that must never expire. It is needed
+/// because release 0.2.0 ignores [`Retention`], and deletes every retained volume at its `until`
+/// time.
 const NO_END: Duration = DAY.saturating_mul(100 * 365);
 
 pub type KeptVolumes = BTreeMap<Arc<str>, Kept>;
@@ -39,7 +41,8 @@ pub struct Kept {
     pub(super) version: Version,
     pub(super) state: VolumeState,
     pub(super) agent_id: AgentId,
-    /// `None` until a spare was offered with its volumes.
+    /// The description of the agent that has the volumes. For a spare reservation, it is `None`
+    /// until an offer has contained the reservation with its volumes.
     pub(super) agent: Option<Arc<Agent>>,
     pub(super) is_confirmed: bool,
     /// When the volume was detached. If its app was removed, this is the version of that change.
@@ -75,7 +78,8 @@ pub fn restore(
     let mut all = KeptVolumes::new();
     for (key, bytes) in keys::with_prefix(entries, KEPT) {
         let kept: Kept = wire::decode(bytes)?;
-        // A leader of an earlier release has destroyed the volume without deleting this entry.
+        // Skip the entry if its app version is no longer stored. In that case, a leader of an
+        // earlier release destroyed the volume without deleting this entry.
         if archive.get(&kept.app, kept.version).is_none() {
             continue;
         }
@@ -100,6 +104,7 @@ impl Services {
             kept.until = after(turn.now.wall, NO_END);
             self.shared.timers.cancel(&Timer::Kept(Arc::clone(key)));
         }
+        // `Lost` means that the app continued without the volume while its agent was absent.
         if kept.retention == Retention::Lost {
             self.data.lost.insert(Arc::clone(key));
         } else {
@@ -110,7 +115,8 @@ impl Services {
         self.touch_app_of(key, turn);
     }
 
-    /// Adds a kept volume that expires after `time`.
+    /// Stores the record of a volume that is no longer attached to its app, and sets a timer so
+    /// that the volume expires after `time`.
     fn add_kept(&mut self, key: &Arc<str>, kept: Kept, time: Duration, turn: &mut Turn<'_>) {
         self.catalog.archive.retain(&kept.app, kept.version);
         self.shared
@@ -120,7 +126,8 @@ impl Services {
         self.put_kept(key, kept, turn);
     }
 
-    /// Changes a kept volume's retention to one that does not expire.
+    /// Changes the retention of a kept volume (one that is not attached to an app) to one that does
+    /// not expire. The retention says whether and when the volume is deleted.
     pub(super) fn set_retention(
         &mut self,
         key: &Arc<str>,
@@ -138,8 +145,9 @@ impl Services {
         }
     }
 
-    /// Makes a kept volume expire at `until`, and sets its timer. This is for a record from a
-    /// backup of the masters, whose expiry was suspended or must be postponed.
+    /// Makes a kept volume (one that is not attached to an app) expire at `until`, and sets its
+    /// timer. This is for a record from a backup of the masters, whose expiry was suspended or must
+    /// be postponed.
     pub(super) fn resume_keep_time(&mut self, key: &Arc<str>, until: Wall, turn: &mut Turn<'_>) {
         let Some(mut kept) = self.kept.get(key).cloned() else {
             return;
@@ -162,6 +170,7 @@ impl Services {
             .archive
             .release(&kept.app, kept.version, turn.step);
         self.shared.timers.cancel(&Timer::Kept(Arc::clone(key)));
+        // Request offers (a "sweep"), so that the reservation is seen and handled in its new state.
         self.shared.sweep(turn.now);
         self.touch_app_of(key, turn);
         Some(kept)
@@ -178,8 +187,9 @@ impl Services {
             self.set_retention(key, Retention::Lost, turn);
             return;
         }
-        // The record may be from a backup, and the volume may have been undeleted and kept again
-        // since. So it gets a full keep time from the rescue of the masters.
+        // Do not delete the volume until a full retention period has passed since the masters were
+        // rescued. Its record may come from a backup, and after that backup the volume may have
+        // been undeleted and detached again.
         if let Some(rescued_at) = self.data.search.rescued_at()
             && kept.since.0 <= rescued_at
         {
@@ -218,6 +228,7 @@ impl Services {
             until: after(turn.now.wall, keeping.time),
             past: detached.past,
             retention: keeping.retention,
+            // A replaced volume does not expire until its agent has offered it again.
             is_unseen: keeping.state == VolumeState::Replaced,
         };
         self.add_kept(key, kept, keeping.time, turn);
@@ -325,24 +336,29 @@ impl Services {
         }
         let pool = &mut self.shared.pool;
         if !is_being_created {
-            // Empty needs release the CPUs and memory beside the volumes.
+            // Shrink the reservation to empty needs. This releases its CPUs and memory, and leaves
+            // only the volumes.
             pool.fit(turn.now, key, agent_id, &Needs::default(), None);
         } else if let Some(definition) = self.catalog.archive.get(&before.app, before.version) {
-            // A spare with several volumes is complete only with all of them.
+            // If the spare (volumes that are created ahead of time for one instance) has several
+            // volumes, wait until all of them are offered.
             let needs = spare_needs(&definition, &self.shared.config);
             if !pool.has_volumes(key, agent_id, &needs) {
                 return;
             }
         }
-        // An agent that registers under a new id still has its volumes.
+        // Record the agent that now offers the volume. Its id may differ from the stored one,
+        // because an agent that registers under a new id still has its volumes.
         let mut kept = before.clone();
         kept.agent_id = agent_id.clone();
         kept.agent = Some(Arc::clone(&offered.agent));
         kept.is_confirmed = true;
         kept.past.has_volumes = true;
+        // `is_unseen` means that the agent has not offered the volume since it was replaced.
         let is_late = before.is_unseen && after(kept.since.0, SEEN_WITHIN) < turn.now.wall;
         kept.is_unseen = false;
-        // The agent was away while the app continued, so a user must decide about this data.
+        // The volume has reappeared after the app continued without it while its agent was away.
+        // Mark it as returned, so that a user decides what happens to its data.
         if kept.retention == Retention::Lost || (kept.retention == Retention::Timed && is_late) {
             kept.retention = Retention::Returned(turn.now.wall);
         }
@@ -365,12 +381,14 @@ impl Services {
             let fit = pool.fit(now, key, on, &needs, config.principal.as_deref());
             if matches!(fit, Fit::Exact | Fit::Changed) {
                 is_waiting = true;
-                // Creating the volumes is a side effect of `reuse`. Its placement is not needed.
+                // Call `reuse` only for its side effect, which is to create the volumes. The
+                // placement that it returns is not needed.
                 pool.reuse(key, on, &needs);
             }
         }
         if is_waiting {
-            // Only a later offer confirms that the volumes were created.
+            // Check again in a second, because only a later offer can confirm that the requested
+            // volumes were created.
             pool.wake_at(now.mono + Duration::from_secs(1));
         }
     }

@@ -48,21 +48,23 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Agent, OfferedReservation};
 
-/// The keep time of a spare, and the minimum keep time of a replaced volume.
+/// One day: how long a spare volume is retained, and the minimum time for which a replaced volume
+/// is retained.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A new leader's clock may be far ahead, so nothing expires for this long after an election.
 const NEW_LEADER_WAITS: Duration = Duration::from_secs(3600);
 
-/// All records about volumes, except for attached and kept volumes.
+/// All of the scheduler's records about volumes, except for volumes that are attached to an app or
+/// retained after being detached.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Records {
     deletions: deletion::Deletions,
     strays: BTreeMap<Arc<str>, stray::Stray>,
     authors: BTreeMap<PathId, reclaim::Authors>,
     search: rescue::SearchState,
-    /// The kept volumes that are [`Retention::Lost`].
+    /// The keys of the detached volumes whose retention is [`Retention::Lost`].
     lost: BTreeSet<Arc<str>>,
-    /// The apps that may wait for an idle volume.
+    /// The apps that may currently be waiting for one of their idle volumes.
     waiting: BTreeSet<PathId>,
 }
 
@@ -86,6 +88,9 @@ pub fn trace_records(tracer: &mut tepui_schema::Tracer) {
 impl Records {
     /// Loads the stored records about volumes under a new leader, and sets their timers. The
     /// records of absent and cloned agents go into `shared`.
+    ///
+    /// `kept` contains the unattached volumes that have a stored definition; *strays* have none.
+    /// The *authors* of an app are the permissions of the callers who changed it.
     pub(super) fn restore(
         now: Now,
         entries: &Entries,
@@ -140,6 +145,10 @@ fn of_app<'a, V>(
 impl Services {
     /// Writes all records about unattached volumes, deletions and their agents.
     /// [`Services::entries`] uses this to regenerate the stored entries.
+    ///
+    /// A *kept* volume is not attached to an app, but has a stored definition. A *stray* was found
+    /// on an agent, and has none. The *authors* of an app are the permissions of the callers who
+    /// changed it.
     pub(super) fn store_all_data(&self, writes: &mut Writes) {
         for (name, kept) in &self.kept {
             writes.put(key(KEPT, name), wire::encode(kept));
@@ -200,7 +209,9 @@ impl Services {
         }
         let is_first = !self.data.search.has_offers;
         self.data.search.has_offers = true;
-        // After a rescue of the masters, a new agent may have volumes that the backup lacks.
+        // Extend the search for volumes at the first offer, and whenever a new agent appears. After
+        // the masters were restored from a backup, such an agent may have volumes that the backup
+        // does not list.
         if is_first || !self.shared.pool.new_agents().is_empty() {
             self.extend_search(turn.now);
         }
@@ -260,6 +271,7 @@ impl Services {
     /// [`Service::converge`].
     pub(super) fn update_data_hold(&mut self, id: &PathId) {
         let active = self.services.get(id).and_then(|service| service.active());
+        // A *resident* app is one with persistent volumes.
         let hold = if !active.is_some_and(|active| active.app.is_resident()) {
             None
         } else if self.catalog.app(id).is_none() {
@@ -289,6 +301,9 @@ impl Services {
     /// Returns the reason to block an app's launches if it has a *disputed* volume: an unattached
     /// one that may have newer data than its own, so that a user must choose. The result describes
     /// the one that was found last.
+    ///
+    /// A *kept* volume is not attached to an app, but has a stored definition. A *stray* was found
+    /// on an agent, and has none.
     fn dispute_of(&self, id: &PathId) -> Option<DataHold> {
         let kept = of_app(&self.kept, id)
             .filter(|(_, volume)| volume.retention == Retention::Disputed)
@@ -304,8 +319,8 @@ impl Services {
         })
     }
 
-    /// Schedules the app of a volume to converge at the end of the step, because its hold may have
-    /// changed.
+    /// Schedules the app that owns the volume `key` to converge at the end of the step, because its
+    /// `DataHold` (the reason why it must not launch tasks) may have changed.
     fn touch_app_of(&mut self, key: &str, turn: &mut Turn<'_>) {
         if let Some(id) = PathId::of_volume(key) {
             self.touch_service(&id, turn, |_, _| ());
@@ -313,6 +328,9 @@ impl Services {
     }
 
     /// Checks the invariant that no volume has two records.
+    ///
+    /// A volume is either attached to an app, *kept* (unattached, with a stored definition), a
+    /// *stray* (found on an agent, without one), or scheduled for deletion.
     pub(super) fn volumes_have_one_owner(&self) -> Result<(), String> {
         let attached = self.services.values().flat_map(Service::reservations);
         let others = self.kept.keys().chain(self.data.strays.keys());

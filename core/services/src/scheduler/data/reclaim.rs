@@ -14,7 +14,8 @@ use tepui_core::ids::AgentId;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
 
-/// With more authors than this, an app reclaims only its own volumes.
+/// The maximum number of authors (see `Authors`) for an app to reclaim the volumes of other apps.
+/// With more authors, it reclaims only its own volumes.
 const AUTHORS_MAX: usize = 8;
 
 /// The permissions of an app's authors: the last caller who changed its definition, and everyone
@@ -68,7 +69,9 @@ impl Services {
                 };
                 scaled == *after.app
             });
-            // Scaling adds an author. Any other change replaces them all.
+            // An app's authors are the callers who last defined or scaled it. A change that only
+            // scales the app adds the caller to them. Any other change replaces all previous
+            // authors.
             let mut authors = if is_scaled {
                 self.authors_of(&app.id).to_vec()
             } else {
@@ -79,7 +82,8 @@ impl Services {
                 apps: permissions.apps.clone(),
                 ..Rights::default()
             };
-            // An administrator may wipe every volume, and so restricts nothing.
+            // Do not record an administrator as an author. An administrator may wipe every volume,
+            // so recording one would not restrict which volumes can be reclaimed.
             if !author.is_admin() && !authors.contains(&author) {
                 authors.push(author);
             }
@@ -88,8 +92,8 @@ impl Services {
                 authors = NO_PERMISSION.to_vec();
             }
             if self.shared.config.reclaim == Reclaim::Never || !needs_disk(&after.app) {
-                // Authors are not tracked for this app. That may change later, and outdated authors
-                // must not count then.
+                // The authors of this app's changes are not tracked, so delete any that were
+                // recorded. Tracking may resume later, and outdated authors must not count then.
                 self.forget_authors(&app.id, turn);
                 continue;
             }
@@ -124,7 +128,8 @@ impl Services {
         self.shared.config.reclaim != Reclaim::Never && !self.kept.is_empty()
     }
 
-    /// Whether the authors of the app `waiting` could wipe the volumes of the app `owner`.
+    /// Whether all users who wrote the app `waiting` have permission to wipe the volumes of the app
+    /// `owner`. Always true if both are the same app.
     fn could_wipe(&self, waiting: &PathId, owner: &PathId) -> bool {
         let object = Object::app(owner.as_str());
         let may_wipe = |permissions: &Rights| permissions.allows(Action::UpdateApps, &object);
@@ -140,7 +145,8 @@ impl Services {
         }
         let mut offered: BTreeMap<AgentId, Vec<(Version, Arc<str>, PathId)>> = BTreeMap::new();
         for (key, agent_id) in self.shared.pool.reservations() {
-            // A spare is being filled, and may be the only copy.
+            // Never reclaim a spare volume: data is being copied into it, and it may hold the only
+            // copy of that data.
             if let Some(kept) = self.kept.get(&key)
                 && kept.state != VolumeState::Spare
                 && kept.retention == Retention::Timed

@@ -19,9 +19,11 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::OfferedReservation;
 
-/// The search ends when no new agent and no unknown task has appeared for this long.
+/// The search of the agents for volumes, which follows a rescue of the masters, stops when no new
+/// agent and no unknown task has appeared for this long.
 const QUIET_FOR: Duration = Duration::from_secs(30);
-/// The search ends after this time even if agents or unknown tasks keep appearing.
+/// The maximum duration of the search for volumes after the masters were restored from a backup. It
+/// applies even if agents or unknown tasks keep appearing.
 const SEARCH_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -33,7 +35,8 @@ pub(super) struct Search {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct SearchState {
     last: Option<Search>,
-    /// Whether the rescue was just detected, and the records still have to be marked as unverified.
+    /// Whether the scheduler has just detected that the masters were restored from a backup (a
+    /// rescue), and has yet to mark its records of volumes as unverified.
     is_new: bool,
     /// Whether any agent has sent an offer to this leader.
     pub has_offers: bool,
@@ -117,8 +120,9 @@ impl Services {
         }
         for (key, kept) in self.kept.clone() {
             if kept.state == VolumeState::Spare {
-                // The spare was attached or wiped after the backup. If it still exists, it will be
-                // listed as an unknown volume.
+                // Drop the record of the spare volume, because it may have been attached or wiped
+                // since the backup. If the volume still exists, it will be listed as an unknown
+                // volume.
                 self.remove_kept(&key, turn);
             } else if !matches!(
                 kept.retention,
@@ -179,8 +183,11 @@ impl Services {
         offered: &OfferedReservation,
         turn: &mut Turn<'_>,
     ) {
-        // Only an attached volume has CPUs and memory reserved beside it.
+        // CPUs and memory are reserved together with a volume only while it is attached to an app,
+        // so their presence shows that the volume belongs to one.
         let belongs_to_app = offered.has_other_resources;
+        // `self.kept` contains the unattached volumes. `Unverified` carries the expiry time from
+        // the backup, if the volume had one.
         if let Some(kept) = self.kept.get_mut(key) {
             match kept.retention {
                 // The backup has the volume as unattached, but an app has used it since.
@@ -209,7 +216,8 @@ impl Services {
                 service.set_unverified(key, false, cx);
             });
         } else {
-            // The backup has the volume as attached, but it was detached since.
+            // Detach the volume: the backup records it as attached, but it was detached after the
+            // backup was taken.
             self.detach_as_replaced(key, Retention::Disputed, turn);
         }
     }

@@ -19,7 +19,7 @@ pub(super) enum StrayState {
     /// An agent offered the volumes, and there was no record of them. Their app waits until a user
     /// decides.
     Unknown,
-    /// The volumes are kept, but do not block their app.
+    /// The volumes are retained, but their app no longer waits for a user's decision about them.
     SetAside,
     /// The volumes were requested, but no offer or task has confirmed them, so they probably do not
     /// exist. The record is kept for a day, so that they do not block their app if they do appear.
@@ -31,7 +31,8 @@ pub(super) struct Stray {
     pub state: StrayState,
     pub agent: Arc<Agent>,
     pub role: Role,
-    /// Empty in the state `Abandoned`.
+    /// The volumes as they were offered. Empty in the state `Abandoned`, in which no offer has
+    /// shown them.
     pub volumes: Vec<OfferedVolume>,
     pub since: Wall,
 }
@@ -63,7 +64,8 @@ pub(super) fn restore(
 
 impl Services {
     /// Adds or updates the record of a stray (a volume without a stored definition), and stores it.
-    /// Only the record of an abandoned one, which was requested but never appeared, expires.
+    /// If the stray is abandoned, which means that it was requested but never appeared in an offer,
+    /// its record expires after a day. Other records never expire.
     pub(super) fn put_stray(&mut self, key: &Arc<str>, stray: Stray, turn: &mut Turn<'_>) {
         let timer = Timer::Forget(Arc::clone(key));
         match stray.state {
@@ -85,8 +87,9 @@ impl Services {
     }
 
     /// Handles an offered reservation of which the scheduler has no record. One without volumes is
-    /// released. One with volumes may contain data, so it is recorded as an unknown stray, and its
-    /// app waits until a user decides about it. Reservations of other schedulers are left alone.
+    /// released. One with volumes may contain data, so it is recorded as a *stray* (a volume
+    /// without a stored definition) in the state `Unknown`, and its app waits until a user decides
+    /// about it. Reservations of other schedulers are left alone.
     pub(super) fn on_unrecorded(
         &mut self,
         key: &Arc<str>,
@@ -107,7 +110,8 @@ impl Services {
             return self.unreserve(key, &offered.agent.id, turn.now);
         }
         if app.is_none() {
-            // The key names no app, so there is none to record the volumes for.
+            // The reservation's key contains no app id, so its volumes cannot be recorded under any
+            // app.
             return;
         }
         let stray = Stray {
@@ -123,6 +127,9 @@ impl Services {
 
     /// Handles an offer of a stray, which is a reservation without a stored definition: updates its
     /// record from the offer, and releases everything but its volumes.
+    ///
+    /// In the state `Unknown`, a stray blocks its app until a user decides about it. In the state
+    /// `SetAside`, it does not.
     pub(super) fn on_stray_offered(
         &mut self,
         key: &Arc<str>,
@@ -139,10 +146,11 @@ impl Services {
         stray.agent = Arc::clone(&offered.agent);
         stray.volumes.clone_from(&offered.volumes);
         match stray.state {
-            // Volumes that were given up as never created have appeared after all. Keep them,
-            // without blocking their app.
+            // The scheduler had assumed that these volumes were never created, but an agent now
+            // offers them. Set them aside, so that they are retained without blocking their app.
             StrayState::Abandoned => stray.state = StrayState::SetAside,
-            // The record is from a backup, and the volumes were attached to an app since then.
+            // The stored state was restored from a backup, and the volumes were attached to an app
+            // after that backup was taken. So their state is now unknown.
             StrayState::SetAside
                 if offered.has_other_resources && self.data.search.was_rescued() =>
             {
@@ -153,7 +161,8 @@ impl Services {
         if stray != *before {
             self.put_stray(key, stray, turn);
         }
-        // Empty needs release the CPUs and memory beside the volumes.
+        // Shrink the reservation to empty `Needs`. This releases its CPUs and memory, and leaves
+        // only its volumes.
         self.shared
             .pool
             .fit(turn.now, key, &offered.agent.id, &Needs::default(), None);
@@ -172,8 +181,8 @@ impl Services {
         let Some(detached) = detached.flatten() else {
             return;
         };
-        // The reservation may have been used after the backup. Leave no record, so that it is
-        // listed as unknown if it appears.
+        // A reservation that was restored from a backup may have been used after that backup. Do
+        // not record it as abandoned, so that it is listed as unknown if it appears in an offer.
         if is_unverified {
             return;
         }

@@ -13,7 +13,8 @@ use alloc::vec::Vec;
 
 impl Services {
     /// Lists the volumes that have a definition: first the attached ones, ordered by app, then the
-    /// kept ones.
+    /// "kept" ones, which are not attached to an app: those of removed apps, replaced ones, and
+    /// spares.
     #[must_use]
     pub fn volumes(&self) -> Vec<VolumeView> {
         let hosts = &self.shared.hosts;
@@ -88,6 +89,8 @@ impl Services {
         }
         let waiting: BTreeSet<PathId> =
             warnings.iter().map(|warning| warning.app.clone()).collect();
+        // Also check the apps with a volume that two agents offer (a duplicate), that has no stored
+        // definition (a stray), or that is not attached (kept).
         let duplicates = self.shared.hosts.duplicates().map(|(key, _)| key);
         let others = self.data.strays.keys().chain(duplicates);
         let mut apps: BTreeSet<PathId> = others.filter_map(|key| PathId::of_volume(key)).collect();
@@ -113,6 +116,10 @@ impl Services {
 
     /// Returns non-critical warnings about an app's volumes: disputed ones, lost ones that have
     /// returned, and ones that two agents offer.
+    ///
+    /// A volume is *disputed* if it may have newer data than the attached ones, so that a user must
+    /// choose. It is *lost* if the app continued without it while its agent was absent. `self.kept`
+    /// contains unattached volumes.
     fn conflicts(&self, app: &PathId) -> Vec<DataWarning> {
         let mut found = Vec::new();
         if let Some((since, mut text)) = self.dispute_of(app).and_then(|hold| hold.explain(app)) {

@@ -10,7 +10,8 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// A live task of an executor that ended together with its agent.
+/// A task that is resumed after an agent restart. It had not terminated when its executor stopped
+/// together with the previous agent process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ResumedTask {
     /// The task's description.
@@ -19,7 +20,7 @@ pub struct ResumedTask {
     pub group: Option<TaskId>,
     /// Set if a kill of the task was requested.
     pub kill: Option<KillRecord>,
-    /// The latest state that the agent has received.
+    /// The latest state of this task that the agent has received from the executor.
     pub reported: TaskState,
 }
 

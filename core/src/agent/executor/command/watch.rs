@@ -25,7 +25,7 @@ pub(super) struct Watched {
     failures: u32,
     healthy: Option<bool>,
     seen: Arc<[u8]>,
-    /// Whether the task exceeded its maximum completion time.
+    /// Whether the task has run for longer than the time allowed for its completion.
     pub(super) overdue: bool,
 }
 
@@ -51,8 +51,8 @@ impl CommandExecutor {
         }));
     }
 
-    /// A task has started to run: starts the timers for its checks and for its maximum completion
-    /// time.
+    /// Starts the timers for a task's checks, and for the time limit within which the task must
+    /// complete. Called when the task has started running.
     pub(super) fn start_watching(&mut self, now: Now, task_id: &TaskId) {
         let task = self.tasks.get_mut(task_id);
         let Some(watched) = task.and_then(|task| task.watched.as_mut()) else {

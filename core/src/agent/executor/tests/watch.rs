@@ -1,4 +1,5 @@
-//! Checks, health checks, and the maximum completion time.
+//! Tests how the executor runs a task's checks and health checks, and how it enforces the limit on
+//! the task's run time.
 
 use super::*;
 use crate::model::Reason;

@@ -1,4 +1,4 @@
-//! What a node of an earlier release writes and reads.
+//! Tests compatibility with the formats that nodes of an earlier release write and read.
 
 use crate::agent::{Checkpoint, Write};
 use crate::ids::MasterId;

@@ -86,7 +86,8 @@ fn all() -> impl Strategy<Value = All> {
     })
 }
 
-/// The same type in an older and in a newer build.
+/// Types as an older build defines them. The tests compare them with the same types in a newer
+/// build.
 mod old {
     use super::*;
 
@@ -161,7 +162,8 @@ fn messages() -> impl Strategy<Value = new::Message> {
     ]
 }
 
-/// What an older build sees of a message.
+/// Converts a message to what an older build would decode from it, by dropping the parts that the
+/// older build does not know.
 fn older(message: &new::Message) -> old::Message {
     let part = |part: &new::Part| old::Part { x: part.x };
     match message {
@@ -173,7 +175,7 @@ fn older(message: &new::Message) -> old::Message {
     }
 }
 
-/// What a newer build reads from a message of an older one.
+/// The value that a newer build is expected to decode from a message that an older build wrote.
 fn newer(message: &old::Message) -> new::Message {
     let part = |part: &old::Part| new::Part {
         x: part.x,

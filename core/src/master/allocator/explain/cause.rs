@@ -35,7 +35,7 @@ impl Explanation {
         total.or_else(most).expect("there is at least one finding")
     }
 
-    /// Adds a finding at its place in the order.
+    /// Inserts a finding so that the list stays sorted by the rank of each finding's cause.
     pub(crate) fn insert(&mut self, finding: Finding) {
         let rank = finding.cause.rank();
         let before = |other: &Finding| other.cause.rank() < rank;
@@ -43,7 +43,8 @@ impl Explanation {
         self.findings.insert(at, finding);
     }
 
-    /// The codes of the causes that were looked for and not found.
+    /// The codes of all possible causes that are not among this explanation's findings, and are
+    /// therefore ruled out.
     pub fn ruled_out(&self) -> impl Iterator<Item = &'static str> {
         let is_found = |code: &&str| {
             self.findings
@@ -54,7 +55,8 @@ impl Explanation {
     }
 }
 
-/// One cause, and where it applies.
+/// One reason why a framework does not get the offers it needs, with the agents that it affects and
+/// the possible remedies.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     /// The cause.
@@ -72,12 +74,13 @@ pub struct Finding {
     pub remedies: Vec<Remedy>,
 }
 
-/// An agent that is affected by a cause.
+/// An agent to which a cause of missing offers applies, with its free resources and the amounts
+/// that it lacks.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Near {
-    /// The agent.
+    /// The id of the affected agent.
     pub agent_id: AgentId,
-    /// Whether this is the only cause on the agent.
+    /// Whether this cause is the only one that prevents an offer of the agent.
     pub only_cause: bool,
     /// The agent's free resources, including those reserved for other roles.
     pub free: Quantities,
@@ -88,7 +91,7 @@ pub struct Near {
 /// A role whose guarantee is not met.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unmet {
-    /// The role.
+    /// The role whose guarantee is not met.
     pub role: Role,
     /// The role's guarantees.
     pub guarantees: Quantities,
@@ -99,9 +102,9 @@ pub struct Unmet {
 /// A competing framework that is served first.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rival {
-    /// The framework.
+    /// The id of the competing framework.
     pub framework_id: FrameworkId,
-    /// The role.
+    /// The name of the competing role.
     pub role: Role,
     /// The weighted dominant share of the role.
     pub share: f64,
@@ -110,11 +113,11 @@ pub struct Rival {
 /// A framework that holds unanswered offers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Holder {
-    /// The framework.
+    /// The framework that holds the offers.
     pub framework_id: FrameworkId,
-    /// The offered amounts on the affected agents.
+    /// The amounts of resources that are offered to this framework on the affected agents.
     pub amounts: Quantities,
-    /// When the oldest of its offers was made, if known.
+    /// When the oldest of the offers that this framework holds was created, if that is known.
     pub since: Option<Wall>,
 }
 
@@ -124,24 +127,25 @@ pub struct Holder {
 pub enum Cause {
     /// A new leader makes no offers until enough agents have returned, because quotas are set.
     Recovering {
-        /// How many agents have returned.
+        /// How many agents have re-registered with the new leader.
         agents: usize,
-        /// How many agents must return.
+        /// How many agents must have returned before the leader starts to make offers.
         needed: usize,
-        /// When offers start even if too few agents have returned.
+        /// The time at which the master starts to send offers, even if too few agents have
+        /// registered again by then.
         until: Wall,
     },
     /// There are no agents.
     NoAgents,
     /// Agents are excluded from offers.
     SetAside {
-        /// How many of them are disconnected.
+        /// How many of the excluded agents are disconnected.
         disconnected: usize,
-        /// How many have a full disk.
+        /// How many of the excluded agents have a full disk.
         full: usize,
-        /// How many are down for maintenance.
+        /// How many of the excluded agents are down for maintenance.
         down: usize,
-        /// How many are not on the whitelist.
+        /// How many of the excluded agents are not on the whitelist.
         unlisted: usize,
     },
     /// The framework's scheduler is not subscribed.
@@ -159,26 +163,26 @@ pub enum Cause {
     },
     /// The framework has suppressed offers in the role.
     Suppressed {
-        /// The role.
+        /// The role in which the framework has suppressed offers.
         role: Role,
     },
     /// The framework is not subscribed to the role.
     OtherRoles {
-        /// The role.
+        /// The role that the framework is not subscribed to.
         role: Role,
-        /// The roles to which it is subscribed.
+        /// The roles to which the framework is subscribed instead.
         roles: Vec<Role>,
     },
     /// The framework itself has offers that it has not answered.
     OwnOffers {
-        /// The offered amounts on the affected agents.
+        /// The amounts of resources that these unanswered offers contain on the affected agents.
         amounts: Quantities,
         /// When the oldest unanswered offer was made, if known.
         since: Option<Wall>,
         /// How many offers the framework has on all agents.
         offers: usize,
     },
-    /// The framework has declined the free resources, and the offer filters that this set have not
+    /// The framework has declined the free resources, and the resulting offer filters have not
     /// expired yet.
     Filtered {
         /// The earliest time at which the filters on one of the agents expire, so that the agent
@@ -221,7 +225,7 @@ pub enum Cause {
     },
     /// Free resources are kept for the guarantees of other roles.
     Guaranteed {
-        /// What is free in the cluster.
+        /// The amounts of resources that are free in the whole cluster.
         free: Quantities,
         /// The roles whose guarantees are not met.
         roles: Vec<Unmet>,
@@ -232,14 +236,15 @@ pub enum Cause {
         share: f64,
         /// How many frameworks are served first.
         ahead: usize,
-        /// The first frameworks in line, at most [`NEAREST_MAX`].
+        /// The frameworks that receive offers before this one, limited to the first [`NEAREST_MAX`]
+        /// of them.
         first: Vec<Rival>,
     },
     /// All resources of the agent are in use.
     InUse,
     /// The free resources are reserved for other roles.
     Reserved {
-        /// The roles, and what is free and reserved for them.
+        /// Each of these other roles, with the free resources that are reserved for it.
         roles: Vec<(Role, Quantities)>,
     },
     /// The remaining resources are too small for an offer.
@@ -264,7 +269,7 @@ pub enum Cause {
     },
     /// The cluster has enough free resources in total, but no single agent does.
     InPieces {
-        /// What is free on all agents together.
+        /// The total of the free resources on all agents.
         free: Quantities,
         /// The largest amount of each resource that is free on one agent.
         most: Quantities,
@@ -332,7 +337,7 @@ impl Cause {
 pub enum Remedy {
     /// Start agents, each with at least these amounts free.
     AddAgents {
-        /// The amounts.
+        /// The amounts that must be free on each new agent.
         each: Quantities,
     },
     /// Bring agents back: restart disconnected ones, reactivate drained and deactivated ones.
@@ -364,7 +369,7 @@ pub enum Remedy {
     LowerMinimum,
     /// Raise the limits of a role's quota.
     RaiseLimits {
-        /// The role.
+        /// The role whose quota limits should be raised.
         role: Role,
         /// The new limits of the resources that must change.
         to: Vec<(Arc<str>, Scalar)>,
@@ -376,32 +381,32 @@ pub enum Remedy {
     },
     /// Set a role's weight, so that the framework is served next.
     SetWeight {
-        /// The role.
+        /// The role whose weight should be changed.
         role: Role,
         /// The smallest weight that is enough.
         to: Scalar,
     },
     /// Wait: others are served first, and then it is the framework's turn.
     Wait,
-    /// Remove the reservations of what is free on an agent.
+    /// Unreserve an agent's free resources that are reserved for other roles.
     Unreserve {
-        /// The agent.
+        /// The agent whose reservations should be removed.
         agent_id: AgentId,
         /// The agent's free resources that are reserved for other roles.
         amounts: Quantities,
     },
     /// Request fewer resources: a task of this size fits on an agent now.
     Shrink {
-        /// The agent.
+        /// The agent on which the smaller task fits.
         agent_id: AgentId,
         /// The task size that fits.
         to: Wanted,
     },
     /// Kill tasks that use these amounts on an agent.
     EndTasks {
-        /// The agent.
+        /// The agent on which tasks must be killed.
         agent_id: AgentId,
-        /// The amounts.
+        /// The amounts of resources that killing tasks must free.
         amounts: Quantities,
     },
     /// Use other ports, or let the scheduler choose them from the offer.

@@ -10,7 +10,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Allocator {
-    /// Finds the causes that are unrelated to agents.
+    /// Finds those reasons why the framework gets no offers that do not depend on any particular
+    /// agent, such as a disconnected scheduler.
     pub(super) fn findings_of_framework(&self, query: &Query<'_>) -> Vec<Finding> {
         let mut causes = Vec::new();
         let role = query.question.role;
@@ -344,7 +345,8 @@ impl Allocator {
             })
     }
 
-    /// The framework's allocation terms, independent of any agent.
+    /// Returns the conditions under which the framework is offered resources, with placeholders for
+    /// the fields that describe a specific agent.
     pub(super) fn plain_terms<'a>(&self, query: &'a Query<'_>) -> Terms<'a> {
         const NOTHING: &Resources = &Resources::EMPTY;
         Terms {

@@ -78,7 +78,8 @@ impl Allocator {
         quota
     }
 
-    /// The ids of agents, for remedies.
+    /// Returns the ids of the agents in these allocator slots, so that a suggested remedy can name
+    /// them.
     fn agent_ids(&self, slots: impl Iterator<Item = u32>) -> Vec<crate::ids::AgentId> {
         let ids = slots.map(|slot| self.agents.at(slot).ledger.id.clone());
         ids.collect()

@@ -1,4 +1,4 @@
-//! The input of an explanation.
+//! The question that the allocator is asked to explain, including what the task needs.
 
 use crate::allocator::{AgentIndex, FrameworkIndex};
 use crate::resources::{Quantities, Ranges, Resource, Resources, Role, Value};
@@ -8,11 +8,11 @@ use alloc::vec::Vec;
 /// What a task needs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wanted {
-    /// The amounts of scalar resources.
+    /// The amounts of scalar resources, such as CPUs and memory, that the task needs.
     pub amounts: Quantities,
     /// Ports that must be free, by number.
     pub ports: Ranges,
-    /// How many more ports are needed, whatever their numbers.
+    /// How many ports the task needs in addition to `ports`. These may have any numbers.
     pub more_ports: u64,
     /// The accepted models of GPUs, as in the agents' attribute `gpu_model`. Empty: any model.
     pub gpu_models: Vec<String>,
@@ -45,7 +45,8 @@ impl Wanted {
         }
     }
 
-    /// Whether the ports among `items` are enough.
+    /// Whether the resources in `items` contain all the specific ports that are wanted, plus
+    /// `more_ports` other ports.
     pub(in crate::master::allocator) fn has_ports_in<'a>(
         &self,
         items: impl Iterator<Item = &'a Resource>,
@@ -74,20 +75,21 @@ fn ports_of(item: &Resource) -> Option<&Ranges> {
 /// The content of an offer that its framework has not answered yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Unanswered<'a> {
-    /// The agent.
+    /// The agent whose resources are offered.
     pub agent: AgentIndex,
-    /// The framework.
+    /// The framework that received the offer and has not answered it.
     pub framework: FrameworkIndex,
     /// What is offered.
     pub resources: &'a Resources,
 }
 
-/// What to explain: why a framework is offered nothing, or nothing that is large enough.
+/// A request to explain why a framework is offered nothing, or nothing that is large enough.
 #[derive(Clone, Copy)]
 pub struct Question<'a> {
-    /// The framework. `None` stands for a new one that accepts everything.
+    /// The framework whose lack of offers is to be explained. `None` stands for a hypothetical new
+    /// framework that accepts any offer.
     pub framework: Option<FrameworkIndex>,
-    /// The role in which the framework waits.
+    /// The role for which the framework is waiting for offers.
     pub role: &'a Role,
     /// What an offer must contain. `None`: any offer will do.
     pub wanted: Option<&'a Wanted>,

@@ -76,18 +76,18 @@ impl Obstacle {
     }
 }
 
-/// The obstacles on one agent.
+/// The obstacles that prevent one agent's resources from being offered to a framework.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Survey {
     /// One bit for each [`Obstacle`].
     found: u32,
     /// The amounts that the agent can offer to the client now.
     pub(super) offered: Quantities,
-    /// What the agent lacks.
+    /// The amounts that the agent lacks for an offer to the client.
     pub(super) missing: Quantities,
     /// The largest shortfall of any resource, in thousandths of the required amount.
     pub(super) distance: i64,
-    /// When the filters end.
+    /// When the framework's offer filters for this agent expire.
     pub(super) filtered_until: Time,
 }
 
@@ -105,18 +105,20 @@ impl Survey {
     }
 }
 
-/// The question, together with the allocator's data about the framework.
+/// A question about why a framework gets no offers, together with the allocator's data about that
+/// framework.
 pub(super) struct Query<'a> {
     pub(super) question: &'a Question<'a>,
     pub(super) now: Now,
-    /// The framework in this role, if it is subscribed to it.
+    /// The index of the allocator's client that represents the framework in the queried role.
+    /// `None` if the framework is not subscribed to that role.
     pub(super) client: Option<u32>,
     pub(super) accepts: Accepts,
     /// The quota that applies; see `Client::bound`.
     pub(super) bound: u32,
-    /// The quotas with current sums.
+    /// The quotas of all roles, with up-to-date sums of what the roles consume.
     pub(super) quota: Quotas,
-    /// The amounts that are enough for an offer.
+    /// The minimum resource amounts that an offer must contain for this query.
     pub(super) need: Quantities,
 }
 
@@ -382,7 +384,8 @@ impl Allocator {
         need
     }
 
-    /// The minimum amounts for an offer. An offer must reach at least one of them.
+    /// Returns the alternative minimum sizes of an offer. An offer must be at least as large as one
+    /// of them.
     pub(super) fn least(&self, terms: &Terms<'_>) -> Vec<Quantities> {
         let client = if terms.waived.minimum {
             None
@@ -445,7 +448,9 @@ impl Allocator {
         }
     }
 
-    /// Cuts the offer down to the quotas and checks it again, like the two stages of a cycle.
+    /// Reduces the trial's offer to what the quotas allow, and checks whether the rest is still
+    /// enough. Like an allocation cycle, it tries the stage for guarantees first, and then the
+    /// stage for all roles.
     fn check_quotas(&self, query: &Query<'_>, slot: u32, trial: &Trial) -> Result<(), Failed> {
         let terms = trial.terms(query, slot);
         let quota = &query.quota;

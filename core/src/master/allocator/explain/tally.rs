@@ -1,4 +1,5 @@
-//! Sums over the surveys of all agents.
+//! Adds up the results of the per-agent surveys, which list the obstacles to an offer on each
+//! agent.
 
 use super::NEAREST_MAX;
 use super::survey::{Obstacle, Query, Survey, is_removable};
@@ -10,10 +11,11 @@ use crate::time::Time;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// An agent that an obstacle affects. Sorts in the same order as [`Near`](super::Near).
+/// An agent whose resources are not offered to the framework because of some obstacle. Sorts in the
+/// same order as [`Near`](super::Near).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Close {
-    /// How many obstacles the agent has.
+    /// How many different obstacles prevent an offer from this agent.
     pub(super) obstacles: u32,
     pub(super) distance: i64,
     pub(super) slot: u32,
@@ -21,7 +23,8 @@ pub(super) struct Close {
     pub(super) offered: Quantities,
 }
 
-/// The agents that one obstacle affects.
+/// Counts the agents that one obstacle prevents from being offered to the framework, and lists
+/// those that come closest to an offer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Count {
     pub(super) agents: usize,
@@ -50,7 +53,7 @@ impl Count {
     }
 }
 
-/// Sums over all agents.
+/// Counts over all agents: how many each obstacle affects, and how many have no obstacle.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     counts: [Count; Obstacle::ALL.len()],
@@ -59,7 +62,7 @@ pub(super) struct Tally {
     /// The number of active agents with enough free resources. Other obstacles may still keep these
     /// resources from the framework.
     roomy: usize,
-    /// Agents without obstacles.
+    /// The number of agents on which nothing prevents an offer to the framework.
     pub(super) ready: usize,
     /// The slots of the first agents without obstacles.
     pub(super) ready_slots: Vec<u32>,
@@ -70,10 +73,11 @@ pub(super) struct Tally {
     /// The unanswered offers of other frameworks, on agents where they are an obstacle: the number
     /// of agents and the amounts.
     pub(super) holders: BTreeMap<FrameworkIndex, (usize, Quantities)>,
-    /// The framework's own unanswered offers, on agents where they are an obstacle.
+    /// The resources in the framework's own unanswered offers, on those agents where these offers
+    /// keep it from getting a suitable offer.
     pub(super) own_offers: Quantities,
-    /// The resources that are free for the client on agents with too little: their sum, and the
-    /// largest amounts on one agent.
+    /// The sum of the resources that are free for the client on agents that have too little free.
+    /// The next field, `most`, has the largest free amounts on any one such agent.
     pub(super) pieces: Quantities,
     pub(super) most: Quantities,
     /// The largest total amounts of any one agent.

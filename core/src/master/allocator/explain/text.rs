@@ -352,7 +352,7 @@ fn amount(name: &str, milli: i64) -> String {
         scalar.unwrap_or_default().to_string()
     };
     let bytes = |of: &str| match milli {
-        // Rounded to hundredths.
+        // Show large amounts in GiB, rounded down to hundredths.
         large if large >= 1_024_000 => format!("{} GiB of {of}", number(large / 10_240 * 10)),
         small => format!("{} MiB of {of}", number(small)),
     };

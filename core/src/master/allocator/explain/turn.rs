@@ -1,4 +1,5 @@
-//! Determines which frameworks are served before this one.
+//! Determines which frameworks the allocator serves before the framework whose wait is being
+//! explained.
 
 use super::survey::Query;
 use super::tally::Tally;
@@ -10,8 +11,9 @@ use crate::allocator::tree::Tree;
 use alloc::vec::Vec;
 
 impl Allocator {
-    /// Finds the frameworks that are served before a framework that has ready agents. Only
-    /// frameworks that accept one of the first agents in `tally` count.
+    /// For a framework that some agents could be offered to right now, finds the other frameworks
+    /// that the allocator serves before it. Only frameworks that accept one of the first agents in
+    /// `tally` are considered.
     pub(super) fn turn(&self, query: &Query<'_>, tally: &Tally) -> Finding {
         let nothing = Finding {
             cause: Cause::Nothing,

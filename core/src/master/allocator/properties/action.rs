@@ -73,7 +73,8 @@ pub(super) enum Action {
     },
     SetAccepts(usize, u8),
     SetRemote(usize, bool),
-    /// The last number is an index into [`LEAST`].
+    /// Sets the minimum offer size for one role of a framework. The fields select the framework,
+    /// the role, and an entry of [`LEAST`].
     SetLeast(usize, usize, usize),
     Exclude(usize, usize, usize, bool),
     Claim {
@@ -84,7 +85,8 @@ pub(super) enum Action {
     Allocate {
         after_ms: u64,
     },
-    /// The classes of typical tasks, each as (half cpus, GPUs).
+    /// Sets the classes of typical tasks. Each class is a pair of its CPUs, in units of half a CPU,
+    /// and its GPUs.
     SetTypical(Vec<(u8, u8)>),
 }
 

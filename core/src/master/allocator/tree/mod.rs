@@ -20,15 +20,16 @@ mod order;
 mod recount;
 mod weight;
 
-/// The root's slot.
+/// The slot of the tree's root node.
 const ROOT: u32 = 0;
 
-/// What a node stands for.
+/// What a node of the allocator's role tree stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::master::allocator) enum NodeKind {
-    /// A role or a part of its path; also the root.
+    /// A role, or a prefix of a role's path such as `a` for `a/b`. The root of the tree also has
+    /// this kind.
     Role,
-    /// A role's own frameworks, as opposed to those of its sub-roles.
+    /// A node that groups the frameworks of the role itself, as opposed to those of its sub-roles.
     Own,
     /// One framework in one role.
     Client(u32),
@@ -64,7 +65,7 @@ pub(in crate::master::allocator) struct SortKey {
     /// How often this node received an allocation. Ties go to the node with the lowest count
     /// (MESOS-1086: under churn, ties always went to the same framework).
     pub(in crate::master::allocator) count: u64,
-    /// The position among the siblings by name.
+    /// The node's position when it and its siblings are sorted by name. It is the last tie-breaker.
     rank: u32,
 }
 
@@ -89,7 +90,7 @@ pub(in crate::master::allocator) struct Tree {
     totals_changed: bool,
     unsorted: Vec<u32>,
     stale: Vec<u32>,
-    /// The node of each client.
+    /// The index of each client's leaf node in the tree, indexed by client.
     leaves: Vec<u32>,
 }
 
@@ -206,7 +207,8 @@ impl Tree {
         node
     }
 
-    /// Removes an inactive leaf with what it holds, and the roles that are empty afterwards.
+    /// Removes the leaf of an inactive client, and subtracts its allocated resources from the tree.
+    /// Also removes the roles that are empty afterwards.
     pub(in crate::master::allocator) fn remove_client(&mut self, node: u32, role: &Role) {
         assert_eq!(
             self.nodes.at(node).active,

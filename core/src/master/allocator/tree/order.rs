@@ -1,4 +1,4 @@
-//! The order in which clients are served.
+//! The order in which the allocator offers resources to its clients (each a framework in one role).
 
 use super::{NodeKind, ROOT, Tree};
 use crate::allocator::bits::Bits;
@@ -8,8 +8,8 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-/// The tree is walked only if at least one in this many active clients is eligible. Otherwise
-/// comparing the eligible clients with each other is faster.
+/// To choose a client, the allocator walks the tree only if at least 1 in `WALK_WORTH` active
+/// clients is eligible. With fewer, comparing the eligible clients directly is faster.
 const WALK_WORTH: u32 = 16;
 
 impl Tree {
@@ -41,7 +41,7 @@ impl Tree {
         self.unsorted = unsorted;
     }
 
-    /// Whether every order is up to date.
+    /// Whether the children of every tree node are currently sorted by their shares.
     pub(in crate::master::allocator) fn is_sorted(&self) -> bool {
         !self.totals_changed && self.unsorted.is_empty()
     }
@@ -62,8 +62,9 @@ impl Tree {
             .sort_unstable_by(|a, b| sort_keys[*a as usize].compare(&sort_keys[*b as usize]));
     }
 
-    /// Records, within a cycle, that `leaf` received `more`, and moves one entry per level to its
-    /// new place.
+    /// Records that `leaf` was allocated the resources `more` during an allocation cycle. At each
+    /// level of the tree, this moves the node on the path to `leaf` to its new position among its
+    /// siblings.
     pub(in crate::master::allocator) fn hand_over(&mut self, leaf: u32, more: &Quantities) {
         let mut node = leaf;
         while node != ROOT {
@@ -85,7 +86,8 @@ impl Tree {
         self.nodes.at_mut(ROOT).allocated.add(more);
     }
 
-    /// Updates the share of `node`, which has grown, and moves it back among its siblings.
+    /// Updates the share of `node` after it has received more resources, and moves the node to its
+    /// new, later position in the order of its siblings.
     fn move_back(&mut self, parent: u32, node: u32) {
         let from = self.index_in(&self.nodes.at(parent).order, node);
         self.update_share(node);
@@ -103,7 +105,8 @@ impl Tree {
         order.insert(to, node);
     }
 
-    /// The index of `node` in `order`. It is usually the first.
+    /// The index of `node` in `order`. The front is checked before searching, because `node` is
+    /// usually there.
     fn index_in(&self, order: &VecDeque<u32>, node: u32) -> usize {
         if order.front() == Some(&node) {
             return 0;
@@ -120,7 +123,7 @@ impl Tree {
         at
     }
 
-    /// The client that is next in the order, among all that are active.
+    /// Returns the active client that comes first in the allocation order.
     pub(in crate::master::allocator) fn first(&self) -> Option<u32> {
         let mut node = self.nodes.at(ROOT);
         // Each step goes one level down, so the loop ends after as many steps as the tree has
@@ -153,8 +156,8 @@ impl Tree {
         children.find_map(|child| self.walk(*child, eligible))
     }
 
-    /// Finds the first eligible client by comparing all eligible ones. Fast if few clients are
-    /// eligible.
+    /// Returns the client in `eligible` that comes first in the allocation order, by comparing the
+    /// eligible clients with each other. This is fast if few clients are eligible.
     pub(in crate::master::allocator) fn least_of(&self, eligible: &Bits) -> Option<u32> {
         eligible
             .iter()

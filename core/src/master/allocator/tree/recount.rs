@@ -6,7 +6,8 @@ use crate::resources::Quantities;
 use core::cmp::Ordering;
 
 impl Tree {
-    /// What `node` should hold, computed by adding up the leaves below it.
+    /// Computes the resources that should be recorded as allocated to `node`, by adding up the
+    /// leaves below it.
     pub(in crate::master::allocator) fn recount(&self, node: u32) -> Quantities {
         let entry = self.nodes.at(node);
         if matches!(entry.kind, NodeKind::Client(_)) {

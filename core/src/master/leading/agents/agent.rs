@@ -23,7 +23,8 @@ pub struct Agent {
     /// the order in which they open, so a message that arrives late through an older one is stale.
     pub newest: Option<Peer>,
     pub ping: Ping,
-    /// Executors that the agent creates for command tasks are not included.
+    /// The executors on this agent, except for those that the agent itself creates for command
+    /// tasks.
     pub executors: BTreeMap<(FrameworkIndex, ExecutorId), Executor>,
     /// The resources that count for offers, with their reservations and volumes: all of the
     /// agent's, or none if their sum overflows.

@@ -7,12 +7,14 @@ use alloc::sync::Arc;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// What the leader has found out about the other host.
+/// What the leader has found out about a second host that claims the identity of an existing agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConflictKind {
-    /// The other host runs at the same time as the agent, and is refused.
+    /// The second host that claims the agent's id runs at the same time as the agent, and is
+    /// refused.
     BothLive,
-    /// The agent is disconnected. The other host has an older copy, and is refused.
+    /// The agent is disconnected, and another host claims its identity with an older copy of its
+    /// data. The leader refuses that host.
     OlderCopy,
     /// The other host was accepted as the agent, although its volumes may be older than the
     /// agent's.
@@ -28,7 +30,7 @@ pub enum ConflictKind {
 /// Two hosts with the identity of one agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Conflict {
-    /// The agent.
+    /// The agent id that both hosts claim.
     pub agent_id: AgentId,
     /// The kind of conflict.
     pub kind: ConflictKind,
@@ -36,7 +38,7 @@ pub struct Conflict {
     /// has already left the cluster, the registry has no description, and this field equals
     /// `other`.
     pub registered: Arc<AgentInfo>,
-    /// The other host's description.
+    /// The agent description that the second host sent when it asked to register under the same id.
     pub other: Arc<AgentInfo>,
     /// When the conflict was detected.
     pub since: Wall,

@@ -39,7 +39,8 @@ const AGENTS_MAX: usize = 1_000;
 /// For each agent, the maximum number of other hosts whose claims to its id are recorded.
 const CLAIMS_MAX: usize = 16;
 
-/// The maximum number of pings that a connected agent must answer to prove that it is running.
+/// The maximum number of pings that a connected agent must answer to prove that it is still
+/// running, before another host that claims its id is refused.
 const PONGS_MAX: u32 = 32;
 
 /// How long a claim is kept after its host last tried to register. A refused agent retries every
@@ -52,7 +53,8 @@ const UNVERIFIED_KEPT: Duration = Duration::from_secs(3600);
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Running agents find a new leader within this time.
+/// The time within which a running agent is expected to find a new leader. A new leader waits up to
+/// this long for an agent to return before it accepts that agent's id from a new address.
 const RETURN_WITHIN: Duration = Duration::from_secs(5);
 
 /// A host that asks to register.
@@ -79,15 +81,15 @@ impl<'a> Claimant<'a> {
     }
 }
 
-/// What the host that this leader accepted as an agent has reported about its work directory: its
-/// boot, and when its volumes were last in use.
+/// What an agent's host reported about its work directory when this leader accepted it: the host's
+/// boot, and when the volumes were last in use.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Accepted {
     boot: u64,
     used_at: Wall,
 }
 
-/// A host that has asked for an agent's id, and was not accepted.
+/// A host that has tried to register under the id of an existing agent, and has not been accepted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Claim {
     info: Arc<AgentInfo>,
@@ -95,7 +97,8 @@ struct Claim {
     /// How many more pings the connected agent must answer before this host is refused.
     pongs_left: u32,
     asked_at: Time,
-    /// Set once the host is refused.
+    /// The conflict with the connected agent whose id this host claims. It is set once the master
+    /// has refused this host.
     conflict: Option<Conflict>,
 }
 
@@ -217,7 +220,8 @@ enum Verdict {
 }
 
 impl Leading {
-    /// The hosts that are refused as copies of agents, and the returns that are unverified.
+    /// Returns the conflicts over agents' identities: hosts that were refused as copies of another
+    /// agent, and returning agents that were accepted although their volumes could not be verified.
     pub fn conflicts(&self) -> impl Iterator<Item = &Conflict> {
         let claims = self.duplicates.claims.values().flatten();
         let refused = claims.filter_map(|claim| claim.conflict.as_ref());
@@ -225,8 +229,8 @@ impl Leading {
         refused.chain(unverified.map(|(conflict, _)| conflict))
     }
 
-    /// Returns whether a host may continue as the agent `id`, or with that agent's volumes.
-    /// Otherwise its connection is closed.
+    /// Returns whether a connecting host may register as the agent `id`, or with that agent's
+    /// volumes. If it may not, closes the host's connection.
     pub(super) fn check_claimant(
         &mut self,
         id: &AgentId,
@@ -280,7 +284,8 @@ impl Leading {
         now: Time,
     ) -> Verdict {
         if self.agents.info(id).is_none() {
-            // The agent has left the cluster, and this host was refused as its copy before.
+            // Refuse the host: it was refused earlier as a copy of this agent, and the original
+            // agent has since left the cluster.
             return Verdict::Refuse(ConflictKind::OriginalLeft);
         }
         let accepted = self.duplicates.accepted.get(id);
@@ -293,7 +298,8 @@ impl Leading {
         if let Some(index) = self.agents.find(id) {
             let agent = &self.agents[index];
             if agent.peer.is_some() && agent.peer == claimant.peer {
-                // The agent repeats its registration on its own connection.
+                // Accept the registration: it is a repeat that the agent sent on its existing
+                // connection.
                 return Verdict::Accept;
             }
             if agent.is_answering() && (has_moved || has_booted || was_refused) {
@@ -329,8 +335,8 @@ impl Leading {
                 Verdict::Accept
             };
         }
-        // A copy without data is harmless once the agent is unreachable and its tasks have been
-        // replaced.
+        // Refuse such a copy of the agent only until the agent is marked unreachable. Its tasks are
+        // then replaced, so a copy without data is harmless.
         if was_refused && self.agents.unreachable_since(id).is_none() {
             return Verdict::Refuse(ConflictKind::OlderCopy);
         }

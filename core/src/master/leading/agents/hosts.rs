@@ -65,7 +65,8 @@ impl Leading {
         Some(found.map(|task| &task.info))
     }
 
-    /// Checks that an agent's host belongs to the cluster.
+    /// Checks that an agent's host may be part of the cluster: the host must not be revoked, and in
+    /// a secure cluster the agent must have a host identity.
     pub(super) fn check_host(&self, info: &AgentInfo) -> Result<(), String> {
         match info.host.map(HostId) {
             Some(host) if self.access.is_revoked(host) => Err(format!(
@@ -78,7 +79,8 @@ impl Leading {
         }
     }
 
-    /// Checks that the agent `id` belongs to the host that it returns from.
+    /// Checks that the agent `id`, which is registering again, belongs to the host from which it
+    /// now connects.
     pub(super) fn check_returning(
         &self,
         id: &AgentId,

@@ -119,8 +119,8 @@ impl Leading {
         }
     }
 
-    /// The registry forgets an unreachable agent, so the tasks that were kept for it are forgotten
-    /// too.
+    /// Removes the leader's records of an unreachable agent and of its tasks. Called when the
+    /// registry drops that agent.
     pub(super) fn forget_unreachable(&mut self, id: &AgentId, out: &Out<'_>) {
         self.operator.forget(id);
         self.agents.forget_unreachable(id);

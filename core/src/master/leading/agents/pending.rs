@@ -1,5 +1,5 @@
-//! Operations about agents that the registry has not stored yet. There is at most one for each
-//! agent, so that operations cannot overtake each other.
+//! Tracks registry operations on agents until the registry has stored them. Each agent has at most
+//! one pending operation, so that its operations cannot overtake each other.
 
 use crate::ids::{AgentId, Peer};
 use crate::message::agent::{AgentRun, Reregistration};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// An operation about one agent, with the request or connection that waits for its result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Pending {
-    /// A first registration.
+    /// An agent has registered for the first time, and waits to be admitted to the cluster.
     Admit {
         run: AgentRun,
         /// Reservations and volumes that the agent already has.
@@ -20,8 +20,8 @@ pub enum Pending {
         /// The connection to answer; `None` if it broke in the meantime.
         peer: Option<Peer>,
     },
-    /// The agent did not answer for too long. If the agent returns before the mark is stored, the
-    /// return waits in `held`.
+    /// The agent has not answered for too long, and is being marked unreachable. If it re-registers
+    /// before that is stored, the re-registration waits in `held`.
     MarkUnreachable { held: Option<Returning> },
     /// The agent returned after it was marked unreachable, or after the registry forgot it.
     MarkReachable { returning: Returning },
@@ -32,14 +32,14 @@ pub enum Pending {
     /// Changes the agent's drain or deactivation mark: an operator drains, deactivates or
     /// reactivates the agent, or its drain is complete.
     Mark { asked: Option<RequestId> },
-    /// The agent unregistered, or its machine is down.
+    /// Removes the agent, because it unregistered or its machine is down.
     Remove,
 }
 
 /// An agent that re-registers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Returning {
-    /// `None` if the connection broke in the meantime.
+    /// The connection on which the agent re-registered. `None` if that connection has since broken.
     pub peer: Option<Peer>,
     pub report: Arc<Reregistration>,
     /// Whether the agent must be sent its id, because it repeated its first registration instead of
@@ -83,7 +83,8 @@ impl Pending {
         }
     }
 
-    /// Forgets the connection to answer, because it broke.
+    /// Clears the connection on which the agent would be answered. Call this when that connection
+    /// has broken.
     fn forget_peer(&mut self) {
         match self {
             Pending::Admit { peer, .. } => *peer = None,
@@ -157,8 +158,9 @@ impl PendingOperations {
         }
     }
 
-    /// Handles a first registration that is repeated while it is being stored: the newest one is
-    /// answered. Returns false if the agent is not being admitted.
+    /// Handles a new agent that repeats its first registration while the registry is still storing
+    /// its admission. Only the newest registration will be answered. Returns false if the agent is
+    /// not being admitted.
     pub fn repeat_admission(&mut self, id: &AgentId, run: AgentRun, peer: Peer) -> bool {
         let Some(Pending::Admit {
             run: newest,
@@ -189,7 +191,8 @@ impl PendingOperations {
             ) if held.report.info == returning.report.info => {
                 return Self::replace(&mut self.waiting, id, held, returning);
             }
-            // Ignored: the agent retries, and is answered then.
+            // In any other pending state, ignore this registration. The agent will retry, and gets
+            // its answer then.
             _ => return Ok(()),
         };
         if let Some(held) = before {

@@ -1,5 +1,5 @@
-//! Agents' pings, and which agents are marked unreachable or removed: those that do not answer, do
-//! not return after an election, or unregister.
+//! Pings agents, and marks them unreachable or removes them if they stop answering, do not return
+//! after an election, or unregister.
 
 use super::super::effect::Effect;
 use super::super::notice::{Notice, Probe};

@@ -46,7 +46,7 @@ pub struct Agents {
     removals_next: u64,
     /// The prefix of all ids that this leader creates.
     prefix: Arc<str>,
-    /// The number of the next new agent.
+    /// The number that goes into the id of the next new agent.
     next: u64,
 }
 
@@ -105,7 +105,7 @@ impl Agents {
         &self.unreachable
     }
 
-    /// The description that the registry has of an admitted or unreachable agent.
+    /// The `AgentInfo` that the registry stores for an admitted or unreachable agent.
     pub fn info(&self, id: &AgentId) -> Option<&Arc<AgentInfo>> {
         let registered = self.find(id).map(|index| &self.arena[index].info);
         let missing = || Some(&self.recovered.get(id)?.info);
@@ -146,7 +146,9 @@ impl Agents {
             || self.unconfirmed.contains(id)
     }
 
-    /// Whether any agent that may have tasks is in transition.
+    /// Whether the state of any agent that may have tasks is still unsettled: it has not
+    /// re-registered with this leader, its re-registration is not confirmed yet, or a change of its
+    /// state is being stored.
     pub fn any_in_transition(&self) -> bool {
         !self.recovered.is_empty()
             || !self.unconfirmed.is_empty()
@@ -159,13 +161,14 @@ impl Agents {
 
 /// Methods for agents that join or leave the cluster.
 impl Agents {
-    /// Draws an id for a new agent.
+    /// Generates an unused id for a new agent.
     pub fn next_id(&mut self) -> AgentId {
         loop {
             let text = alloc::format!("{}-S{}", self.prefix, self.next);
             self.next += 1;
             let id = AgentId::new(&text).expect("a ballot and a number make an id");
-            // Ids can be predicted, so an agent may have returned under this one already.
+            // Skip an id that is already in use. Ids are predictable, so an agent may have
+            // re-registered under this id before the leader assigned it.
             let is_used = self.is_of_the_cluster(&id) || self.is_removed(&id);
             if !is_used && !self.pending.contains(&id) {
                 return id;
@@ -228,13 +231,15 @@ impl Agents {
         agent
     }
 
-    /// An agent of the registry returns for the first time since the election.
+    /// Records that an agent listed in the registry has registered with this leader for the first
+    /// time since the election. The agent counts as unconfirmed until it answers a ping.
     pub fn on_first_return(&mut self, id: &AgentId) {
         self.recovered.remove(id);
         self.unconfirmed.insert(id.clone());
     }
 
-    /// The agent has answered a ping. Returns whether this is the first answer since it returned.
+    /// Records that the agent has answered a ping. Returns whether this is its first answer since
+    /// it re-registered with this leader.
     pub fn confirm(&mut self, index: AgentIndex) -> bool {
         self.unconfirmed.remove(&self.arena[index].id)
     }
@@ -267,7 +272,8 @@ impl Agents {
         self.removed.insert(id.clone(), REMOVED_AGENTS_MAX);
     }
 
-    /// Forgets an agent that never returns, whether it was missing or unreachable.
+    /// Removes the records of an agent that will never return. The agent may have been unreachable,
+    /// or may not have registered with this leader yet.
     pub fn forget(&mut self, id: &AgentId) {
         self.recovered.remove(id);
         self.unreachable.remove(id);
@@ -310,7 +316,7 @@ impl Agents {
     }
 }
 
-/// Methods for agents' reports and connections.
+/// Methods that track the agents' connections and what the agents report.
 impl Agents {
     /// Binds an agent to a connection. Returns the agent's previous connection.
     pub fn connect(&mut self, index: AgentIndex, peer: Peer) -> Option<Peer> {
@@ -334,7 +340,7 @@ impl Agents {
         self.arena[index].info = info.clone();
     }
 
-    /// Replaces the resources that count for offers.
+    /// Sets an agent's total resources, from which its offers are created.
     pub fn set_total(&mut self, index: AgentIndex, total: Resources) {
         self.arena[index].total = total;
     }
@@ -391,7 +397,7 @@ impl Agents {
 
 /// Methods for unresponsive agents.
 impl Agents {
-    /// Notes that a ping was sent.
+    /// Records that the leader has sent a ping to this agent, and is waiting for the answer.
     pub fn on_pinged(&mut self, index: AgentIndex) {
         self.arena[index].ping.waits = true;
     }
@@ -453,7 +459,8 @@ impl Agents {
         };
         let ping = &mut self.arena[index].ping;
         if ping.removal != Some(place) {
-            // The agent was missing after the election, was queued, and has returned since.
+            // Skip this outdated queue entry. The agent was queued for removal because it was
+            // missing after the election, but it has returned since.
             return None;
         }
         ping.removal = None;

@@ -268,21 +268,23 @@ impl Leading {
     ) {
         match self.agents.pending.awaited_by(peer).cloned() {
             Some(id) if *message == ToMaster::Unregister => self.on_unregister(&id, out),
-            // The agent's registration is being stored, and is answered after that.
+            // The agent's registration is still being stored. The agent gets an answer once that is
+            // done.
             Some(_) => {}
             None => Self::send_not_registered(peer, out),
         }
     }
 
-    /// Tells an agent to register again, because it sent another message than a registration
-    /// through a connection on which it is not registered (MESOS-1668).
+    /// Tells an agent to register again. This is needed when the agent sends any message other than
+    /// a registration on a connection on which it is not registered (MESOS-1668).
     fn send_not_registered(peer: Peer, out: &mut Out<'_>) {
         out.probe(Probe::ToldNotRegistered);
         let message = ToAgent::Ping { registered: false };
         out.send_to_agent(peer, message);
     }
 
-    /// Adds an agent of the registry that returns for the first time since the election.
+    /// Adds an agent to the leader's state when it re-registers for the first time since this
+    /// leader's election. The registry already lists the agent.
     pub(super) fn first_return(
         &mut self,
         id: &AgentId,
@@ -326,7 +328,8 @@ impl Leading {
             self.peers.remove(&before);
             out.close(before);
         }
-        // The same process may have registered under another id on this connection before.
+        // The same agent process may have registered on this connection before, under another agent
+        // id. If so, treat the agent with that id as disconnected.
         if let Some(Owner::Agent(other)) = self.peers.insert(peer, Owner::Agent(index)) {
             assert!(other != index, "the agent was not bound to it");
             self.on_agent_disconnected(other, out);
@@ -362,7 +365,8 @@ impl Leading {
     }
 }
 
-/// All resources of an agent, with its reservations and volumes applied.
+/// An agent's total resources: those in `info`, with the stored reservations and volumes in `kept`
+/// applied to them.
 pub(super) fn total_of(info: &AgentInfo, kept: &Resources) -> Resources {
     let total = info.resources.unallocated().with_stored_changes(kept);
     total.expect("validated when the agent registered")

@@ -22,9 +22,10 @@ use alloc::vec::Vec;
 struct MergeOutcome {
     /// Tasks that the leader has for the agent but that the agent did not report.
     missing: Vec<(FrameworkId, TaskId)>,
-    /// Frameworks that have ended, to be shut down.
+    /// The frameworks that the agent reported but that have already been removed. The leader tells
+    /// the agent to shut them down.
     ended: BTreeSet<FrameworkId>,
-    /// Kill messages for tasks that must end.
+    /// The messages that tell the returning agent which of its tasks to kill.
     kills: Vec<ToAgent>,
     /// How many of the agent's tasks had been reported to their frameworks as unreachable or lost,
     /// and are now back.
@@ -36,7 +37,8 @@ struct MergeOutcome {
 }
 
 impl Leading {
-    /// Accepts an agent that the registry has as admitted, with everything that it reports.
+    /// Completes the re-registration of an agent that the registry lists as admitted, and updates
+    /// the leader's state from the agent's report.
     pub(super) fn accept_returning(
         &mut self,
         index: AgentIndex,
@@ -168,9 +170,9 @@ impl Leading {
             self.frameworks.disconnect(index, out.now.wall);
             let nothing = BTreeSet::new();
             self.allocation.put_framework(index, info, &nothing, false);
-            // Unless the registry has the scheduler as absent, it was connected until the old
-            // leader failed. So even a framework without a failover timeout gets time to return.
-            // (In Mesos, this time is unlimited.)
+            // Unless the registry lists the scheduler as absent, it was connected until the old
+            // leader failed. So give it a minimum time to reconnect, even if its framework has no
+            // failover timeout. (In Mesos, this time is unlimited.)
             let at_least = self.config.agent_reregister_timeout;
             self.start_failover(index, at_least, out);
             out.notice(Notice::FrameworkRecovered {
@@ -237,14 +239,17 @@ impl Leading {
         let latest = newest(report.state, report.latest_state);
         let has_ended = latest.is_terminal();
         let Some(known) = self.tasks.find(framework, task_id) else {
-            // LOST is not final: the agent may still report how the task really ended.
+            // Matches a record of this task whose terminal state the framework has received, and
+            // which the reported state cannot replace. LOST can be replaced, because the agent may
+            // still report how the task really terminated.
             let ended = |e: &Arc<Ended>| {
                 let is_same = e.info.task_id == *task_id && e.info.agent_id == *agent_id;
                 is_same && e.is_told && !e.state.may_become_at_master(latest)
             };
             if has_ended && self.tasks.ended(framework).iter().any(ended) {
-                // The framework has already received the task's end. If the agent still waits for
-                // an acknowledgement, it sends its update again.
+                // Do not add the task again: the framework has already received its terminal
+                // status. If the agent is still waiting for an acknowledgement, it resends that
+                // status update.
                 return None;
             }
             let arrival = arrival_of(report, latest);
@@ -267,7 +272,8 @@ impl Leading {
         Some(known)
     }
 
-    /// Handles a live task whose id belongs to a task on another agent.
+    /// Handles a live task that a reregistering agent reports, when the leader already has a task
+    /// with the same id on another agent.
     fn on_duplicate(
         &self,
         known: TaskIndex,
@@ -285,8 +291,8 @@ impl Leading {
             let what = alloc::format!("agent {other} has reported task {task_id} too");
             return self.deny_report(agent, &what, out);
         }
-        // The framework reused the id while this agent was disconnected. Only one of the two tasks
-        // may run.
+        // The framework reused the task id while this agent was disconnected. Only one of the two
+        // tasks may run, so kill the one on this agent.
         out.probe(Probe::DuplicateTaskKilled);
         let grace = None;
         outcome.kills.push(ToAgent::Kill {
@@ -296,7 +302,9 @@ impl Leading {
         });
     }
 
-    /// Completes the record of a task that this leader knows only from its agent's report.
+    /// Handles a task that this leader has just learned of from the report of a returning agent.
+    /// Restores the task's status, and applies any kill that was requested earlier. If the agent
+    /// had been marked unreachable, also tells the framework that the task is back.
     fn on_arrival(
         &mut self,
         task: TaskIndex,
@@ -314,7 +322,8 @@ impl Leading {
         }
     }
 
-    /// Applies a kill that was requested before the task's agent returned.
+    /// If a kill of this task was requested before its agent registered again, attaches that kill
+    /// to the task and repeats it to the agent.
     fn take_early_kill(
         &mut self,
         task: TaskIndex,
@@ -394,10 +403,13 @@ impl Leading {
         self.send_task_status(framework, status, out);
     }
 
-    /// Finds tasks that the agent did not report. Their launches may still be on their way, so the
-    /// agent is asked for their states (MESOS-1696, MESOS-1715). A task that is known only from an
-    /// older report of the agent has ended since, and its scheduler has acknowledged that through
-    /// an earlier leader: otherwise the agent would still report it.
+    /// Finds the tasks that the leader has on this agent, but that the agent did not report. Their
+    /// launches may still be in transit, so the leader asks the agent for their states (MESOS-1696,
+    /// MESOS-1715).
+    ///
+    /// The exception is a task that the leader knows only from an older report of the agent. Such a
+    /// task has terminated since, and its scheduler has acknowledged that through an earlier
+    /// leader, because otherwise the agent would still report it.
     fn find_missing(
         &mut self,
         agent: AgentIndex,
@@ -456,8 +468,8 @@ impl Leading {
             }
             seen.insert(key);
         }
-        // If an executor's launch is still on its way, its task is in the records but not in the
-        // report.
+        // Do not remove an executor that has tasks in the leader's records, even if the agent did
+        // not report it: its launch may still be on its way to the agent.
         let in_use: BTreeSet<_> = self
             .executors_in_use(agent)
             .map(|(owner, id)| (owner, id.clone()))

@@ -15,9 +15,10 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 /// Why the leader does not mark agents unreachable yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitReason {
-    /// The agents have not returned since the election.
+    /// The leader is waiting for agents that have not registered again since it was elected.
     Election,
-    /// As `Election`, and this leader is the first since the masters started.
+    /// The agents have not returned since the election, and this leader is the first since the
+    /// masters started.
     ColdStart,
     /// More than half of the agents do not answer.
     MassFailure,
@@ -26,7 +27,7 @@ pub enum WaitReason {
 /// Describes the leader's wait for missing agents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AgentWait {
-    /// Why the leader waits.
+    /// Why the leader is waiting for the missing agents.
     pub reason: WaitReason,
     /// When the leader will mark the remaining missing agents unreachable.
     pub until: Wall,
@@ -82,7 +83,9 @@ impl Leading {
         self.agents.recovered().len() > self.agents.len()
     }
 
-    /// When a wait that starts at `now` would end. `None` if there is no mass failure.
+    /// If most agents are missing or unresponsive (a mass failure), returns until when the leader
+    /// would wait for them, starting at `now`. `None` if there is no mass failure, or no such wait
+    /// is configured.
     fn mass_failure_end(&self, now: Time) -> Option<Time> {
         let config = &self.config;
         let waits =
@@ -99,7 +102,8 @@ impl Leading {
         Some(now + timeout)
     }
 
-    /// Call this when no agent is queued to be marked unreachable.
+    /// Clears the state of a mass failure, in which most agents stopped answering at once. Call
+    /// this when no more agents are queued to be marked unreachable.
     pub(super) fn end_mass_failure(&mut self, now: Time) {
         if let Some(end) = self.waits.mass_failure.take()
             && end.mono <= now
@@ -110,7 +114,7 @@ impl Leading {
         }
     }
 
-    /// Postpones the marking of the queued agents while a mass failure lasts.
+    /// While a mass failure lasts, postpones marking the queued agents as unreachable.
     pub(super) fn check_mass_failure(&mut self, now: Now) {
         if self.agents.removals() == 0 || now.mono < self.waits.next_count_at {
             return;
@@ -120,7 +124,8 @@ impl Leading {
             .mass_failure
             .is_some_and(|end| end.mono <= now.mono)
         {
-            // The wait has expired. One failure causes only one wait.
+            // The wait after this mass failure has expired. Do not start another one, because each
+            // mass failure may cause only one wait.
             return;
         }
         let next_count_at = now.mono + COUNT_INTERVAL;

@@ -55,7 +55,8 @@ impl Leading {
         self.watch_absences(now);
     }
 
-    /// Starts the timer that stores long absences, unless it is running.
+    /// Starts the timer at which the leader stores which frameworks have been disconnected for a
+    /// long time. Does nothing if that timer is already set.
     fn watch_absences(&mut self, now: Now) {
         if self.timers.at(&Timer::Absences).is_none() {
             let at = now.mono + self.config.failover_precision;
@@ -119,8 +120,9 @@ impl Leading {
         out.store(operation);
     }
 
-    /// Holds a subscription until the registry has stored a change of its framework, and begins
-    /// that change if necessary. Returns false if there is nothing to wait for.
+    /// Delays a scheduler's `SUBSCRIBE` call until the registry has stored a change to the
+    /// framework's record, and begins that change if necessary. Returns false if the call need not
+    /// wait.
     pub(super) fn hold_subscription(
         &mut self,
         peer: Peer,
@@ -227,7 +229,8 @@ impl Leading {
                 answer_removal(asker, Err(why), out);
             }
         }
-        // These subscriptions cannot be decided now. Their schedulers retry.
+        // Close the connections of the subscriptions that were waiting for this change, because
+        // they can be neither accepted nor rejected now. Their schedulers will retry.
         for (peer, _) in change.held.drain(..) {
             out.close(peer);
         }
@@ -240,7 +243,8 @@ impl Leading {
         self.resume(id, change, out);
     }
 
-    /// Continues with the requests that waited for the registry.
+    /// Handles the requests about the framework `id` that were held back while a change of that
+    /// framework was being stored in the registry.
     fn resume(&mut self, id: &FrameworkId, change: Change, out: &mut Out<'_>) {
         if let Some(index) = self.frameworks.find(id) {
             if !change.held.is_empty() {

@@ -1,5 +1,5 @@
-//! Operations about frameworks that are being stored. There is at most one for each framework, so
-//! that operations cannot overtake each other.
+//! Tracks the changes to frameworks that the registry is still storing. Each framework has at most
+//! one such change at a time, so that its changes cannot overtake each other.
 
 use crate::access::Rights;
 use crate::ids::{FrameworkId, Peer};
@@ -45,7 +45,7 @@ pub enum Asker {
     Operator(RequestId),
 }
 
-/// All operations about frameworks that are being stored.
+/// The changes to frameworks that the leader is currently storing in the registry, by framework.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Changes {
     by_framework: BTreeMap<FrameworkId, Change>,

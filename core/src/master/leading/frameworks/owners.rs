@@ -152,7 +152,8 @@ impl Leading {
         self.store_change(change, operation, out);
     }
 
-    /// The description to keep of a framework that an agent has reported; `None` if it is invalid.
+    /// Returns the framework description that the leader should record, given the `info` that an
+    /// agent has reported. `None` if `info` is invalid.
     pub(in super::super) fn reported_framework(
         &self,
         id: &FrameworkId,

@@ -28,10 +28,10 @@ pub struct Frameworks {
     by_id: BTreeMap<FrameworkId, FrameworkIndex>,
     /// Frameworks that accept offers from some agents only.
     choosy: BTreeSet<FrameworkIndex>,
-    /// Frameworks that ended under this leader, oldest first.
+    /// The frameworks that were removed while this master was the leader, oldest first.
     ended: VecDeque<EndedFramework>,
     ended_max: usize,
-    /// Frameworks that ended, as in the registry.
+    /// The ids of frameworks that were removed, mirroring the list in the registry.
     removed: Tombstones<FrameworkId>,
     /// Frameworks whose schedulers are absent according to the registry, each with the deadline for
     /// its removal. Deadlines are measured in the total time that masters have led.
@@ -40,11 +40,11 @@ pub struct Frameworks {
     owners: BTreeMap<FrameworkId, String>,
     /// The total time that earlier leaders have led.
     led_before: Duration,
-    /// Operations about frameworks that are being stored.
+    /// The pending changes to frameworks, which are being written to the registry.
     pub changes: Changes,
-    /// The prefix of all ids that this leader creates.
+    /// The prefix of all framework ids that this leader creates.
     prefix: Arc<str>,
-    /// The number of the next new framework.
+    /// The sequence number for the next framework id that this leader creates.
     next: u64,
 }
 
@@ -123,13 +123,14 @@ impl Frameworks {
 
 /// Methods that add and remove frameworks.
 impl Frameworks {
-    /// Draws an id for a new framework.
+    /// Generates an unused id for a new framework.
     pub fn next_id(&mut self) -> FrameworkId {
         loop {
             let text = alloc::format!("{}-{:04}", self.prefix, self.next);
             self.next += 1;
             let id = FrameworkId::new(&text).expect("a ballot and a number make an id");
-            // Ids can be predicted, so a peer may have claimed this one already.
+            // Skip an id that is already in use. Framework ids are predictable, so a peer may have
+            // claimed this one before it was assigned.
             let is_used = self.by_id.contains_key(&id) || self.owners.contains_key(&id);
             if !is_used && !self.is_removed(&id) && !self.changes.contains(&id) {
                 return id;
@@ -274,8 +275,8 @@ impl Frameworks {
         suppressed.retain(|role| !roles.contains(role));
     }
 
-    /// Records whether the scheduler requested the state of all its tasks while agents were
-    /// missing.
+    /// Records whether the scheduler asked to reconcile all its tasks while some agents had not yet
+    /// reregistered.
     pub fn ask_all(&mut self, index: FrameworkIndex, asks: bool) {
         self.arena[index].asks_all = asks;
     }

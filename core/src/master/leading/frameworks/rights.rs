@@ -27,7 +27,8 @@ pub(super) fn deny(
     Reject::Forbidden(why)
 }
 
-/// Checks the principal and the roles of a description, and sets the principal.
+/// Checks that the subscriber may use the principal and the roles that its `FrameworkInfo` names,
+/// and then sets the principal in `info`.
 pub(super) fn describe_as(
     subscriber: &Subscriber,
     info: &mut Arc<FrameworkInfo>,

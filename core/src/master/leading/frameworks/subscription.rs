@@ -73,8 +73,8 @@ impl Leading {
             }
             _ => {}
         }
-        // Only agents have reported this framework, and a compromised agent may have invented its
-        // description.
+        // Do not trust the known description if the framework has never subscribed. Then only
+        // agents have reported it, and a compromised agent may have invented it.
         let is_unverified = self.is_guarded() && !known.has_subscribed;
         // Check that the principal is unchanged. If the framework has an owner, the principal was
         // already checked against that owner.
@@ -117,8 +117,8 @@ impl Leading {
         Ok(())
     }
 
-    /// Another scheduler takes over the framework, or the same scheduler subscribes through another
-    /// connection.
+    /// Handles a scheduler failover: another scheduler takes over the framework, or the same
+    /// scheduler subscribes through another connection.
     fn fail_over(
         &mut self,
         index: FrameworkIndex,
@@ -144,8 +144,8 @@ impl Leading {
         self.send_framework_to_agents(index, out);
     }
 
-    /// Sends the framework's events to `peer` from now on, beginning with the subscription
-    /// (MESOS-8641).
+    /// Sends the framework's events to `peer` from now on. The first event is the confirmation of
+    /// its subscription (MESOS-8641).
     fn connect_framework(
         &mut self,
         index: FrameworkIndex,

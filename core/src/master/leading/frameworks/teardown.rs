@@ -1,4 +1,4 @@
-//! The end of a framework that was torn down, or whose failover timeout expired.
+//! Removes a framework that was torn down, or whose failover timeout has expired.
 
 use super::super::notice::Notice;
 use super::super::out::Out;

@@ -13,7 +13,7 @@ const ROLES_MAX: usize = 1_024;
 /// Mesos' error message for a subscription under the id of another principal's framework.
 pub(super) const OTHER_PRINCIPAL: &str = "Changing framework's principal is not allowed.";
 
-/// Checks a framework's description.
+/// Validates the `FrameworkInfo` that a scheduler has sent.
 pub(super) fn framework(info: &FrameworkInfo) -> Result<(), String> {
     if info.roles.len() > ROLES_MAX {
         return Err(format!("at most {ROLES_MAX} roles are allowed"));

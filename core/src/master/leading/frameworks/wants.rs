@@ -1,5 +1,5 @@
-//! Which agents and amounts frameworks accept. The allocator is updated whenever the description of
-//! a framework or an agent changes.
+//! Tells the allocator which agents each framework accepts, and the minimum size of its offers.
+//! This is repeated whenever the description of a framework or an agent changes.
 
 use super::super::Leading;
 use crate::master::arena::{AgentIndex, FrameworkIndex};

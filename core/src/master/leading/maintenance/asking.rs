@@ -38,7 +38,8 @@ impl Leading {
             return;
         }
         self.forget_due(index, true, out);
-        // Offers contain the time of their agent's maintenance, so the old ones are wrong.
+        // Rescind the agent's outstanding offers, because they still contain its previous
+        // maintenance time.
         self.rescind_agent(index, out);
         if let Some(unavailability) = new {
             self.inverse.schedule(index, unavailability);
@@ -53,8 +54,9 @@ impl Leading {
         Some(machine?.1.unavailability)
     }
 
-    /// Ends the inverse offers of an agent and forgets its maintenance, because the agent is
-    /// removed or the schedule has changed. If `rescind` is set, also sends rescind events.
+    /// Withdraws an agent's inverse offers and drops the record of its upcoming maintenance. Called
+    /// when the agent is removed or the maintenance schedule has changed. If `rescind` is set, also
+    /// sends rescind events to the frameworks.
     pub(in super::super) fn forget_due(
         &mut self,
         index: AgentIndex,
@@ -65,8 +67,8 @@ impl Leading {
         self.inverse.forget(index);
     }
 
-    /// Ends the inverse offers of an agent, which stays on the schedule. If `rescind` is set, also
-    /// sends rescind events.
+    /// Withdraws the inverse offers of an agent, but leaves the agent on the maintenance schedule.
+    /// If `rescind` is set, also sends rescind events to the frameworks.
     pub(in super::super) fn withdraw_inverse(
         &mut self,
         index: AgentIndex,

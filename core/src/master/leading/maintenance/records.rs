@@ -14,15 +14,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Due {
     unavailability: Unavailability,
-    /// The numbers of the agent's valid inverse offers.
+    /// For each framework that has a valid inverse offer for this agent, the number of that offer.
     standing: BTreeMap<FrameworkIndex, u64>,
-    /// The frameworks' answers.
+    /// Each framework's answer to the inverse offer for this agent.
     answers: BTreeMap<FrameworkId, InverseOfferStatus>,
-    /// Frameworks that must not be asked again before this time.
+    /// For each framework, the time before which it must not be sent another inverse offer for this
+    /// agent.
     filters: BTreeMap<FrameworkIndex, Time>,
 }
 
-/// A valid inverse offer.
+/// An outstanding inverse offer, which asks a framework to release its resources on an agent before
+/// maintenance.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename = "Asked")]
 pub struct InverseOfferRecord {
@@ -51,7 +53,7 @@ impl InverseOffers {
         Some(self.due.get(&agent)?.unavailability)
     }
 
-    /// The frameworks' answers for an agent.
+    /// The frameworks' answers to the inverse offers for an agent.
     pub fn answers(&self, agent: AgentIndex) -> impl Iterator<Item = &InverseOfferStatus> {
         let due = self.due.get(&agent).into_iter();
         due.flat_map(|due| due.answers.values())
@@ -107,7 +109,7 @@ impl InverseOffers {
         next
     }
 
-    /// Notes when an agent's machine will be down.
+    /// Records the period during which the agent's machine will be down for maintenance.
     pub fn schedule(&mut self, agent: AgentIndex, unavailability: Unavailability) {
         let due = Due {
             unavailability,
@@ -118,7 +120,8 @@ impl InverseOffers {
         self.due.insert(agent, due);
     }
 
-    /// Forgets an agent that has no inverse offers any more.
+    /// Removes the maintenance record of an agent. Call this once the agent has no inverse offers
+    /// left.
     pub fn forget(&mut self, agent: AgentIndex) {
         self.due.remove(&agent);
     }

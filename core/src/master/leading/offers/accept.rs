@@ -57,8 +57,8 @@ impl Leading {
         self.give_back_rest(&pool, filters);
     }
 
-    /// Ends the offers and adds up their resources. Fails if an offer is invalid, or if they do not
-    /// all have the same agent and role.
+    /// Removes the offers, and combines their resources into one pool. Fails if an offer is
+    /// invalid, or if they do not all have the same agent and role.
     fn pool(&mut self, framework: FrameworkIndex, offer_ids: &[OfferId]) -> Result<Pool, String> {
         let numbers = self.check_offers(framework, offer_ids)?;
         let mut basis: Option<(AgentIndex, Role)> = None;

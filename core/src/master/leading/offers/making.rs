@@ -16,7 +16,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The longest duration of a filter. Longer ones are reduced to it.
+/// The maximum duration of an offer filter. A longer duration is reduced to this.
 const REFUSE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// How long a framework with restricted permissions may hold an offer, if no timeout is configured.
@@ -185,7 +185,8 @@ impl Leading {
 
     pub(in super::super) fn on_offer_timeout(&mut self, number: u64, out: &mut Out<'_>) {
         if let Some(offered) = self.offers.get(number) {
-            // Without a filter, the same framework would receive the resources again at once.
+            // Set the default filter if the framework has restricted permissions. Without a filter,
+            // it would be offered the same resources again at once.
             let restricted = self.frameworks[offered.framework].restricted();
             let filters = restricted.map(|_| Filters::DEFAULT);
             self.rescind_with_filters(&[number], filters, OfferOutcome::Expired, out);

@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 
 /// How many offers of each framework are remembered.
 pub const PAST_OFFERS_MAX: usize = 32;
-/// The longest message of a failed launch that is kept, in bytes.
+/// The maximum length, in bytes, of the message that is stored for a failed launch.
 const MESSAGE_BYTES_MAX: usize = 256;
 
-/// The offers of one framework under this leader.
+/// What the current leader has recorded about its offers to one framework, such as how many were
+/// used, declined or rescinded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OfferMemory {
     /// When the framework was last offered something; `None` if it never was.
@@ -33,14 +34,15 @@ pub struct OfferMemory {
     recent: VecDeque<PastOffer>,
 }
 
-/// One offer, answered or not.
+/// The record of an offer that was made to a framework, whether or not the framework has answered
+/// it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastOffer {
     /// The sequence number that is part of the offer's id.
     number: u64,
     /// The agent.
     pub agent_id: AgentId,
-    /// The framework's role.
+    /// The role for which the resources were offered to the framework.
     pub role: Role,
     /// When the offer was made.
     pub at: Wall,
@@ -56,7 +58,8 @@ pub enum OfferOutcome {
     Open,
     /// The framework used the offer.
     Used {
-        /// How many tasks were launched with it, and with the other offers of the same call.
+        /// How many tasks were launched in total by the call that accepted this offer. That call
+        /// may have accepted other offers too.
         tasks: u32,
     },
     /// The framework declined the offer, or used nothing of it.

@@ -18,14 +18,15 @@ pub struct Pool {
     pub framework: FrameworkIndex,
     pub agent: AgentIndex,
     pub role: Role,
-    /// The resources before any operation.
+    /// The resources that the accepted offers contained, before any of the call's operations was
+    /// applied.
     pub offered: Resources,
     pub left: Resources,
     /// Volumes that this call has resized, and the disk space that the resizing released.
     pub resized: Resources,
-    /// The numbers of the offers.
+    /// The sequence numbers that identify the offers from which these resources come.
     pub numbers: Vec<u64>,
-    /// How many tasks were launched.
+    /// The number of tasks that this accept call has launched.
     pub tasks: u32,
 }
 

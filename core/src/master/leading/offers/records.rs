@@ -1,4 +1,5 @@
-//! The valid offers. Only this file changes them.
+//! The leader's records of the offers that are currently valid. Only code in this file modifies
+//! these records.
 
 mod invariants;
 
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of characters that follow the prefix in the id of an offer.
 const DIGITS_MAX: usize = 22;
 
-/// A valid offer.
+/// The leader's record of an offer that is still outstanding.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Offered {
     pub offer: Arc<Offer>,
@@ -37,7 +38,7 @@ pub struct Offers {
     memory: Table<FrameworkId, OfferMemory>,
     /// The prefix of all ids that this leader creates.
     prefix: Arc<str>,
-    /// The number of the last offer or inverse offer.
+    /// The serial number that was given to the most recent offer or inverse offer.
     last: u64,
 }
 
@@ -62,17 +63,19 @@ impl Offers {
         self.by_number.get(&number)
     }
 
-    /// The numbers of an agent's offers, oldest first.
+    /// Returns the sequence numbers that identify the offers of this agent's resources, oldest
+    /// first.
     pub fn of_agent(&self, agent: AgentIndex) -> &[u64] {
         &self.of_agent[agent]
     }
 
-    /// The numbers of a framework's offers.
+    /// The numbers that identify a framework's outstanding offers.
     pub fn of_framework(&self, framework: FrameworkIndex) -> &BTreeSet<u64> {
         &self.of_framework[framework]
     }
 
-    /// Draws a new number and id for an offer or an inverse offer.
+    /// Returns the next sequence number for an offer or an inverse offer, and the id that is built
+    /// from it.
     pub fn next_id(&mut self) -> (u64, OfferId) {
         self.last += 1;
         // Reserve the string's full capacity at once. This path is hot, because every offer needs

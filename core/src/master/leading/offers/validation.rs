@@ -206,7 +206,8 @@ impl Leading {
         own.map_err(|why| format!("Invalid task resources: {why}"))
     }
 
-    /// Checks whether an executor may run at `place`. Returns the executor's resources.
+    /// Checks whether an executor may run for the framework, role and agent in `place`. Returns the
+    /// executor's resources.
     fn check_executor(
         &self,
         place: Place<'_>,

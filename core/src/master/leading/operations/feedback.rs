@@ -82,8 +82,9 @@ impl Leading {
                 status.agent_id = Some(self.agents[agent].id.clone());
                 self.send_operation_status(framework, status, out);
             }
-            // The framework may still subscribe to this leader. Until this timeout, the report is
-            // not acknowledged, so that the agent repeats it.
+            // The framework is not known yet, but may still subscribe to this leader. So leave the
+            // report unacknowledged, which makes the agent repeat it, until
+            // `agent_reregister_timeout` has passed since the election.
             None => {
                 let waited = out.now.mono.since(self.elected_at.mono);
                 if waited >= self.config.agent_reregister_timeout {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Record {
     pub agent: AgentIndex,
-    /// `None` for an operator's operation.
+    /// The framework that requested the operation; `None` if an operator requested it.
     pub framework_id: Option<FrameworkId>,
     pub operation: Arc<ResourceOperation>,
     /// The operation's last known status.
@@ -26,7 +26,8 @@ pub struct Record {
     pub reported_by_agent: bool,
 }
 
-/// All operations.
+/// The leader's records of all operations on resources, indexed by UUID, by agent, and by the id
+/// that a framework gave them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Operations {
     by_uuid: BTreeMap<OperationUuid, Record>,
@@ -49,7 +50,8 @@ impl Operations {
         }
     }
 
-    /// A framework's operations with this id, the newest last.
+    /// Returns the UUIDs of the operations to which `framework` has given the id `id`, from oldest
+    /// to newest.
     pub fn named(
         &self,
         framework: &FrameworkId,
@@ -80,7 +82,7 @@ impl Operations {
         self.by_uuid.iter().map(|(uuid, record)| (*uuid, record))
     }
 
-    /// Draws an id for a new operation.
+    /// Generates a random UUID for a new operation.
     pub fn draw(&mut self) -> OperationUuid {
         OperationUuid::draw(&mut self.rng)
     }
@@ -90,8 +92,8 @@ impl Operations {
     pub fn take_report(&mut self, agent: AgentIndex, report: &OperationReport) {
         match self.by_uuid.get_mut(&report.uuid) {
             Some(record) if record.agent == agent => {
-                // The operation is found by this id, so the id never changes, whatever the agent
-                // sends.
+                // Keep the stored operation id, whatever id the agent reports, because the
+                // operation is looked up by that id.
                 let operation_id = record.status.operation_id.take();
                 record.status = report.status.clone();
                 record.status.operation_id = operation_id;

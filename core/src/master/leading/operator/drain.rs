@@ -113,8 +113,9 @@ impl Leading {
         }
     }
 
-    /// Handles a mark on an agent that the registry has stored. If the agent is registered, the
-    /// mark takes effect now.
+    /// Called when the registry has stored an `operation` that changes an operator's mark on an
+    /// agent, such as a drain or a deactivation. If the agent is registered, the change takes
+    /// effect now.
     pub(in super::super) fn on_marked(
         &mut self,
         operation: &Operation,
@@ -184,8 +185,8 @@ impl Leading {
         self.withdraw_inverse(index, true, out);
     }
 
-    /// Tells the agent to drain, if an operator drains it. The agent is told again whenever it
-    /// registers again.
+    /// Sends `Drain` to the agent if an operator has requested that it be drained. The message is
+    /// sent again each time the agent re-registers.
     pub(in super::super) fn send_drain(&mut self, index: AgentIndex, out: &mut Out<'_>) {
         let agent = &self.agents[index];
         let mark = self.operator.state().marks.get(&agent.id);

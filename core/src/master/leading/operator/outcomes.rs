@@ -13,7 +13,8 @@ use crate::model::{OperationState, OperationStatus};
 use alloc::string::String;
 
 impl Leading {
-    /// Answers the operator if the agent's report is final.
+    /// Answers the operator who requested the operation `uuid`, if the agent has reported a
+    /// terminal status for that operation.
     pub(in super::super) fn answer_outcome(
         &mut self,
         uuid: OperationUuid,
@@ -28,7 +29,7 @@ impl Leading {
         self.answer_awaited(uuid, result, out);
     }
 
-    /// Answers the operator of an operation that did not reach its agent.
+    /// Tells the operator who requested the operation `uuid` that it did not reach its agent.
     pub(in super::super) fn answer_dropped(&mut self, uuid: OperationUuid, out: &mut Out<'_>) {
         let why = "the agent did not receive the operation: try again";
         self.answer_awaited(uuid, Err(Refusal::Busy(why.into())), out);

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 /// The maximum of memory or disk, in MB: an exabyte.
 const BYTES_MAX_MB: f64 = 1_099_511_627_776.0;
-/// The maximum of any other resource.
+/// The largest amount that a quota may have for any resource other than memory and disk.
 const AMOUNT_MAX: f64 = 1e12;
 
 fn invalid(why: String) -> Refusal {

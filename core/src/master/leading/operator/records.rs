@@ -8,7 +8,8 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::mem;
 use serde::{Deserialize, Serialize};
 
-/// A request that waits for an agent to report its outcome.
+/// An operator's request that is waiting for an agent to report the outcome of the requested
+/// operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Awaited {
     request: RequestId,
@@ -17,14 +18,16 @@ struct Awaited {
     overdue: bool,
 }
 
-/// The state of operators' requests, and what they have configured.
+/// The settings that operators have configured, and the operators' requests that are queued or in
+/// progress.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Operator {
     /// What operators have configured, the same as in the registry.
     state: OperatorState,
-    /// The request whose operation is being stored, if it concerns no single agent.
+    /// The operator request whose operation is currently being written to the registry. Requests
+    /// about a single agent are not tracked here.
     under_way: Option<RequestId>,
-    /// Requests that wait for `under_way`.
+    /// Requests that wait until the operation of the request in `under_way` has been stored.
     queue: VecDeque<(RequestId, Request)>,
     /// Requests that wait until another operation about their agent is stored.
     waiting: BTreeMap<AgentId, VecDeque<(RequestId, Request)>>,
@@ -67,18 +70,20 @@ impl Operator {
         self.due.insert(id.clone());
     }
 
-    /// Cancels the check of this agent at the end of the current input.
+    /// Removes this agent from the agents that will be checked once the leader has handled the
+    /// current input.
     pub fn skip_check(&mut self, id: &AgentId) {
         self.due.remove(id);
     }
 
-    /// The agents to check at the end of this input.
+    /// Removes and returns the agents that have changed, and must therefore be checked at the end
+    /// of the current input.
     pub fn take_due(&mut self) -> BTreeSet<AgentId> {
         mem::take(&mut self.due)
     }
 }
 
-/// Methods for requests that are not answered yet.
+/// Methods that track the operator requests that the leader has not answered yet.
 impl Operator {
     /// How many requests are open. Requests whose own operation about an agent or framework is
     /// being stored are counted elsewhere: see
@@ -89,18 +94,21 @@ impl Operator {
         self.queue.len() + waiting + self.awaited.len() + under_way
     }
 
-    /// Whether an operation is being stored that concerns no single agent.
+    /// Whether the registry is storing the operation of an operator's request that is not about one
+    /// particular agent.
     pub fn is_busy(&self) -> bool {
         self.under_way.is_some()
     }
 
-    /// Begins to store the operation of a request that concerns no single agent.
+    /// Records that the registry operation for request `id` is being stored. Only for requests that
+    /// are not about one particular agent; at most one of those is stored at a time.
     pub fn begin(&mut self, id: RequestId) {
         let before = self.under_way.replace(id);
         assert!(before.is_none(), "only one request is stored at a time");
     }
 
-    /// Ends the request whose operation was being stored.
+    /// Records that no request's operation is being stored any longer, and returns the id of the
+    /// request that was in progress.
     pub fn finish(&mut self) -> RequestId {
         let id = self.under_way.take();
         id.expect("only requested operations are stored")
@@ -147,7 +155,8 @@ impl Operator {
         self.awaited.insert(uuid, awaited);
     }
 
-    /// The request that waited for the outcome of this operation.
+    /// Removes and returns the operator's request that is waiting for the outcome of this
+    /// operation, if there is one.
     pub fn take_awaiting(&mut self, uuid: OperationUuid) -> Option<RequestId> {
         Some(self.awaited.remove(&uuid)?.request)
     }

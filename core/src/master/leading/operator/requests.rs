@@ -15,14 +15,14 @@ use crate::registry::{self, Operation, Refused, SchedulerChange};
 use alloc::format;
 use alloc::string::ToString;
 
-/// What happens to a request right away.
+/// The immediate result of handling an operator's request: it is complete, has begun, or must wait.
 pub(super) enum Course {
     /// The request is complete.
     Done,
     /// The request's operation is being stored, or was sent to an agent. The request is answered
     /// when that is complete.
     Begun,
-    /// The request must wait until another operation about its agent is stored.
+    /// The request must wait until the registry has stored another operation on the same agent.
     Wait,
 }
 

@@ -1,4 +1,4 @@
-//! Weights of roles.
+//! Handles operators' requests about the weights of roles.
 
 use super::super::Leading;
 use super::super::out::Out;

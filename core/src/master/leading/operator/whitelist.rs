@@ -1,4 +1,4 @@
-//! The hosts whose agents may be offered.
+//! The whitelist: the hosts whose agents' resources the leader may offer to frameworks.
 
 use super::super::out::Out;
 use super::super::{Leading, Notice};
@@ -8,8 +8,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// Host names, which must equal those that agents register with. As in Mesos, each master has its
-/// own list: it is not in the registry.
+/// The hosts whose agents may be offered. Each name must equal the host name that the agent
+/// registers with. As in Mesos, each master has its own list, which is not stored in the registry.
 pub type Whitelist = Arc<BTreeSet<String>>;
 
 impl Leading {

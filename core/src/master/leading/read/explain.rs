@@ -19,7 +19,8 @@ pub struct Waiting {
     pub framework_id: Option<FrameworkId>,
     /// The role in which the framework waits.
     pub role: Role,
-    /// What an offer must contain. `None`: any offer will do.
+    /// The resources that an offer must contain to be useful to the framework. `None` if any offer
+    /// is acceptable.
     pub wanted: Option<Wanted>,
 }
 

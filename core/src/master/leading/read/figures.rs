@@ -11,7 +11,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// A framework, whether it has ended or not.
+/// The data for the metrics of one framework, which may be active or completed.
 #[derive(Clone, Debug)]
 pub struct FrameworkFigures {
     /// The framework's description of itself.
@@ -23,13 +23,14 @@ pub struct FrameworkFigures {
 }
 
 impl Leading {
-    /// The allocator's own figures.
+    /// Returns the allocator's statistics.
     #[must_use]
     pub fn allocator_figures(&self) -> Figures {
         self.allocation.allocator().figures()
     }
 
-    /// The tasks that use resources, by shape.
+    /// The tasks that currently use resources, counted by their shape (the amounts that they
+    /// request).
     #[must_use]
     pub fn task_mix(&self) -> &Mix {
         self.allocation.mix()
@@ -47,8 +48,8 @@ impl Leading {
         self.timers.at(&Timer::Allocate)
     }
 
-    /// All frameworks that are still kept: the running ones by id, then the ended ones, oldest
-    /// first.
+    /// Returns the figures of all frameworks that the leader still remembers: first the running
+    /// ones, ordered by id, then the ended ones, oldest first.
     #[must_use]
     pub fn framework_figures(&self) -> Vec<FrameworkFigures> {
         let known = self

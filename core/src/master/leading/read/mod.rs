@@ -1,4 +1,4 @@
-//! What operators, tools and metrics see of a leader. Reading changes nothing.
+//! Read-only views of a leader's state, for operators, tools and metrics.
 
 mod explain;
 mod figures;

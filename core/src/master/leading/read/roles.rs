@@ -1,4 +1,5 @@
-//! What operators have configured, as it is shown to them.
+//! Read-only views of the roles and of the settings that operators have configured, such as quotas
+//! and maintenance.
 
 use super::super::Leading;
 use super::super::tasks::role_of;
@@ -33,7 +34,7 @@ pub struct RoleView {
     pub reserved: Quantities,
 }
 
-/// The progress of maintenance.
+/// The machines that are being drained for maintenance, and those that are already down.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MaintenanceStatus {
     /// Machines that frameworks are asked to leave, with the frameworks' answers.
@@ -73,7 +74,8 @@ impl Leading {
         self.operator.state()
     }
 
-    /// The progress of maintenance: frameworks' answers, and machines that are down.
+    /// The status of scheduled maintenance: the frameworks' answers to inverse offers, and the
+    /// machines that are down.
     #[must_use]
     pub fn maintenance_status(&self) -> MaintenanceStatus {
         let state = self.operator.state();

@@ -29,7 +29,7 @@ pub struct Snapshot {
     pub elected_at: Wall,
     /// Agents that have registered with this leader, by id.
     pub agents: Vec<AgentPart>,
-    /// Agents of the registry that have not returned yet, by id.
+    /// The agents in the registry that have not re-registered with this leader yet, ordered by id.
     pub agents_recovered: Vec<Arc<AgentInfo>>,
     /// Unreachable agents, by id.
     pub agents_unreachable: Vec<LostPart>,
@@ -53,7 +53,7 @@ pub struct LostPart {
     pub info: Option<Arc<AgentInfo>>,
 }
 
-/// An agent.
+/// One agent in a snapshot of the leader's state.
 #[derive(Clone, Debug)]
 pub struct AgentPart {
     /// The agent's id.
@@ -168,7 +168,7 @@ impl EndedTaskPart {
     }
 }
 
-/// A framework that ended.
+/// A snapshot's record of a framework that has been removed.
 #[derive(Clone, Debug)]
 pub struct EndedPart {
     /// The framework's description of itself.
@@ -234,7 +234,7 @@ impl KnownTask {
 }
 
 impl Leading {
-    /// The whole state, as it is now.
+    /// Returns a snapshot of the leader's entire current state.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         let frameworks = self.frameworks.by_id();
@@ -309,7 +309,8 @@ impl Leading {
         }
     }
 
-    /// One agent that has registered with this leader.
+    /// A snapshot of the agent with this id, or `None` if that agent has not registered with this
+    /// leader.
     #[must_use]
     pub fn known_agent(&self, id: &AgentId) -> Option<AgentPart> {
         Some(self.agent_part(self.agents.find(id)?))
@@ -339,7 +340,8 @@ impl Leading {
         Some(Self::framework_alone(&self.frameworks[index]))
     }
 
-    /// The description of a framework, running or ended, if it is still kept.
+    /// The description of an active or completed framework. `None` if the leader no longer has a
+    /// record of it.
     #[must_use]
     pub fn framework_info(&self, id: &FrameworkId) -> Option<Arc<FrameworkInfo>> {
         if let Some(index) = self.frameworks.find(id) {
@@ -348,7 +350,8 @@ impl Leading {
         Some(self.ended_framework(id)?.info.clone())
     }
 
-    /// The description and statuses of a task, running or ended, if it is still kept.
+    /// The description and statuses of a running or terminated task. `None` if the leader has no
+    /// record of the task, or has already dropped it.
     #[must_use]
     pub fn known_task(&self, id: &FrameworkId, task_id: &TaskId) -> Option<KnownTask> {
         let of_list = |list: &VecDeque<Arc<Ended>>| {

@@ -1,5 +1,5 @@
-//! Counts, and which agents and frameworks are connected. They are cheap to read in a cluster of
-//! any size.
+//! Summary counts of the leader's state, such as the number of registered agents, and which agents
+//! and frameworks are connected. They are cheap to read in a cluster of any size.
 
 use super::super::Leading;
 use crate::ids::{AgentId, FrameworkId, OfferId, TaskId};
@@ -15,7 +15,7 @@ pub struct Summary {
     pub elected_at: Wall,
     /// Agents that are registered.
     pub agents: usize,
-    /// Agents of the registry that have not returned yet.
+    /// The number of agents in the registry that have not yet registered again with this leader.
     pub agents_missing: usize,
     /// Agents marked unreachable.
     pub agents_unreachable: usize,
@@ -23,7 +23,7 @@ pub struct Summary {
     pub agents_gone: usize,
     /// Frameworks that have not ended.
     pub frameworks: usize,
-    /// Valid offers.
+    /// The number of offers that are still valid.
     pub offers: usize,
     /// Tasks in each state, in the order of [`TaskState::ALL`].
     pub tasks: [usize; TaskState::COUNT],
@@ -83,7 +83,7 @@ impl Leading {
         known.map(|(_, framework)| (&framework.id, framework.peer.is_some()))
     }
 
-    /// Frameworks that ended and are still kept.
+    /// The ids of the frameworks that were removed, but are still listed as completed.
     pub fn ended_frameworks(&self) -> impl Iterator<Item = &FrameworkId> {
         let ended = self.frameworks.ended().iter();
         ended.filter_map(|ended| ended.info.id.as_ref())

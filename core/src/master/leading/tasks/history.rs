@@ -40,7 +40,8 @@ impl History {
         is_news
     }
 
-    /// The latest `verbatim` part that is not empty: the state of the container and its checks.
+    /// Returns the `verbatim` field of the task's newest status that has one. That field holds the
+    /// encoded state of the task's container and checks.
     pub fn verbatim(&self) -> Arc<[u8]> {
         let mut newest = self.0.iter().rev();
         let newest = newest.find(|status| !status.verbatim.is_empty());

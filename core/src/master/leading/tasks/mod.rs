@@ -1,4 +1,5 @@
-//! The tasks: how they change, and which statuses schedulers receive.
+//! The leading master's records of tasks: their state changes, and the status updates that it sends
+//! to schedulers.
 
 mod changes;
 mod history;

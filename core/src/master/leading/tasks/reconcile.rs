@@ -83,8 +83,9 @@ impl Ends {
 }
 
 impl Leading {
-    /// Explicit reconciliation of these tasks, or implicit reconciliation of all if the list is
-    /// empty.
+    /// Handles a `RECONCILE` call by sending the framework the current states of the listed tasks
+    /// (explicit reconciliation), or of all its tasks if the list is empty (implicit
+    /// reconciliation).
     pub(in super::super) fn reconcile(
         &mut self,
         framework: FrameworkIndex,
@@ -113,8 +114,9 @@ impl Leading {
         }
     }
 
-    /// Answers frameworks that asked about tasks before this agent was back. An earlier leader may
-    /// have reported the tasks there as lost; this corrects it.
+    /// Call this when `agent` has registered again. Sends the states of its tasks to the frameworks
+    /// that requested reconciliation while it was away. This also corrects any report by an earlier
+    /// leader that these tasks were lost.
     pub(in super::super) fn answer_late(&mut self, agent: AgentIndex, out: &mut Out<'_>) {
         let tasks = self.tasks.on_agent(agent).iter().copied();
         let asked = tasks.filter_map(|task| {
@@ -245,9 +247,9 @@ impl Leading {
         // If the task ended while the request was on its way, the framework may have received its
         // final state. Any other answer would contradict that.
         let end = ends.find(task_id, agent_id);
-        // If the framework did not receive the terminal status, and the task's agent is missing or
-        // unreachable, the agent may return and send the status. Until then the answer is the one
-        // for a task on that agent.
+        // If the framework has not received the task's terminal status, and the task's agent is
+        // missing or unreachable, the agent may still return and send that status. Until then,
+        // answer as for any other task on that agent.
         let waits =
             |end: &&End| !end.is_told && end.agent.as_ref().is_some_and(|at| self.is_away(at));
         if let Some(end) = end.filter(waits) {
@@ -268,8 +270,9 @@ impl Leading {
             return;
         }
         if self.is_silent_about(agent_id) {
-            // Answer again as soon as the agent's state is known. Schedulers back off between
-            // requests, and a lost launch blocks their work in the meantime.
+            // Remember the query, so that it is answered as soon as the agent's state is known. The
+            // scheduler might not ask again soon because of its backoff, and a lost launch blocks
+            // its work in the meantime.
             self.add_pending_query(framework, task_id, agent_id);
             return out.probe(Probe::ReconcileSilent);
         }

@@ -22,8 +22,8 @@ const REFUSED_MAX: usize = 1_000;
 /// The maximum number of agents in `pending_queries`, and of tasks for each of them.
 const PENDING_QUERIES_MAX: usize = 1_000;
 
-/// How many kills may wait for agents to return. Beyond that they are dropped, as if they were
-/// lost.
+/// The maximum number of kill requests that the leader stores for agents that have not returned
+/// yet. Further requests are dropped, as if they had been lost in transit.
 const EARLY_KILLS_MAX: usize = 65_536;
 
 /// The tasks of one framework.
@@ -36,7 +36,7 @@ struct Own {
     refused: VecDeque<Refused>,
 }
 
-/// All tasks.
+/// The leader's records of all tasks, indexed by framework and by agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Tasks {
     arena: Arena<TaskId, Task>,
@@ -56,7 +56,7 @@ pub struct Tasks {
     /// such an agent returns without the task, the scheduler is told that the task is gone.
     #[serde(rename = "in_doubt")]
     pending_queries: BTreeMap<AgentId, BTreeSet<(FrameworkId, TaskId)>>,
-    /// How many ended tasks of each framework are kept.
+    /// The maximum number of terminated tasks that the leader remembers for each framework.
     ended_max: usize,
     /// For each framework, how many tasks on unreachable agents are kept.
     out_of_sight_max: usize,
@@ -223,7 +223,8 @@ impl Tasks {
         task.history.note(status)
     }
 
-    /// Notes what the task's agent reported when it returned.
+    /// Stores the task's state and its unacknowledged update, as its agent reported them when it
+    /// re-registered.
     pub fn take_report(&mut self, index: TaskIndex, report: &TaskReport) {
         let task = &mut self.arena[index];
         task.reported = report.state;
@@ -257,7 +258,8 @@ impl Tasks {
         self.arena[index].awaiting = None;
     }
 
-    /// Keeps a kill, to be repeated when the task's agent returns.
+    /// Records a kill request for a task, so that it is sent again when the task's agent
+    /// re-registers.
     pub fn keep_kill(&mut self, index: TaskIndex, kill: Kill) {
         self.arena[index].kill = Some(kill);
     }
@@ -271,7 +273,8 @@ impl Tasks {
         task.kill
     }
 
-    /// Keeps the kill of a task that no agent has reported yet.
+    /// Remembers a request to kill a task that no agent has reported yet, so that the task can be
+    /// killed if an agent reports it later.
     pub fn keep_early_kill(&mut self, framework: &FrameworkId, task: &TaskId, kill: Kill) {
         let key = (framework.clone(), task.clone());
         self.early_kills.insert(key, kill);
@@ -306,7 +309,8 @@ impl Tasks {
         self.pending_queries.remove(agent).unwrap_or_default()
     }
 
-    /// Takes a task from its agent, which is unreachable or being removed. Returns the agent.
+    /// Removes the link between a task and its agent, because the agent is unreachable or being
+    /// removed. Returns that agent.
     pub fn detach(&mut self, index: TaskIndex) -> Option<AgentIndex> {
         let task = &mut self.arena[index];
         assert!(!task.charged, "resources are given back first");
@@ -356,7 +360,8 @@ impl Tasks {
         }
     }
 
-    /// Removes a task that is on no agent. It is still kept for display.
+    /// Removes a task that has already been detached from its agent. The task is added to its
+    /// framework's list of ended tasks, so that it can still be displayed.
     pub fn remove(&mut self, index: TaskIndex, at: Wall) {
         self.forget_unreachable(index);
         let task = self.arena.remove(index);
@@ -387,7 +392,8 @@ impl Tasks {
         }
     }
 
-    /// Forgets a framework that has ended. Returns its ended tasks.
+    /// Deletes the task records of a framework that was removed. Returns the history of its
+    /// terminated tasks.
     pub fn forget_framework(&mut self, framework: FrameworkIndex) -> VecDeque<Arc<Ended>> {
         let own = self.of_framework.take(framework);
         assert!(own.by_id.is_empty(), "tasks end before their framework");

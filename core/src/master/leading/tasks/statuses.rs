@@ -20,7 +20,8 @@ pub struct Rejection {
     pub message: String,
 }
 
-/// The role that the resources are allocated to; the framework's first role if they are not marked.
+/// Returns the role that `resources` are allocated to. If none of them names an allocation role,
+/// returns the framework's first role.
 pub(in super::super) fn role_of(resources: &Resources, framework: &FrameworkInfo) -> Role {
     let marked = resources.iter().find_map(|r| r.kind.allocation.clone());
     marked.unwrap_or_else(|| framework.roles.first().cloned().unwrap_or_default())

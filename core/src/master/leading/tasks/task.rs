@@ -1,4 +1,5 @@
-//! A task: its record, how it becomes known, and what is kept after its end.
+//! The leader's record of a task, how the leader learns of a task, and what it retains after the
+//! task has terminated.
 
 use super::history::History;
 use crate::ids::{AgentId, ExecutorId, TaskId, UpdateId};
@@ -15,7 +16,7 @@ pub struct Task {
     /// The task's description. Its resources are marked as allocated to a role.
     pub info: Arc<TaskInfo>,
     pub framework: FrameworkIndex,
-    /// `None` while the task's agent is unreachable.
+    /// The task's agent. `None` while that agent is unreachable.
     pub agent: Option<AgentIndex>,
     /// The latest state, which may be newer than the one that the framework received.
     pub state: TaskState,
@@ -28,13 +29,14 @@ pub struct Task {
     /// Whether the task is known only from the report with which its agent returned to this leader.
     /// That report may have been delayed for a long time.
     pub only_reported: bool,
-    /// Whether this leader has launched the task, so that its description is the scheduler's.
+    /// Whether this leader launched the task. If so, the task's description came directly from the
+    /// scheduler.
     pub is_launched: bool,
     pub changed_at: Wall,
     pub healthy: Option<bool>,
     pub history: History,
-    /// A kill that is repeated when the agent returns, until the agent reports that it kills the
-    /// task.
+    /// A pending request to kill the task. The leader resends it whenever the agent returns, until
+    /// the agent reports that it is killing the task.
     pub kill: Option<Kill>,
     /// While the task's agent is unreachable: the task's key in the framework's `out_of_sight` map.
     pub lost_as: Option<u64>,
@@ -66,15 +68,15 @@ pub struct Arrival {
     /// Whether the task's resources were offered, so that the allocator already counts them as
     /// used.
     pub charged: bool,
-    /// Whether only an agent's report mentions the task.
+    /// Whether the leader knows of the task only from an agent's report.
     pub only_reported: bool,
 }
 
-/// A task that has no record, and for which the scheduler received a final state.
+/// A task for which the leader has no record, but has sent a terminal state to the scheduler.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Refused {
     pub task_id: TaskId,
-    /// `None` if the task was never launched.
+    /// The id of the task's agent. `None` if the task was never launched.
     pub agent_id: Option<AgentId>,
     pub state: TaskState,
 }

@@ -67,8 +67,8 @@ impl Leading {
         }
         let status = update.status;
         let told = self.send_task_status(framework, status.clone(), out);
-        // Without an update id, no acknowledgement will follow, so the task's record is removed
-        // now.
+        // A terminal status without an update id is never acknowledged, so remove the task's record
+        // now instead of waiting for an acknowledgement.
         if let Some(task) = known
             && told
             && status.update_id.is_none()
@@ -211,8 +211,8 @@ impl Leading {
             return out.ignored(what);
         }
         if !record.state.is_terminal() {
-            // The kill is repeated when the agent returns, because the connection may be broken
-            // without an error.
+            // Remember the kill, so that it is sent again when the agent registers again. The
+            // connection may be broken even though no error was reported.
             self.tasks.keep_kill(task, Kill { grace });
         }
         let message = ToAgent::Kill {

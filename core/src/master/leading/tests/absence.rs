@@ -27,7 +27,8 @@ fn removed() -> Result<(), Reject> {
     Err(Reject::Refused("Framework has been removed".to_string()))
 }
 
-/// The agent at connection 1 returns with a running task of the framework.
+/// Makes `agent` register again on connection 1, and report a running task `t` of the framework
+/// `id`.
 fn bring_back(harness: &mut Harness, agent: &AgentId, id: &FrameworkId) {
     let task = report(id.as_str(), &task("t", agent), TaskState::Running, None);
     let back = reregistration(agent.as_str(), 1, [task].into());
@@ -182,7 +183,8 @@ fn a_return_after_an_absence_that_was_stored_is_stored_first() {
     harness.prompt = false;
     harness.call(3, again(&id));
     assert_eq!(harness.take(), []);
-    // The scheduler returned in time, no matter how long the registry takes.
+    // The scheduler resubscribed before its failover timeout, so the framework must survive even if
+    // the registry write completes only after that timeout.
     harness.wait(Duration::from_secs(5));
     harness.store_all();
     assert!(harness.take().contains(&event(3, Event::Heartbeat)));

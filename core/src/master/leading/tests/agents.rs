@@ -169,7 +169,8 @@ fn nothing_happens_to_an_agent_before_it_is_stored_unreachable() {
         [Operation::MarkUnreachable { agent_id, at }]
     );
     assert_eq!(harness.leading.known_agents().next(), Some((&id, true)));
-    // The answer arrives too late: the operation that is being stored cannot be cancelled.
+    // The agent's pong arrives too late: the registry is already storing the operation that marks
+    // the agent unreachable, and that cannot be cancelled.
     harness.agent(1, ToMaster::Pong);
     harness.store();
     assert_eq!(harness.leading.known_agents().next(), None);

@@ -1,4 +1,5 @@
-//! The checks of each call, with the outcomes of Mesos' master.
+//! Tests how the leader validates each scheduler call. The outcomes must match those of Mesos'
+//! master.
 
 use super::harness::{
     Harness, agent_id, event, framework_id, framework_info, multi_role, peer, role, status,

@@ -22,7 +22,8 @@ fn register(harness: &mut Harness, from: u64, info: AgentInfo) {
     harness.take();
 }
 
-/// The sum of all offers to the framework at connection 2, with these capabilities.
+/// Subscribes a framework with the capabilities that `capable` sets, and returns the sum of all
+/// offers that it receives. The framework is torn down afterwards.
 fn offered(harness: &mut Harness, capable: impl Fn(&mut Capabilities)) -> Resources {
     let mut info = framework_info(None);
     capable(&mut info.capabilities);

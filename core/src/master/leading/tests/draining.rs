@@ -1,4 +1,4 @@
-//! Agents that are being drained, with tasks or operations that are not complete.
+//! Tests the draining of agents that still have unfinished tasks or operations.
 
 use super::harness::*;
 use super::operator::{DONE, drain, machine, schedule};

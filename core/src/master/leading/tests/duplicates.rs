@@ -1,4 +1,5 @@
-//! Hosts with a copy of an agent's work directory.
+//! Tests how the leader handles a host that registers with a copy of another agent's work
+//! directory.
 
 use super::harness::*;
 use super::operations::volume;
@@ -42,7 +43,7 @@ const COPY: Host = Host {
     is_duplicate: false,
 };
 
-/// The original, after a boot with another address.
+/// The original host after a reboot that gave it another IP address.
 const MOVED: Host = Host {
     used_at: ORIGINAL.used_at,
     ..COPY

@@ -34,7 +34,8 @@ fn subscribed(harness: &Harness, id: &FrameworkId) -> Event {
     }
 }
 
-/// The first events after a subscription.
+/// The two events that the leader is expected to send on the connection `to` after the framework
+/// `id` has subscribed: `Subscribed`, then a heartbeat.
 fn welcome(harness: &Harness, to: u64, id: &FrameworkId) -> [Effect; 2] {
     [
         event(to, subscribed(harness, id)),

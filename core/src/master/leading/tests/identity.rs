@@ -24,7 +24,8 @@ fn an_agent_of_another_cluster_does_not_take_the_place_of_one_with_its_id() {
     assert!(!harness.take().iter().any(told));
     let refused = |notice: &Notice| matches!(notice, Notice::AgentRefused { .. });
     assert!(harness.notices.iter().any(refused));
-    // This is the agent that registered: the harness uses the number of the connection as nonce.
+    // Re-register with nonce 1, which is the original agent's: the harness uses the number of the
+    // connection as the nonce of a registration.
     harness.agent(3, returns(1));
     assert!(harness.take().iter().any(told));
 }

@@ -217,7 +217,7 @@ fn group(executor: Arc<ExecutorInfo>, tasks: &[TaskInfo]) -> OfferOperation {
     }
 }
 
-/// Invalid groups, with the error for each.
+/// Invalid launches of task groups, each with the error that it must cause.
 fn group_cases(agent: &AgentId) -> Vec<(OfferOperation, &'static str)> {
     let pair = [task("a", agent), task("b", agent)];
     let twice = [task("a", agent), task("a", agent)];

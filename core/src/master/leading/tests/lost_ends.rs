@@ -1,4 +1,4 @@
-//! Tasks that end just before their agent is lost.
+//! Tests what happens to tasks that terminate just before their agent is lost.
 
 use super::harness::*;
 use super::returning::{back, running};

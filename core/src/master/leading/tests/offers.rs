@@ -1,4 +1,4 @@
-//! Offers: made, accepted, declined, rescinded.
+//! Tests how the leader sends and rescinds offers, and how it handles accepted and declined offers.
 
 use super::harness::{
     Harness, agent_info, event, framework_info, resources, role, status, task, told, told_states,

@@ -1,4 +1,4 @@
-//! Operators' requests.
+//! Tests how the leader handles operators' requests.
 
 use super::harness::{
     Harness, agent_id, agent_info, framework_info, peer, reregistration, resources, role, status,

@@ -68,7 +68,8 @@ fn nothing_of_a_full_agent_is_offered() {
     harness.agent(1, room(true));
     assert!(!offered(&mut harness).is_empty());
     harness.agent(1, room(false));
-    // An agent whose disk is still full reports that again after each registration.
+    // Registering again clears the full-disk state, so offers resume. An agent whose disk is still
+    // full would report that again after the registration.
     harness.agent(3, reregister(&id, 2));
     assert!(!offered(&mut harness).is_empty());
 }

@@ -1,4 +1,5 @@
-//! Frameworks in a secure cluster: who owns them, and what they may do.
+//! Tests which principal owns a framework in a secure cluster, and what each framework is permitted
+//! to do.
 
 use super::harness::*;
 use super::stolen::{change, register, report_of, returns, secure};
@@ -52,7 +53,8 @@ fn cluster() -> Harness {
     harness
 }
 
-/// The framework's id, or the error. `None` while the subscription waits.
+/// Subscribes a framework as `subscriber`. Returns the framework's id or the error, or `None` if
+/// the subscription is not answered yet.
 fn subscribe(
     harness: &mut Harness,
     from: u64,

@@ -82,7 +82,7 @@ fn an_unknown_task_is_told_by_what_is_known_of_its_agent() {
     ];
     assert_eq!(states, expected);
     assert_eq!(said[1].unreachable_at, Some(Wall(75_000)));
-    // There are no tasks, so there is nothing to report.
+    // The framework has no tasks, so a request to reconcile all of its tasks gets no response.
     harness.call(4, ask_all());
     assert_eq!(harness.take(), []);
 }
@@ -128,7 +128,8 @@ fn a_scheduler_that_heard_unreachable_is_told_when_the_agent_returns_without_the
     assert_eq!(told_states(&harness.take()), [], "once is enough");
 }
 
-/// The master has no record of the task, as after a failover.
+/// In this test, the master has no record of the task that the scheduler asks about, as can happen
+/// after a failover.
 #[test]
 fn a_scheduler_that_heard_unreachable_is_told_when_the_agent_is_lost_for_good() {
     let mut harness = Harness::new(&Config::default());

@@ -1,4 +1,4 @@
-//! What a leader takes over from agents that return.
+//! Tests which state a leader adopts from the reports of agents that register again.
 
 use super::harness::{
     Harness, agent_info, framework_id, framework_info, report, reregistration, resources, role,
@@ -318,8 +318,8 @@ fn an_end_that_was_acknowledged_does_not_come_back_with_an_old_report() {
     assert_eq!(harness.leading.summary().tasks, [0; TaskState::COUNT]);
 }
 
-/// The agent has yet to send the update with the task's end. Until then, the leader must not report
-/// the task as gone or unknown.
+/// The task has finished, but its agent has not sent the terminal update yet. Until the agent sends
+/// it, the leader must not report the task as gone or unknown.
 #[test]
 fn an_end_that_no_scheduler_was_told_of_returns_with_its_agent() {
     let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());

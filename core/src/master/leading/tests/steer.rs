@@ -1,4 +1,4 @@
-//! What operators see of a framework that waits, and what they can do about it.
+//! Tests what operators see of a framework that waits for resources, and what they can do about it.
 
 use super::harness::{
     Harness, framework_id, framework_info, resources, role, status, task, task_id,

@@ -1,10 +1,11 @@
-//! The steps of a random sequence of messages.
+//! The steps from which tests build random sequences of messages to the leader.
 
 use alloc::vec;
 use alloc::vec::Vec;
 use proptest::prelude::*;
 
-/// One step. Its numbers select one of the existing agents, frameworks, tasks and so on.
+/// One randomly generated step of a property test. The numbers in a step select one of the existing
+/// agents, frameworks, tasks and so on.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Register {

@@ -62,7 +62,8 @@ pub(super) fn report_of(host: Option<u64>, id: &AgentId, tasks: Vec<TaskReport>)
     report
 }
 
-/// Returns whether the agent is accepted.
+/// Re-registers an agent with `report` on the connection `from`, and returns whether the leader
+/// accepts it.
 pub(super) fn returns(harness: &mut Harness, from: u64, report: Reregistration) -> bool {
     harness.take();
     harness.agent(from, ToMaster::Reregister(Arc::new(report)));
@@ -78,7 +79,8 @@ pub(super) fn returns(harness: &mut Harness, from: u64, report: Reregistration) 
     harness.said.iter().any(accepts)
 }
 
-/// The honest agent with the running task `t`, the stolen agent, and the framework at connection 3.
+/// Sets up a secure cluster with an honest agent that runs the task `t`, an agent on a stolen host,
+/// and a framework on connection 3. Returns the harness and their ids, in this order.
 fn cluster() -> (Harness, AgentId, AgentId, FrameworkId) {
     let mut harness = Harness::new(&Config::default());
     secure(&mut harness, Mode::Secure);
@@ -107,7 +109,8 @@ fn running(framework: &FrameworkId, agent: &AgentId) -> Vec<TaskReport> {
 #[test]
 fn no_host_takes_over_the_agent_of_another_by_its_id_or_nonce() {
     let (mut harness, honest, ..) = cluster();
-    // The agent is registered, then missing after an election, then unreachable.
+    // Try the takeover in three states of the honest agent: registered, missing after an election,
+    // and unreachable.
     for step in 0..3 {
         let mut report = report_of(Some(2), &honest, Vec::new());
         report.nonce = Some(1);

@@ -1,4 +1,5 @@
-//! Tasks: updates, acknowledgements, kills, and agents that do not return.
+//! Tests how the leader handles tasks: status updates, acknowledgements, kills, and agents that do
+//! not return.
 
 use super::harness::{
     Harness, event, framework_id, framework_info, resources, status, task, task_id, to_agent, told,
@@ -70,8 +71,8 @@ fn an_update_goes_to_the_scheduler_and_its_acknowledgement_back() {
 #[test]
 fn resources_are_free_at_the_end_and_the_record_goes_at_its_acknowledgement() {
     let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
-    // The agent sends its oldest unacknowledged update. It also contains the latest state: the task
-    // has ended.
+    // The agent sends its oldest unacknowledged update, `Running`. The message also carries the
+    // task's latest state, `Finished`, so the task's resources are freed.
     let running = status("t", &agent, TaskState::Running, Some(2));
     harness.update_with(1, &framework, running, TaskState::Finished);
     assert_eq!(harness.used(&agent), resources(""));

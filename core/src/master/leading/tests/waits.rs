@@ -1,4 +1,4 @@
-//! How long the leader waits before it marks agents unreachable.
+//! Tests how long the leader waits before it marks agents unreachable.
 
 use super::harness::*;
 use crate::ids::AgentId;
@@ -20,14 +20,15 @@ fn quick() -> Config {
     }
 }
 
-/// Agents at the connections 1 to 4.
+/// Creates a leader, and registers four agents with it on the connections 1 to 4.
 fn four_agents(config: &Config) -> (Harness, Vec<AgentId>) {
     let mut harness = Harness::new(config);
     let ids = (1..=4).map(|from| harness.register(from)).collect();
     (harness, ids)
 }
 
-/// A new leader, to which the first `returned` of four agents have returned.
+/// Registers four agents and fails over to a new leader. Only the first `returned` agents then
+/// re-register with it.
 fn after_election(config: &Config, returned: u64) -> (Harness, Vec<AgentId>) {
     let (harness, ids) = four_agents(config);
     let mut harness = harness.fail_over();

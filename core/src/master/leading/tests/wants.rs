@@ -1,4 +1,4 @@
-//! Frameworks that accept offers from some agents only.
+//! Tests frameworks that accept offers only from some agents.
 
 use super::harness::{Harness, agent_info, framework_info, role};
 use crate::master::leading::Config;

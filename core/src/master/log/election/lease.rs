@@ -8,8 +8,9 @@ use alloc::collections::BTreeMap;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// A lease is measured on the leader's own clock, from when the answered heartbeats were sent, so
-/// that neither delays nor clock differences lengthen it (Gray and Cheriton, "Leases", 1989).
+/// The period during which a leader may act. It is measured on the leader's own clock, starting
+/// when the leader sent the heartbeats that were answered. So neither message delays nor
+/// differences between clocks can lengthen it (Gray and Cheriton, "Leases", 1989).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Lease {
     length: Duration,

@@ -1,4 +1,5 @@
-//! When a follower suspects its leader, and how it asks the others before it campaigns.
+//! Decides when a follower suspects that its leader has failed, and runs the pre-vote, in which the
+//! follower asks the other masters for support before it campaigns.
 
 use crate::ids::MasterId;
 use crate::log::{Ballot, Config, Membership, Position, Votes};
@@ -16,17 +17,18 @@ pub enum PreVoteStep {
     Wait,
     /// A quorum would vote, and the candidate has learned enough: campaign.
     Campaign,
-    /// A quorum would vote, but the candidate must first learn what this peer has, up to this
-    /// position.
+    /// A quorum would vote for the candidate, but the candidate must first fetch the log from this
+    /// peer, up to this position.
     CatchUp(MasterId, Position),
 }
 
-/// The open pre-vote.
+/// The state of a pre-vote in progress, in which this master asks its peers whether they would vote
+/// for it before it campaigns.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct PreVote {
     votes: Votes,
     give_up_at: Time,
-    /// The voter that has learned most, and its last learned position.
+    /// The highest learned log position that any voter has reported, and that voter's id.
     ahead: Option<(Position, MasterId)>,
     /// Whether a voter has truncated positions that the candidate lacks, or is far ahead of it.
     must_catch_up: bool,
@@ -135,7 +137,8 @@ impl Election {
             .is_some_and(|heard| now.since(heard) < config.election_timeout_min)
     }
 
-    /// The connection to `with` broke. If `with` is the leader, this master suspects it soon.
+    /// Handles a broken connection to the master `with`. If that is the leader, this master will
+    /// suspect it of having failed after a short random delay.
     pub fn on_link_broken(&mut self, now: Time, config: &Config, with: MasterId) {
         self.promised = self.promised.filter(|(to, _)| *to != with);
         if self.heard.is_none() || self.following.proposer != with {
@@ -148,7 +151,7 @@ impl Election {
         self.suspect_at = self.suspect_at.min(now + delay);
     }
 
-    /// This master gave its promise to `candidate`.
+    /// Records that this master has promised its vote to `candidate`.
     pub fn on_promised(&mut self, now: Time, candidate: MasterId) {
         self.promised = Some((candidate, now));
     }
@@ -193,7 +196,7 @@ impl Election {
         }
     }
 
-    /// Whether a pre-vote is open.
+    /// Whether this master has started a pre-vote and is still collecting the answers.
     #[must_use]
     pub fn is_asking(&self) -> bool {
         self.pre_vote.is_some()
@@ -224,7 +227,8 @@ impl Election {
         self.pre_vote = None;
     }
 
-    /// A peer, or this master itself, has granted the pre-vote.
+    /// Handles a pre-vote that `voter` has granted, and returns what to do next. The voter may be a
+    /// peer or this master itself.
     pub fn on_granted(
         &mut self,
         membership: &Membership,
@@ -234,7 +238,7 @@ impl Election {
     ) -> PreVoteStep {
         self.meet(voter.highest);
         if voter.attempt != self.attempt {
-            // The vote belongs to another attempt.
+            // Ignore a vote that answers a different pre-vote attempt than the current one.
             return PreVoteStep::Ignored;
         }
         let Some(pre_vote) = self.pre_vote.as_mut() else {
@@ -258,12 +262,12 @@ impl Election {
     }
 }
 
-/// The contents of a granted pre-vote.
+/// What a master reports about itself when it grants a pre-vote.
 #[derive(Clone, Copy, Debug)]
 pub struct Voter {
-    /// The master that grants it.
+    /// The master that grants the pre-vote.
     pub from: MasterId,
-    /// The number of the pre-vote.
+    /// The number of the pre-vote attempt that this vote answers.
     pub attempt: u64,
     /// The highest ballot that the voter has seen.
     pub highest: Ballot,

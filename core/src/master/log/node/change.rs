@@ -32,8 +32,8 @@ pub(in crate::master::log) struct Retirement {
 }
 
 impl Node {
-    /// Handles a request for a change. The owner repeats it to find out how far the change has
-    /// come.
+    /// Handles a request to change the set of masters. The caller repeats the same request to learn
+    /// the progress of the change.
     pub(super) fn on_change(&mut self, token: u64, change: &Change, out: &mut Out<'_>) {
         let state = match change {
             _ if self.acting().is_none() => ChangeState::NotLeading {
@@ -85,8 +85,9 @@ impl Node {
         (alive < needed).then_some(Waiting::Quorum { alive, needed })
     }
 
-    /// A change is done once a majority of the masters has learned it. Then the new membership
-    /// survives the loss of any minority.
+    /// Returns whether the membership change is done or still being stored. It is done once a
+    /// majority of the masters has learned it, because the new membership then survives the loss of
+    /// any minority.
     fn settled(&self) -> ChangeState {
         let membership = &self.replica.membership;
         let others = membership.others(self.config.me);
@@ -212,9 +213,9 @@ impl Node {
             && !self.replica.membership.contains(self.config.me)
     }
 
-    /// Whether to handle a message. A sender outside the known membership may send requests, may
-    /// have learned more than this master, and may even lead. Only its votes and rejections are
-    /// ignored.
+    /// Whether this master should handle `message` from the master `from`. A sender that is not in
+    /// the known membership may still send requests, may have learned more of the log, and may even
+    /// be the leader. So only its votes and rejections are ignored.
     pub(super) fn should_handle(&self, from: MasterId, message: &Message) -> bool {
         let membership = &self.replica.membership;
         // A master that is configured as the only one gets its vote without asking others. That
@@ -249,8 +250,7 @@ impl Node {
         });
         let removed = membership.was_removed(out.me);
         let alone = membership.quorum() == 1 && membership.contains(out.me);
-        // The answers to open requests were counted with the old membership, so they do not count
-        // any more.
+        // Discard the answers to open requests, because they were counted under the old membership.
         self.election.close();
         self.joiner.asked = Votes::default();
         if alone {
@@ -265,8 +265,9 @@ impl Node {
         }
     }
 
-    /// A coordinator continues only if the same masters vote as before, or if it proposed the new
-    /// membership itself. Otherwise it gives up its ballot and campaigns again.
+    /// Called after a membership change. If this master is a leader or a candidate, it remains one
+    /// only if the set of voters is unchanged, or if it proposed the new membership itself.
+    /// Otherwise it gives up its ballot and campaigns again.
     fn recount(&mut self, out: &mut Out<'_>) {
         let membership = self.replica.membership.clone();
         let Some(coordinator) = &mut self.coordinator else {
@@ -351,9 +352,9 @@ impl Node {
         out: &mut Out<'_>,
     ) {
         if self.retirement.is_some() {
-            // This master was removed, and only answers of current members count towards its
-            // retirement. The members that it has learned of may have been replaced and stopped
-            // since, so fetch the latest membership.
+            // This master was removed, and it may stop only after enough current members have
+            // confirmed that they learned of the removal. The members that it knows of may have
+            // been replaced and stopped since, so fetch the latest membership.
             self.fetch.want(from, learned_through);
             self.drive_fetch(out);
         }

@@ -28,13 +28,14 @@ const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
 /// kept.
 const RETAINED_BYTES_MAX: usize = 8 << 20;
 
-/// The snapshots of a node.
+/// The state of log compaction on one master: its durable snapshots, and any snapshot that is being
+/// taken or written.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::master::log) struct Compaction {
-    /// Durable snapshots, oldest first.
+    /// The snapshots that have been durably written to disk, oldest first.
     served: VecDeque<Snapshot>,
-    /// The position for which the owner was asked for a snapshot, and the membership and the digest
-    /// at that position.
+    /// The snapshot that this node has requested from its owner and not received yet: its log
+    /// position, and the membership and the digest at that position.
     taking: Option<(Position, Membership, u64)>,
     /// The snapshot that is being written to disk.
     writing: Option<(WriteSequence, Snapshot)>,
@@ -63,7 +64,8 @@ impl Compaction {
 }
 
 impl Node {
-    /// Requests a snapshot from the owner once enough entries were applied since the last one.
+    /// Requests a snapshot from the owner of this log node once enough entries were applied since
+    /// the last snapshot.
     pub(super) fn consider_snapshot(&mut self, out: &mut Out<'_>) {
         if core::mem::take(&mut self.replica.history.has_left_version_1) {
             // Force a snapshot now, so that the files of wire version 1 are replaced: the previous
@@ -120,7 +122,8 @@ impl Node {
         });
     }
 
-    /// A snapshot is durable. Only now may it replace log entries, or the state if it is a peer's.
+    /// Called when a snapshot has become durable. Only from then on may the snapshot replace the
+    /// log entries that it covers or, if it came from a peer, this replica's state.
     pub(super) fn on_snapshot_persisted(&mut self, up_to: WriteSequence, out: &mut Out<'_>) {
         assert!(
             up_to <= self.compaction.issued,

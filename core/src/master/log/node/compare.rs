@@ -19,14 +19,14 @@ use crate::time::Time;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// What a node has found out about the histories of other masters.
+/// The state of this master's comparisons of its log history with the histories of other masters.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::master::log) struct Comparison {
     /// The ballot of the last leader whose history matched that of this master.
     matched: Ballot,
     /// The peer that was asked last, and the number that its answer must contain.
     asked: Option<(MasterId, u64)>,
-    /// The earliest time for the next request.
+    /// The earliest time at which this master may send its next request to compare histories.
     next: Time,
 }
 

@@ -1,4 +1,5 @@
-//! How a master becomes the leader and steps down: phase one, filling holes, demotion.
+//! How a master becomes the leader and steps down: phase one of Paxos, filling holes in the log,
+//! and demotion.
 
 use super::Node;
 use crate::ids::MasterId;
@@ -23,8 +24,9 @@ impl Node {
         out.send_all(&self.replica.membership, message);
     }
 
-    /// Campaigns against a living leader. The other followers receive the prepare only when the
-    /// leader has promised, so that it stops before this master begins.
+    /// Starts an election to replace a leader that is still running. The prepare message is sent to
+    /// that leader first, and to the other followers only after the leader has replied with its
+    /// promise. So the old leader stops leading before this master starts.
     pub(super) fn take_over(&mut self, out: &mut Out<'_>) {
         let follows = self.is_current() && self.election.hears_leader(out.now, &self.config);
         // If this replica has promised a higher ballot than its leader's, another master is already
@@ -44,7 +46,8 @@ impl Node {
         out.send(out.me, message);
     }
 
-    /// Chooses the ballot, and returns the prepare to send.
+    /// Starts this master's election campaign: chooses a ballot higher than any it has seen, and
+    /// returns the Paxos prepare message for the caller to send.
     fn begin_campaign(&mut self, out: &mut Out<'_>) -> Message {
         assert!(self.coordinator.is_none(), "one coordinator at a time");
         assert!(self.replica.votes(), "only voters campaign");
@@ -100,8 +103,8 @@ impl Node {
         }
     }
 
-    /// A quorum has promised. Proposes again every value that may have been chosen, and fills holes
-    /// with NOPs.
+    /// Called once a quorum has promised this master's ballot. Proposes again every value that may
+    /// already have been chosen, and fills the gaps in the log with no-op entries.
     fn fill(&mut self, out: &mut Out<'_>) {
         let Some(coordinator) = &mut self.coordinator else {
             return;
@@ -109,8 +112,9 @@ impl Node {
         let Phase::Preparing(campaign) = &coordinator.phase else {
             return;
         };
-        // Since the campaign began, this master may have fetched entries. They are chosen. A
-        // replica that has learned them too rejects any other value at their positions.
+        // Skip the positions that this master has learned since the campaign began, for example by
+        // fetching entries. Their values are already chosen, and a replica that has learned them
+        // too would reject any other value there.
         let first = campaign.first().max(self.replica.learned_through.next());
         let learned = first.beyond(campaign.first());
         let mut pipeline = Pipeline::new(first);
@@ -202,7 +206,8 @@ impl Node {
         self.set_leader(Some(out.me), out);
     }
 
-    /// Gives up the ballot. The values in flight may be chosen later or not.
+    /// Stops leading or campaigning with the current ballot. Values that were already proposed may
+    /// or may not be chosen later.
     pub(super) fn demote(&mut self, why: Demotion, out: &mut Out<'_>) {
         let acting = self.acting().is_some();
         let Some(coordinator) = self.coordinator.take() else {

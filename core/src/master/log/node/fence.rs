@@ -11,8 +11,8 @@ use crate::log::out::Out;
 use alloc::boxed::Box;
 
 impl Node {
-    /// A replica that lost its votes asks to join as a new incarnation. Only an elected leader
-    /// handles this.
+    /// Handles the request of a replica that has lost its votes to join again as a new incarnation.
+    /// Only an elected leader acts on this request.
     pub(super) fn on_join(&mut self, from: MasterId, incarnation: Incarnation, out: &mut Out<'_>) {
         if self.acting().is_none() || from == out.me {
             return;

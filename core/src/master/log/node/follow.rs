@@ -290,7 +290,8 @@ impl Node {
         self.on_voter(voter, out);
     }
 
-    /// Counts a granted pre-vote. Once a quorum has granted it, campaigns, or catches up first.
+    /// Records that `voter` has granted this master's pre-vote. Once a quorum has granted it, this
+    /// master starts its campaign, or first catches up on the log if it is behind.
     fn on_voter(&mut self, voter: Voter, out: &mut Out<'_>) {
         let membership = &self.replica.membership;
         let learned = self.replica.learned_through;
@@ -313,7 +314,8 @@ impl Node {
         }
     }
 
-    /// Asks the other masters whether they would vote for this one. No ballot is promised by this.
+    /// Starts a pre-vote: asks the other masters whether they would vote for this master. They
+    /// promise no ballot by answering.
     fn ask_pre_vote(&mut self, out: &mut Out<'_>) {
         let leader = self.election.leader();
         if self.election.suspect() {
@@ -337,8 +339,9 @@ impl Node {
         self.on_voter(myself, out);
     }
 
-    /// This master is not a member, and receives nothing from a leader. If it was removed, no
-    /// leader will ever contact it. So it asks the masters that it knows what they have learned.
+    /// Asks the masters that this master knows which log entries they have learned. Call this when
+    /// this master is not a member and receives nothing from a leader: if it was removed, no leader
+    /// will ever contact it.
     fn ask_masters(&mut self, out: &mut Out<'_>) {
         if self.election.suspect() {
             self.set_leader(None, out);

@@ -1,5 +1,5 @@
-//! A replica without a vote: how a new cluster starts automatically, and how a replica joins as a
-//! new incarnation.
+//! Handles how a replica that cannot vote yet obtains its vote: either by starting a new cluster
+//! automatically, or by joining an existing one as a new incarnation.
 
 use super::Node;
 use crate::ids::MasterId;
@@ -15,18 +15,20 @@ use alloc::format;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-/// The state of a replica that does not vote yet.
+/// The state of a log replica that is still joining the other masters, and may not vote yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::master::log) struct Joiner {
     retry_at: Time,
-    /// The durable status of each peer that has answered this incarnation.
+    /// The durable status of each peer that has answered this replica during the replica's current
+    /// incarnation.
     statuses: BTreeMap<MasterId, Status>,
     granted: Option<Grant>,
     /// The journal was damaged, and lost values are still being fetched from peers.
     pub repairing: bool,
-    /// This replica has not voted since it started.
+    /// Whether this replica is still waiting to become a voter again after its process started.
     pub returning: bool,
-    /// How many records of this incarnation were on the disk when the node started.
+    /// How many journal records of this replica's current incarnation were on the disk when the
+    /// node started.
     pub found: u64,
     /// The voters that have confirmed that this disk lost no records: they have seen no more
     /// records of this incarnation than the disk contained at the start.
@@ -39,7 +41,8 @@ pub(in crate::master::log) struct Joiner {
     has_warned: bool,
 }
 
-/// The maximum number of replicas outside the membership that are asked.
+/// The maximum number of replicas outside the known membership that a joining replica asks for
+/// their status.
 const CALLERS_MAX: usize = 8;
 
 impl Joiner {
@@ -163,7 +166,8 @@ impl Node {
         self.consider_status(out);
     }
 
-    /// Warns once all masters have answered and too few of them have a vote.
+    /// While this replica is recovering, warns once if all other masters have reported their status
+    /// and too few of them are able to vote.
     fn look_for_votes(&mut self, out: &mut Out<'_>) {
         let membership = &self.replica.membership;
         let statuses = &self.joiner.statuses;
@@ -182,10 +186,10 @@ impl Node {
         }
     }
 
-    /// Decides whether this master belongs to a new cluster, and may vote without being asked to
-    /// join. `Empty` becomes `Starting` when all other masters have answered and none has ever had
-    /// a vote: then this disk has never voted either. `Starting` becomes `Voting` as soon as no
-    /// other master is `Empty` any more.
+    /// Decides whether this master belongs to a new cluster, and so may vote without being asked to
+    /// join. The status changes from `Empty` to `Starting` once all other masters have answered and
+    /// none of them has ever had a vote, which proves that this master has never voted either. It
+    /// changes from `Starting` to `Voting` as soon as no other master is `Empty`.
     fn consider_status(&mut self, out: &mut Out<'_>) {
         if self.replica.next_status.is_some() {
             return;
@@ -278,8 +282,9 @@ impl Node {
         self.replica.join(grant.ballot, &grant.lives, out);
     }
 
-    /// Another master has received a vote from this replica's `incarnation`, which is superseded.
-    /// Does nothing if this replica has a newer incarnation already.
+    /// Handles a report from the master `from` that it received a vote from this replica's
+    /// `incarnation`, and that this incarnation is superseded. If the replica still votes as that
+    /// incarnation, it gives up its votes. Does nothing if it already has a newer incarnation.
     pub(super) fn on_superseded(
         &mut self,
         from: MasterId,
@@ -295,7 +300,8 @@ impl Node {
         }
     }
 
-    /// Gives up the votes of this incarnation, and joins as a new one.
+    /// Discards this replica's current incarnation, so that its votes no longer count, and joins
+    /// the cluster again as a new incarnation.
     pub(super) fn lose_votes(&mut self, why: &str, out: &mut Out<'_>) {
         if self.replica.next_status.is_some() {
             return;

@@ -96,7 +96,8 @@ impl Node {
         }
     }
 
-    /// Learns the values that a quorum has accepted, in order, and reports them to the owner.
+    /// Learns the values that a quorum has accepted, in order, and reports them to the owner of
+    /// this log node.
     fn choose(&mut self, out: &mut Out<'_>) {
         let mut any = false;
         while let Some((ballot, batch)) = self.pop_chosen() {

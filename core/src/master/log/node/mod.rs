@@ -140,7 +140,7 @@ impl Node {
         self.config.me
     }
 
-    /// The configuration.
+    /// The configuration of this master's log node.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.config
@@ -165,7 +165,7 @@ impl Node {
         self.replica.incarnation
     }
 
-    /// The incarnations that this replica has recorded.
+    /// The latest incarnation of each master, as this replica has recorded it.
     #[must_use]
     pub fn lives(&self) -> &Lives {
         &self.replica.lives
@@ -195,7 +195,7 @@ impl Node {
         self.replica.end()
     }
 
-    /// Everything up to here is learned and applied.
+    /// The log position up to which this master has learned and applied every entry.
     #[must_use]
     pub fn learned_through(&self) -> Position {
         self.replica.learned_through

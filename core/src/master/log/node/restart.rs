@@ -1,5 +1,6 @@
-//! A voter that restarts. Before it votes again, it asks its peers how many records of its
-//! incarnation they have seen, and fetches learned values that its disk lost.
+//! Handles the restart of a voting replica. Before it votes again, it asks the other masters how
+//! many of its journal records they have seen in its current incarnation, and fetches any learned
+//! values that its disk has lost.
 
 use super::Node;
 use crate::ids::MasterId;
@@ -12,9 +13,9 @@ use crate::log::status::Status;
 use alloc::format;
 
 impl Node {
-    /// Stores how many durable journal records (`written`) `from` has reported along with a vote
-    /// for `ballot`. The vote is certain to come from the latest incarnation of `from` only if it
-    /// counts for this master's own ballot.
+    /// Records the number of durable journal records (`written`) that the master `from` reported
+    /// with its vote for `ballot`. The vote may come from an older incarnation of that master. This
+    /// is ruled out only if the vote counts towards this master's own ballot.
     pub(super) fn record_progress(
         &mut self,
         from: MasterId,
@@ -34,8 +35,9 @@ impl Node {
         seen.record(from, incarnation, written, counts);
     }
 
-    /// `from` has answered that this incarnation has reported `seen` durable records to it. If the
-    /// disk contained fewer after the restart, it has lost records, and the votes are lost.
+    /// Handles the answer of master `from` after a restart: before the restart, this incarnation
+    /// had reported `seen` durable records to that master. If the disk contained fewer records at
+    /// the restart, it has lost some, and this replica gives up its earlier votes.
     pub(super) fn on_seen(&mut self, from: MasterId, status: Status, seen: u64, out: &mut Out<'_>) {
         if self.replica.status != Status::Voting || self.replica.confirmed {
             return;

@@ -63,7 +63,8 @@ impl Replica {
     /// kept.
     pub fn put_learned(&mut self, position: Position, action: Action) {
         if position < self.entries.begin() {
-            // This position was truncated, but the snapshot that contained it was lost.
+            // Extend the log back to this position. It was truncated, but the snapshot that
+            // contained it was lost.
             self.entries.reopen(position);
         }
         let ballot = self

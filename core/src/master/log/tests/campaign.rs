@@ -94,8 +94,9 @@ fn the_own_promise_is_one_of_them() {
     assert_eq!(step(ME), Step::Ready);
 }
 
-/// The case that fencing alone does not cover: a promise of the old incarnation is not counted once
-/// another acceptor reports the new one, whichever of them arrives first.
+/// Once another acceptor reports a replica's new incarnation, a promise from the old incarnation
+/// must not be counted, whichever of the two messages arrives first. Fencing alone does not cover
+/// this case.
 #[test]
 fn a_promise_by_a_void_life_does_not_count() {
     let config = config(3);

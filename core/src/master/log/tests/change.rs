@@ -184,7 +184,8 @@ fn status_reply(alone: &Alone, status: Status, learned_through: Position) -> Mes
     }
 }
 
-/// One of three masters of a new cluster, which all may vote now.
+/// Returns one master of a new three-master cluster, after it has exchanged enough status messages
+/// with the other two to be allowed to vote.
 fn voter() -> Alone {
     let mut alone = Alone::new(3);
     for status in [Status::Empty, Status::Starting] {
@@ -279,8 +280,8 @@ fn who_finds_other_masters_in_the_log_asks_these_before_it_goes_on() {
     );
 }
 
-/// When a leader removes a master, its last messages to this master may be lost, and no more
-/// follow.
+/// A removed master must find out about its removal by itself, because the leader's last messages
+/// to it may be lost, and the leader sends no more afterwards.
 #[test]
 fn a_master_that_hears_no_leader_finds_out_that_it_was_added_and_removed() {
     let mut alone = voter();
@@ -316,8 +317,9 @@ fn a_master_that_hears_no_leader_finds_out_that_it_was_added_and_removed() {
     assert!(alone.done.contains(&removed), "{:?}", alone.done);
 }
 
-/// A candidate requests promises from its first unlearned position on. What it learns before they
-/// arrive is chosen, and replicas that have learned it too would reject any other value there.
+/// A candidate requests promises for all positions from the first one that it has not learned.
+/// Values that it learns while it waits for the promises are already chosen. So it must not propose
+/// anything at their positions: replicas that have also learned them would reject any other value.
 #[test]
 fn a_leader_proposes_nothing_where_it_has_learned_during_its_campaign() {
     let (mut alone, ballot) = candidate();

@@ -26,12 +26,13 @@ fn node(round: Option<u64>) -> Node {
     let mut fx = Outbox::new(1000);
     let rng = Rng::from_seed(3, "credible");
     let mut node = Node::recover(config(3), rng, recovered, Now::default(), &mut fx);
-    // After a real start, a voter first asks its peers whether its disk has lost records.
+    // Skip the step that follows a real start, in which a voter asks its peers whether its disk has
+    // lost records.
     node.replica.confirmed = true;
     node
 }
 
-/// The effects of a message from a peer.
+/// Delivers `message` from a peer to `node`, and returns the resulting effects.
 fn hear(node: &mut Node, message: Message) -> Vec<Effect> {
     let mut fx = Outbox::new(1000);
     let from = PEER;

@@ -1,4 +1,4 @@
-//! Tests of the parts of a node, each on its own.
+//! Unit tests for the individual components of a replicated log node.
 
 mod campaign;
 mod change;
@@ -33,7 +33,8 @@ const ME: MasterId = MasterId(1);
 const PEER: MasterId = MasterId(2);
 const OTHER: MasterId = MasterId(3);
 
-/// The context in which one part of a node is tested, and its output.
+/// A test environment for one part of a log node: it supplies the time, and collects the effects
+/// and the messages that the node sends to itself.
 struct Around {
     fx: Outbox<Effect>,
     loopback: VecDeque<Message>,
@@ -112,7 +113,7 @@ fn voter(around: &mut Around) -> Replica {
     replica
 }
 
-/// Makes everything written so far durable.
+/// Tells the replica that all its writes so far have become durable.
 fn sync(replica: &mut Replica, around: &mut Around) {
     let last = around.fx.as_slice().iter().rev().find_map(|e| match e {
         Effect::Persist { sequence, .. } => Some(*sequence),

@@ -296,8 +296,8 @@ fn a_lost_record_without_a_vote_that_is_needed_costs_its_value_only() {
             "record {lost}: {effects:?}"
         );
         assert!(!node.votes(), "peers are asked first");
-        // Values that were accepted but not learned before the lost record may have been replaced
-        // by it.
+        // The lost record may have replaced values that were accepted, but not yet learned, before
+        // it. So the replica must not count those values as learned.
         assert_eq!(node.learned_through(), Position(learned), "record {lost}");
         assert_eq!(node.end(), Position(4), "the vote for the last one is kept");
     }
@@ -339,8 +339,9 @@ fn a_value_lost_under_a_snapshot_is_neither_missed_nor_served() {
     assert!(node.entry(Position(3)).is_some());
 }
 
-/// The record that added a master may be lost on this disk, and that master may be the only one
-/// that still has it.
+/// A damaged disk may have lost the log record that added a new master, and the new master may be
+/// the only replica that still has that record. So the damaged replica must also query masters that
+/// contact it but are not in its membership.
 #[test]
 fn a_damaged_replica_asks_also_those_who_ask_it_and_are_no_masters_for_it() {
     let (mut node, _) = restart(3, damaged(&[3], 0));

@@ -127,7 +127,8 @@ fn led() -> Registry {
     registry
 }
 
-/// Applies one batch of the recorded leader.
+/// Applies `operations` as one batch from the leader that the registry records, and returns the
+/// result of each operation.
 fn run(registry: &mut Registry, operations: &[Operation]) -> Vec<Result<(), Reject>> {
     let batch = Batch {
         expected_version: registry.version(),

@@ -7,7 +7,8 @@ use alloc::collections::{BTreeMap, VecDeque};
 use proptest::collection::vec as vec_of;
 use proptest::prelude::*;
 
-/// Few agents, so that operations often concern the same one.
+/// The number of agents in the generated operations. It is small, so that several operations often
+/// concern the same agent.
 const AGENTS: u64 = 6;
 
 fn operations() -> impl Strategy<Value = Operation> {

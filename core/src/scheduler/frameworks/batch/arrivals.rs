@@ -24,7 +24,7 @@ const ROUNDS_MAX: u32 = 64;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Arrivals {
-    /// A Poisson process.
+    /// Jobs arrive at random times, as a Poisson process.
     Random(Random),
     /// These jobs, in order.
     List(Vec<Job>),
@@ -59,7 +59,7 @@ impl Default for Random {
     }
 }
 
-/// One job of a list.
+/// One job in an explicit list of the jobs that arrive at the batch framework.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Job {

@@ -12,11 +12,12 @@ use crate::scheduler::Action;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The maximum number of offers that are kept.
+/// The maximum number of unused offers that the scheduler holds back for upcoming jobs instead of
+/// declining them.
 const KEPT_MAX: usize = 16;
 
-/// At most one in this many unused offers is kept. The rest are declined, because other frameworks
-/// may need whole agents.
+/// The scheduler holds on to at most one in this many unused offers, for jobs that arrive later. It
+/// declines the rest, because other frameworks may need whole agents.
 const KEPT_SHARE: usize = 8;
 
 impl Batch {
@@ -61,7 +62,8 @@ impl Batch {
         }));
     }
 
-    /// An offer is no longer valid.
+    /// Removes an offer that is no longer valid from the offers that the scheduler has saved for
+    /// later use.
     pub(super) fn forget_offer(&mut self, id: &OfferId) {
         self.kept.retain(|offer| offer.id != *id);
     }

@@ -82,7 +82,8 @@ impl Batch {
             Outcome::Finished | Outcome::Failed => {
                 self.totals.done += u64::from(how == Outcome::Finished);
                 self.totals.failed += u64::from(how == Outcome::Failed);
-                // The job has ended, but the task of another attempt is still running.
+                // The job has ended. If the task of another attempt is still running, mark that
+                // task to be killed.
                 if let Some(run) = outstanding.run.take() {
                     let task_id = self.config.task.task_id(job, run.attempt);
                     let agent_id = Some(run.agent_id);

@@ -66,7 +66,8 @@ struct Run {
     attempt: u64,
     agent_id: AgentId,
     state: TaskState,
-    /// Whether this scheduler process received an update that the task started.
+    /// Whether the current scheduler process has received a status update saying that the task has
+    /// started.
     started: bool,
 }
 
@@ -85,11 +86,11 @@ enum Timer {
 /// How long jobs waited from their arrival until they ran, in this run of the scheduler.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waiting {
-    /// Jobs that ran.
+    /// The number of jobs that have started to run.
     pub jobs: u64,
-    /// The sum of their waits.
+    /// The total time that the jobs that ran had to wait.
     pub sum: Duration,
-    /// The longest wait.
+    /// The longest time that any of the jobs that ran had to wait.
     pub max: Duration,
 }
 
@@ -101,7 +102,8 @@ pub struct Batch {
     outstanding: BTreeMap<u64, Outstanding>,
     /// Jobs without a task that may be started now, in order of arrival.
     waiting: BTreeSet<u64>,
-    /// Unused offers for the next jobs.
+    /// Unused offers that the scheduler has not declined, so that it can start the next jobs on
+    /// them.
     kept: Vec<Arc<Offer>>,
     unwanted: Unwanted,
     timers: Timers<Timer>,
@@ -223,7 +225,8 @@ impl Logic for Batch {
             Event::Subscribed { .. } => self.on_subscribed(cx.now),
             Event::Disconnected => {
                 self.subscribed = false;
-                // The master withdraws the offers of a disconnected scheduler.
+                // Forget the unused offers, because the master withdraws all offers of a
+                // disconnected scheduler.
                 self.kept.clear();
             }
             Event::Offers(offers) => self.on_offers(offers, cx),

@@ -4,12 +4,12 @@ use crate::ids::{AgentId, TaskId};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// One change of the state.
+/// One stored change to the batch scheduler's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Record {
     /// The next job has arrived.
     Arrived,
-    /// These jobs are being started.
+    /// The scheduler is launching tasks for these jobs.
     Launched(Vec<Launch>),
     /// A task that had been given up was reported again, and is the job's current task now.
     Adopted(Launch),
@@ -52,7 +52,7 @@ pub(crate) struct Launch {
     pub(super) agent_id: AgentId,
 }
 
-/// A job that has not ended.
+/// A batch job that has not completed yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Outstanding {
     pub(super) job: u64,
@@ -64,7 +64,7 @@ pub(crate) struct Outstanding {
 /// Totals since the framework first started. Restarts of the scheduler do not reset them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
-    /// Jobs that arrived.
+    /// The number of jobs that have arrived.
     pub arrived: u64,
     /// Jobs that finished.
     pub done: u64,
@@ -74,7 +74,8 @@ pub struct Totals {
     pub retried: u64,
 }
 
-/// The complete state.
+/// The complete state of the batch scheduler: its counters, its outstanding jobs and its unwanted
+/// tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Snapshot {
     pub(super) totals: Totals,

@@ -1,4 +1,4 @@
-//! Handles task updates.
+//! Handles the status updates of the batch framework's tasks.
 
 use super::record::{Launch, Outcome, Record};
 use super::{Batch, Run, Timer};
@@ -79,8 +79,8 @@ impl Batch {
         });
     }
 
-    /// A task of the job failed or was lost. Plans the next start, or ends the job if too many have
-    /// failed.
+    /// Handles a task of `job` that failed or was lost. Schedules the next attempt, or gives the
+    /// job up if too many attempts have failed.
     fn fail(&mut self, job: u64, attempt: u64, cx: &mut Context<'_>) {
         let Some(outstanding) = self.outstanding.get(&job) else {
             return;
@@ -110,7 +110,8 @@ impl Batch {
         });
     }
 
-    /// The job's task was unreachable for too long, and counts as lost.
+    /// Treats the job's task as lost because it has been unreachable for too long. Does nothing if
+    /// the task is no longer unreachable.
     pub(super) fn replace(&mut self, job: u64, cx: &mut Context<'_>) {
         let outstanding = self.outstanding.get(&job);
         let Some(run) = outstanding.and_then(|outstanding| outstanding.run.as_ref()) else {
@@ -141,7 +142,8 @@ impl Batch {
         self.waiting.insert(job);
     }
 
-    /// Handles an update of a task that was given up, or whose job has ended.
+    /// Handles a status update for an earlier attempt of a job: a task that the scheduler has given
+    /// up on, or whose job is already over.
     fn on_earlier(&mut self, job: u64, attempt: u64, status: &TaskStatus, cx: &mut Context<'_>) {
         if status.state.is_over() {
             self.end_unwanted(status, cx);

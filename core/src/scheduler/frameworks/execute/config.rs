@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// How many instances one execution may have.
 const INSTANCES_MAX: u32 = 1_000;
 
-/// What to execute.
+/// The settings of the `execute` framework, such as the task to run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -14,8 +14,8 @@ pub struct Config {
     pub task: TaskTemplate,
     /// How many instances of the task to run.
     pub instances: u32,
-    /// How many launches are allowed for each instance, on average. Launches that never ran count
-    /// too.
+    /// How many launches are allowed per instance, averaged over all instances. A launch counts
+    /// even if its task never started running.
     pub attempts_max: u32,
 }
 

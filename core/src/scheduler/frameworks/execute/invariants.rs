@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 
-/// The invariants of an execution.
+/// The invariants of the framework behind `tepui execute`.
 pub(super) const INVARIANTS: &[Invariant<Execute>] = &[Invariant {
     id: "execute.task-id-never-reused",
     why: "every launch has its own task id",

@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 /// update. Agents repeat an unacknowledged update after 10 s, and again after 20 s.
 const EXIT_STATUS_WAIT: Duration = Duration::from_secs(35);
 
-/// The state of one instance.
+/// The state of one instance of the command that this framework executes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "Standing")]
 pub enum InstanceState {
@@ -42,16 +42,16 @@ pub enum InstanceState {
     Launched {
         /// The task's id.
         task_id: TaskId,
-        /// The agent.
+        /// The agent on which the task was launched.
         agent_id: AgentId,
         /// The agent's host name.
         hostname: String,
-        /// The latest state.
+        /// The task's state in its latest status update.
         state: TaskState,
         /// Whether any update showed that the task started.
         started: bool,
     },
-    /// Ended permanently.
+    /// The instance has reached its final state, and will not be launched again.
     Over {
         /// The final state.
         state: TaskState,
@@ -62,7 +62,8 @@ pub enum InstanceState {
     },
 }
 
-/// The logic of an execution.
+/// The framework logic behind `tepui execute`: it launches the instances of one task, and tracks
+/// them until they have ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Execute {
     config: Config,
@@ -79,7 +80,7 @@ pub struct Execute {
     unexplained: BTreeMap<TaskId, (Time, Arc<TaskStatus>)>,
 }
 
-/// Requests to a running execution.
+/// A request to the `Execute` framework while it runs its tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Kill all tasks, and launch no more. The execution ends when all tasks have ended.
@@ -87,10 +88,10 @@ pub enum Request {
 }
 
 impl Execute {
-    /// A new execution.
+    /// Creates the framework's logic from `config`, with all instances waiting to be launched.
     ///
     /// # Errors
-    /// If a setting is invalid. The error identifies it.
+    /// If a setting is invalid. The error identifies that setting.
     pub fn new(config: Config) -> Result<Execute, ConfigError> {
         config.validate()?;
         Ok(Execute {
@@ -353,8 +354,9 @@ impl Logic for Execute {
                     // The previous leader may not have received the kills, so repeat them.
                     self.kill_all(cx);
                 }
-                // The previous scheduler process may have ended after the last task did, but before
-                // it stopped the framework.
+                // Stop the framework if all its tasks have already terminated. The previous
+                // scheduler process may have exited after the last task terminated, but before it
+                // could stop the framework.
                 self.finish_when_over(cx);
             }
             Event::Disconnected

@@ -45,7 +45,7 @@ fn the_launch_is_on_disk_before_it_leaves() {
     assert_eq!(again.logic.launches(), 1);
 }
 
-/// An execution whose only task runs.
+/// Sets up an `Execute` scheduler whose only task is running. Returns the bench and the task's id.
 fn running() -> (Bench<Execute>, TaskId) {
     let mut bench = bench(1);
     bench.subscribe();
@@ -81,7 +81,9 @@ fn it_ends_with_the_tasks_exit_status() {
     }
 }
 
-/// After a failover the leader answers the reconciliation before the agent repeats its update.
+/// After a failover, the leader's answer to the reconciliation arrives before the agent resends the
+/// task's terminal update. Only that update contains the exit status, so the scheduler must wait
+/// for it.
 #[test]
 fn the_exit_status_is_awaited_when_a_master_reports_only_the_end() {
     for is_repeated in [true, false] {

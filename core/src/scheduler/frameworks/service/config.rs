@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// How many instances one service may have.
 pub(super) const INSTANCES_MAX: u32 = 100_000;
 
-/// Which tasks to keep running, and how.
+/// The configuration of the service framework: which tasks it keeps running, and how.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {

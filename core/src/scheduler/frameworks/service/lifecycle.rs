@@ -1,4 +1,5 @@
-//! How instances get and lose their tasks.
+//! Launches a task for each instance of the service, and updates the instance when it no longer has
+//! that task.
 
 use super::placement::{Needs, group, place};
 use super::record::{Launch, Record, Snapshot};
@@ -35,7 +36,8 @@ impl Service {
         assert_eq!(self.instances.len(), wanted as usize);
     }
 
-    /// Records a task as the current one of its instance. The instance's previous task is given up.
+    /// Records a launched task as the current task of its service instance. The scheduler gives up
+    /// on the instance's previous task, if there is one.
     pub(super) fn place_run(&mut self, launch: Launch) {
         self.serial = self.serial.max(launch.serial);
         let Some(instance) = self.instances.get_mut(&launch.instance) else {
@@ -154,8 +156,9 @@ impl Service {
         answer(offers, tasks, filters, cx.fx);
     }
 
-    /// The instance's task was unreachable for too long. Gives up this task; the instance waits for
-    /// an offer.
+    /// Abandons the task of instance `number` after it has been unreachable for too long. The
+    /// instance then waits for an offer on which to launch a new task. Does nothing if the task is
+    /// no longer unreachable.
     pub(super) fn replace(&mut self, number: u32, cx: &mut Context<'_>) {
         let instance = self.instances.get(&number);
         let Some(run) = instance.and_then(|instance| instance.run.as_ref()) else {

@@ -44,7 +44,7 @@ use serde::{Deserialize, Serialize};
 /// How many timers one tick handles. If more are due, the next tick follows at once.
 const TIMERS_PER_TICK: usize = 1_000;
 
-/// One task of an instance.
+/// One task that was launched to run an instance of the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
     /// The number of this launch. It is part of the task's id, so the service never uses it again.
@@ -60,10 +60,11 @@ pub struct Run {
     running_since: Option<Time>,
 }
 
-/// One of the wanted instances.
+/// One of the instances that the service must keep running. It outlives its tasks: when one stops,
+/// another is started for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Instance {
-    /// Its task, if it has one.
+    /// The task that runs this instance, if there is one.
     pub run: Option<Run>,
     /// How many of its tasks in a row ended early. The wait before the next start depends on this.
     pub failures: u32,
@@ -82,7 +83,7 @@ enum Timer {
 /// What the service has done since the scheduler's process started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
-    /// Tasks launched.
+    /// The number of tasks that were launched.
     pub launched: u64,
     /// Tasks that ended while their instances were still wanted.
     pub ended: u64,
@@ -90,7 +91,7 @@ pub struct Counters {
     pub replaced: u64,
     /// Abandoned tasks that were reported again and adopted.
     pub adopted: u64,
-    /// `KILL` calls.
+    /// How many `KILL` calls the scheduler has sent.
     pub kills: u64,
 }
 
@@ -99,11 +100,11 @@ pub struct Counters {
 pub struct Service {
     config: Config,
     wanted: u32,
-    /// Contains exactly the numbers below `wanted`.
+    /// The instances by number. There is exactly one for each number from 0 to `wanted - 1`.
     instances: BTreeMap<u32, Instance>,
-    /// The number of the last launch.
+    /// The serial number of the most recently launched task.
     serial: u64,
-    /// Instances without a task that may be launched now.
+    /// The numbers of the instances that have no task, and for which a task may be launched now.
     waiting: BTreeSet<u32>,
     /// Tasks that are no longer wanted, and are being killed. An instance's current task is listed
     /// here only while an operator restarts that instance.
@@ -189,7 +190,8 @@ impl Service {
         self.counters
     }
 
-    /// Requests offers only while an instance waits for one.
+    /// Requests offers from the master only while some instance of the service is waiting to be
+    /// launched.
     fn update_interest(&mut self, cx: &mut Context<'_>) {
         // If the scheduler is not subscribed, the driver drops this call, but applies it with the
         // next subscription.

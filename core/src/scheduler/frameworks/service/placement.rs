@@ -57,7 +57,7 @@ struct Occupancy {
     on_agent: u32,
 }
 
-/// What every instance requires of an offer.
+/// The requirements that an offer must meet to run one instance of the service.
 pub(super) struct Needs<'a> {
     pub(super) resources: &'a Resources,
     pub(super) spread_by: Option<&'a str>,
@@ -71,7 +71,8 @@ pub(super) struct Place {
     pub(super) resources: Resources,
 }
 
-/// The offers of one group that may have capacity for more instances.
+/// The offers from one group of agents, limited to those offers that may still have capacity for
+/// another instance.
 struct Group {
     name: String,
     /// For each offer: the number of instances on its agent, and the offer's index. The set
@@ -90,7 +91,8 @@ impl Group {
     }
 }
 
-/// Sorts the offers into groups.
+/// Groups the offers by their value for `needs.spread_by`. Within a group, offers from the agents
+/// with the fewest instances come first.
 fn sorted(offers: &[Arc<Offer>], needs: &Needs<'_>, census: &Census) -> Vec<Group> {
     let mut groups: BTreeMap<String, BTreeSet<(u32, usize)>> = BTreeMap::new();
     for (index, offer) in offers.iter().enumerate() {

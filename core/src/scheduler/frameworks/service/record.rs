@@ -5,14 +5,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// One change of the state.
+/// One change of the service's state, as it is stored on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Record {
-    /// These instances are being launched.
+    /// The tasks of these service instances are being launched.
     Launched(Vec<Launch>),
     /// An instance's task has ended.
     Ended { instance: u32, serial: u64 },
-    /// A task that had been given up was reported again, and is the instance's current task now.
+    /// The master reported a task that the scheduler had given up on, and that task is now the
+    /// current task of its service instance.
     Adopted(Launch),
     /// The number of instances was changed.
     Scaled { instances: u32 },
@@ -30,7 +31,8 @@ pub(crate) enum Record {
     },
 }
 
-/// A task and its agent.
+/// The record of a task that was launched for one instance of the service, with the agent that runs
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Launch {
     pub(super) instance: u32,
@@ -41,7 +43,7 @@ pub(crate) struct Launch {
     pub(super) group: String,
 }
 
-/// The complete state.
+/// The complete persistent state of the service framework.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Snapshot {
     pub(super) wanted: u32,
@@ -62,7 +64,7 @@ pub enum Request {
     },
     /// Restart an instance: its task is killed, and another one follows.
     Restart {
-        /// The instance's number.
+        /// The number of the service instance whose task is restarted.
         instance: u32,
     },
 }

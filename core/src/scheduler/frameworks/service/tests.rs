@@ -191,7 +191,8 @@ fn scaling_down_kills_the_highest_and_scaling_up_never_reuses_an_id() {
         .map(|t| t.task_id.clone())
         .collect();
     assert_eq!(ids.len(), 5);
-    // The removed tasks are still being killed.
+    // The two tasks that were removed by scaling down have not terminated yet, so the scheduler
+    // repeats their kills.
     assert_eq!(killed(&bench.pass(secs(10))).len(), 2);
 }
 
@@ -254,7 +255,8 @@ fn a_restarted_scheduler_knows_its_tasks_and_gives_out_no_id_twice() {
         assert_eq!(again.logic.wanted(), 2);
         assert_eq!(again.logic.tasks(), bench.logic.tasks());
         again.subscribe();
-        // Of the three tasks, one has ended, one runs, and one was removed by scaling.
+        // Of the three tasks, one has terminated and must be replaced, one still runs, and one was
+        // removed by scaling down and must be killed.
         let next = launched(&again.offers(&[offer(2, ENOUGH)]));
         assert_eq!(next.len(), 1);
         assert_eq!(next[0].task_id.as_str(), "service.0.4");

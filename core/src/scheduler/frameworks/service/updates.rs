@@ -1,4 +1,4 @@
-//! Handles task updates.
+//! Handles the status updates of the service's tasks.
 
 use super::record::{Launch, Record};
 use super::{Run, Service, Timer};
@@ -25,7 +25,8 @@ impl Service {
         }
     }
 
-    /// The instance and serial of a task, if it is the current task of an instance.
+    /// If this task is the current task of a service instance, returns that instance's number and
+    /// the task's serial number.
     fn current(&self, task_id: &TaskId) -> Option<(u32, u64)> {
         let (number, serial) = self.config.task.parse(task_id)?;
         let number = u32::try_from(number).ok()?;
@@ -61,8 +62,8 @@ impl Service {
         true
     }
 
-    /// The instance's task has ended. Plans the next start: at once if the task ran long enough,
-    /// else after a wait.
+    /// Handles the exit of an instance's task, and schedules the next launch: immediately if the
+    /// task ran long enough, otherwise after a delay.
     fn end(&mut self, number: u32, serial: u64, task_id: &TaskId, cx: &mut Context<'_>) {
         // If an operator has requested the restart, the task's end is not a failure.
         let asked_for = self.unwanted.contains(task_id);
@@ -105,7 +106,8 @@ impl Service {
         doubled(first, failures, config.restart_backoff_max)
     }
 
-    /// The launch was never sent to a master, so the instance may be launched again without a wait.
+    /// Handles a launch that was never sent to a master. The service instance may then be launched
+    /// again without a delay.
     pub(super) fn on_dropped(&mut self, task_id: &TaskId, cx: &mut Context<'_>) {
         let Some((number, serial)) = self.current(task_id) else {
             return;
@@ -165,8 +167,8 @@ impl Service {
         self.unwanted.add(task_id, agent_id, why);
     }
 
-    /// Makes a running task the current one of its instance again, if the instance has no other
-    /// task. Returns whether it did.
+    /// Makes the running task in `status` the current task of its service instance again, if that
+    /// instance has no other task. Returns whether it did.
     fn adopt(&mut self, status: &TaskStatus, cx: &mut Context<'_>) -> bool {
         let Some((number, serial)) = self.config.task.parse(&status.task_id) else {
             return false;

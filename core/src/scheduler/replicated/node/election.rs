@@ -1,4 +1,5 @@
-//! How an instance becomes the leader, continues its term, and steps down.
+//! How an instance of a replicated scheduler becomes the leader, continues its term, and steps
+//! down.
 
 use super::{ReplicatedNode, Role};
 use crate::ids::FrameworkId;

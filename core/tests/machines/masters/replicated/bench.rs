@@ -1,4 +1,5 @@
-//! Instances of a plain key-value logic, connected to a cluster of masters.
+//! A test bench that connects instances of a replicated scheduler to a cluster of masters. The
+//! scheduler's logic is a simple key-value store.
 
 use crate::masters::cluster::Cluster;
 use crate::masters::script::subscribe;
@@ -22,7 +23,7 @@ use tepui_core::wire::DecodeError;
 /// The writes of one step.
 pub type Writes = Vec<(String, Option<Arc<[u8]>>)>;
 
-/// A logic that cannot restore its state if it has this key.
+/// A store key that makes the test logic `Table` fail to restore its state.
 pub const UNREADABLE: &str = "unreadable";
 
 /// A logic that stores the entries in each request. Its answers and outputs are the current number
@@ -80,7 +81,8 @@ pub fn entries(prefix: &str, count: usize, bytes: usize) -> Writes {
         .collect()
 }
 
-/// An instance, and what it has produced.
+/// One replica of a replicated scheduler under test, with the answers and outputs that it has
+/// produced.
 pub struct Instance {
     pub node: ReplicatedNode<Table>,
     pub answers: BTreeMap<u64, Result<usize, Failure>>,
@@ -235,7 +237,7 @@ impl Bench {
         }
     }
 
-    /// Runs until `reached`, and returns how long that took.
+    /// Runs the simulation until `reached` returns true, and returns how long that took.
     pub fn run_until(&mut self, reached: impl Fn(&Bench) -> bool) -> Duration {
         for millis in 0..10_000 {
             if reached(self) {

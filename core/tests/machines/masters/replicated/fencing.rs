@@ -1,4 +1,5 @@
-//! What a master does with connections that do not hold the current term.
+//! Tests how a master treats connections of scheduler instances that are not the leader of the
+//! current term.
 
 use crate::masters::cluster::Cluster;
 use crate::masters::script::subscribe;
@@ -36,7 +37,8 @@ fn join(cluster: &mut Cluster, instance: u64, term: Option<u64>) -> Peer {
     peer
 }
 
-/// The term and the framework that the connection was given.
+/// Returns the term and the framework id from the first `Lead` message that was sent to the
+/// scheduler on the connection `peer`, if any.
 fn lead(cluster: &Cluster, peer: Peer) -> Option<(u64, FrameworkId)> {
     let mut messages = cluster.to_scheduler(peer).into_iter();
     messages.find_map(|message| match message {
@@ -88,7 +90,8 @@ fn only_the_current_term_subscribes_and_writes() {
     let first = join(&mut cluster, 1, None);
     let (term, id) = lead(&cluster, first).unwrap();
     assert_eq!((term, subscribe_as(&mut cluster, first, &id)), (1, Ok(())));
-    // The first instance sends nothing from now on.
+    // Let time pass without any message from the first instance, so that the master closes its
+    // connection and elects the second one.
     cluster.run_for(Duration::from_secs(3));
     let second = join(&mut cluster, 2, None);
     cluster.run_for(Duration::from_secs(1));

@@ -1,4 +1,5 @@
-//! The guarantees that an instance gives to the program that runs it.
+//! Tests the guarantees that an instance of a replicated scheduler gives to the program that runs
+//! it.
 
 use super::bench::{Bench, UNREADABLE, entries};
 use std::time::Duration;
@@ -160,7 +161,8 @@ fn what_other_schedulers_store_lowers_the_limit() {
     bench.run_until(|bench| bench.instances[1].node.logic().is_some());
     assert_eq!(bench.ask(1, entries("a", 1, 2_000)), Ok(1));
     assert_eq!(bench.ask(0, entries("a", 1, 1_000)), Ok(1));
-    // A barrier is answered only after the master has answered a ping.
+    // Send a barrier and wait for its answer, which comes only after the master has answered a
+    // ping.
     bench.input(0, Input::Barrier { id: 1 });
     bench.run_until(|bench| bench.instances[0].barriers.contains_key(&1));
     let bytes = 1_131;

@@ -1,4 +1,4 @@
-//! Which agents and resources are chosen.
+//! Tests which agents and resources the pool chooses for tasks.
 
 use super::*;
 use crate::{GROUP_BY_TIMEOUT, Reason, TaskSpec};

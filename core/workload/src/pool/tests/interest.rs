@@ -1,4 +1,4 @@
-//! When offers are requested, and which agents are remembered.
+//! Tests when the pool requests offers, and which agents it remembers.
 
 use super::*;
 use tepui_core::message::scheduler::CallKind::{self, Decline, Revive, Suppress};

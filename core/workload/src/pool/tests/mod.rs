@@ -1,4 +1,5 @@
-//! Offers for tests, and a pool that is subscribed.
+//! Helpers for the tests of the offer pool: they build offers, and a pool that is already
+//! subscribed to a master.
 
 mod choice;
 mod interest;
@@ -84,7 +85,7 @@ pub(crate) fn needs(cpus: u32, ports: &[u16]) -> Needs {
     }
 }
 
-/// Constraints such as `rack:GROUP_BY hostname:UNIQUE`.
+/// Creates a census for the space-separated `constraints`, such as `rack:GROUP_BY hostname:UNIQUE`.
 pub(crate) fn census(constraints: &str) -> Census {
     let parse = |text: &str| Constraint::parse(&text.split(':').collect::<Vec<_>>()).unwrap();
     Census::new(

@@ -38,7 +38,8 @@ pub(crate) fn add_mount(offer: &mut Offer, size_mib: u32) {
     offer.resources.include(&disk).unwrap();
 }
 
-/// Ends the step, applies its first `count` operations, and offers the result.
+/// Finishes the pool's current step, and applies the first `count` operations of its `ACCEPT` call
+/// to the resources of `offer`. Then offers the resulting resources to the pool.
 fn apply(pool: &mut Pool, offer: &mut Offer, count: usize) -> Vec<&'static str> {
     let mut names = vec![];
     for call in settle(pool, 0, true) {

@@ -1,4 +1,4 @@
-//! Explanations for work that waits.
+//! Tests the explanations of why waiting tasks could not be placed on any offer.
 
 use super::*;
 use crate::{Explanation, Reason};

@@ -21,7 +21,7 @@ use tepui_mesos::v1;
 /// Where the container finds its sandbox, as in Mesos.
 pub const SANDBOX: &str = "/mnt/mesos/sandbox";
 
-/// The labels by which an agent finds its containers.
+/// The Docker labels that an agent sets on its containers, so that it can find them again.
 pub(crate) const LABEL_AGENT: &str = "tepui.agent";
 pub(crate) const LABEL_CONTAINER: &str = "tepui.container";
 pub(crate) const LABEL_FRAMEWORK: &str = "tepui.framework";
@@ -138,11 +138,11 @@ pub enum InvalidTask {
 }
 
 impl Container {
-    /// Converts the description of a task.
+    /// Builds the settings of a Docker Engine container from a task's description.
     ///
     /// # Errors
     /// When the description is invalid, or requests something that this agent does not allow. The
-    /// messages are those of Mesos, where it has one.
+    /// error messages match those of Mesos wherever Mesos has an equivalent.
     pub fn new(task: &Task<'_>, rules: &Rules) -> Result<Container, InvalidTask> {
         let docker = task.container.docker.as_deref();
         let docker = docker.ok_or(InvalidTask::NoDockerInfo)?;
@@ -160,8 +160,8 @@ impl Container {
         draft.body.image = Some(image.clone());
         draft.body.labels = Some(labels(task));
         draft.host.privileged = privileged.then_some(true);
-        // The engine's own process 1 forwards signals and reaps orphans. Most programs ignore
-        // SIGTERM as process 1.
+        // Run Docker's init as process 1, so that it forwards signals and reaps orphans. Most
+        // programs would ignore SIGTERM if they ran as process 1 themselves.
         draft.host.init = Some(true);
         command::apply(task, &name, &mut draft).map_err(InvalidTask::Command)?;
         resources::apply(task.resources, &mut draft.host);
@@ -190,7 +190,7 @@ impl Container {
 /// Drops the privileges that would let the container's root affect anything outside it.
 fn confine(host: &mut HostConfig) {
     let dropped = host.cap_drop.get_or_insert_default();
-    // These capabilities allow creating device files, sniffing network traffic, and setting file
+    // Drop the capabilities for creating device files, sniffing network traffic, and setting file
     // capabilities.
     dropped.extend(["MKNOD", "NET_RAW", "SETFCAP"].map(String::from));
     if host.network_mode.as_deref() == Some("host") {

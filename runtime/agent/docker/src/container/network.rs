@@ -1,4 +1,4 @@
-//! The network of a container, its name in it, and its ports on the host.
+//! Configures a Docker container's network, its name in that network, and its ports on the host.
 
 use super::{Draft, Task};
 use bollard::models::PortBinding;

@@ -8,7 +8,8 @@ use std::collections::HashMap;
 const SHARES_PER_CPU: f64 = 1_024.0;
 const SHARES_MIN: f64 = 2.0;
 
-/// The CFS period, and the smallest CPU quota.
+/// The period of the kernel's CFS scheduler, in microseconds. `QUOTA_MICROS_MIN` is the smallest
+/// CPU quota per period.
 const PERIOD_MICROS: i64 = 100_000;
 const QUOTA_MICROS_MIN: f64 = 1_000.0;
 

@@ -19,12 +19,13 @@ pub(crate) struct Directory {
     pub(crate) root: PathBuf,
     /// The path below `root`. Symlinks in it could lead anywhere, and are rejected.
     pub(crate) below: PathBuf,
-    /// Whether missing directories in `below` are created.
+    /// Whether the agent creates the directories of the path `below` if they do not exist yet.
     pub(crate) is_created: bool,
 }
 
 impl Directory {
-    /// Whether this is `root` itself, with nothing below it. No task can change that path.
+    /// Whether the mounted path is `root` itself, rather than a path below it. Tasks cannot change
+    /// where `root` leads, because the operator chose that path.
     pub(crate) fn is_root(&self) -> bool {
         let mut parts = self.below.components();
         parts.all(|part| part == Component::CurDir)
@@ -39,7 +40,8 @@ pub(crate) enum Source {
     Secret(Vec<u8>),
 }
 
-/// The source of a volume.
+/// What is mounted into the container for one volume: a host directory, a secret value, or a named
+/// Docker volume.
 enum Mounted {
     Directory(Directory),
     Secret(Vec<u8>),
@@ -72,7 +74,8 @@ pub(super) fn apply(
         match mounted(volume, task, docker, rules)? {
             Mounted::Directory(directory) => {
                 sources.insert(mounts.len(), Source::Directory(directory));
-                // Engines before version 25 leave the submounts of a read-only mount writable.
+                // For a read-only mount, leave out the mounts below the directory. Docker Engine
+                // before version 25 would leave them writable.
                 mount.bind_options = read_only.then(|| MountBindOptions {
                     non_recursive: Some(true),
                     ..MountBindOptions::default()

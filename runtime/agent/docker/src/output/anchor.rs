@@ -8,7 +8,7 @@
 
 use std::ops::RangeInclusive;
 
-/// How many bytes are compared.
+/// How many bytes at the end of an output file are compared with the engine's log.
 const BYTES: usize = 4 << 10;
 
 /// Compares the last complete lines of an output file (`end`) with the entries most recently read
@@ -23,8 +23,8 @@ pub(super) struct Anchor {
 }
 
 impl Anchor {
-    /// `None` if the end of `lines` does not identify a unique position, because it is too short or
-    /// repeats.
+    /// Creates an anchor from the last bytes of `lines`. Returns `None` if these bytes do not
+    /// identify a unique position, because `lines` is too short or contains them more than once.
     pub(super) fn new(lines: &[u8], times: RangeInclusive<i64>) -> Option<Anchor> {
         let end = &lines[lines.len().checked_sub(2 * BYTES)? + BYTES..];
         let is_unique = lines.windows(BYTES).filter(|part| *part == end).count() == 1;
@@ -35,9 +35,10 @@ impl Anchor {
         })
     }
 
-    /// Whether a log entry with this timestamp may already be in the file, although it was logged
-    /// after the file's last write. Always false for the first entry that is read: if even that
-    /// entry is so recent, the log has lost everything that is in the file.
+    /// Whether a log entry with this timestamp may already be in the output file, even though the
+    /// timestamp is later than the file's last write. Always false for the first entry that is
+    /// read: if even the log's oldest entry is that recent, the log no longer contains any of the
+    /// file's content.
     pub(super) fn may_follow(&self, time: i64) -> bool {
         !self.recent.is_empty() && self.times.contains(&time)
     }

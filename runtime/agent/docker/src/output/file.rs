@@ -32,9 +32,10 @@ pub(super) struct OutputFile {
 }
 
 impl OutputFile {
-    /// Opens or creates the file. `mark` is the length of the file's initial part that the engine's
-    /// log will not repeat; with `None`, the log repeats nothing of the file. `broke_off` is when
-    /// the engine stopped sending output, if it did, in milliseconds since 1970.
+    /// Opens or creates the output file. `mark` is the number of bytes at the start of the file
+    /// that will not be read again from the engine's log; `None` means that none of the file's
+    /// content will be. `broke_off` is when the engine stopped sending output, if it did, in
+    /// milliseconds since 1970.
     pub(super) fn open(
         directory: &OwnedFd,
         rotated: Option<EndOfOutput>,
@@ -109,8 +110,8 @@ fn end_of(mut file: &File, length: u64) -> io::Result<(u64, Vec<u8>)> {
     Ok((size, end))
 }
 
-/// Determines the state of a file that the agent resumes. `size` and `end` come from
-/// [`EndOfOutput`].
+/// Determines how much of a container's output is already in `file`, so that the agent can resume
+/// writing to it. `size` and `end` come from [`EndOfOutput`].
 fn find(file: &File, size: u64, end: &[u8], broke_off: Option<i64>) -> io::Result<FileState> {
     let written = i64::try_from(size).map_err(io::Error::other)?;
     if let Some(time) = broke_off {
@@ -173,7 +174,9 @@ mod tests {
     fn output_goes_on_exactly_although_the_log_has_lost_its_start() {
         let numbered = |number: usize| format!("{number}\n");
         let same = |_| String::from("the same\n");
-        // Identical lines can only be counted, which requires the whole log.
+        // Each case sets the text of the lines and the first line that the log still has. With
+        // identical lines, the position in the log can only be found by counting, so that case
+        // needs the whole log.
         let numbered: &dyn Fn(usize) -> String = &numbered;
         // In the last case, the engine needs a millisecond to log each line.
         for (line, first, pace) in [(numbered, 5_000, 0), (&same, 0, 0), (numbered, 0, 1)] {

@@ -11,7 +11,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::SystemTime;
 
-/// The files `stdout` and `stderr`.
+/// The files `stdout` and `stderr` in a sandbox, which receive the output of a Docker container.
 #[derive(Debug)]
 pub(super) struct Files {
     sandbox: Sandbox,
@@ -90,7 +90,8 @@ impl Files {
         self.correct();
     }
 
-    /// Adjusts the mark for output that turned out to be missing from the log.
+    /// If some of the output in the files turned out to be missing from the engine's log, adds its
+    /// length to the resume position (`mark`), and saves that position.
     fn correct(&mut self) {
         let missing = self
             .files

@@ -1,4 +1,5 @@
-//! The output of a container: from the engine into the files `stdout` and `stderr` of its sandbox.
+//! Copies a container's output from Docker Engine into the files `stdout` and `stderr` of its
+//! sandbox.
 
 mod anchor;
 mod file;
@@ -32,11 +33,13 @@ const SILENCE: Duration = Duration::from_secs(4);
 /// How many pieces of output, each at most 32 KiB, are written at once.
 const PIECES_MAX: usize = 64;
 
-/// The bounds of the backoff for reconnecting after the engine closed the stream.
+/// The shortest pause before reconnecting after Docker Engine has closed the output stream. The
+/// pause grows up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// The HTTP status for a container whose output the engine does not store.
+/// The HTTP status with which the engine answers a request for the output of a container whose
+/// output it does not store.
 const NOT_IMPLEMENTED: u16 = 501;
 
 /// A function that reads the end of a rotated output file. Its arguments are the sandbox directory,
@@ -44,7 +47,7 @@ const NOT_IMPLEMENTED: u16 = 501;
 /// and up to that length of the last bytes.
 pub type EndOfOutput = fn(&OwnedFd, &str, u64) -> io::Result<(u64, Vec<u8>)>;
 
-/// Where the output of a container goes.
+/// The sandbox to which a container's standard output and standard error are written.
 #[derive(Clone, Debug)]
 pub struct Sandbox {
     /// The task's sandbox on the host. Output is appended to `stdout` and `stderr` there. Nothing
@@ -58,10 +61,10 @@ pub struct Sandbox {
     pub rotated: Option<EndOfOutput>,
 }
 
-/// Output as the engine sends it.
+/// The stream of a container's output, in the pieces in which Docker Engine sends it.
 pub(crate) type Pieces = Pin<Box<dyn Stream<Item = Result<LogOutput, ClientError>> + Send>>;
 
-/// The open files of a sandbox.
+/// The open files in a sandbox to which a Docker container's output is written.
 pub(crate) struct Output {
     files: Arc<Mutex<Files>>,
     /// See [`Sandbox::record`].
@@ -101,7 +104,8 @@ impl Output {
         let mut pause = PAUSE_MIN;
         let mut next = attached.map(|pieces| (pieces, false));
         let mut broke_off = None;
-        // Every iteration waits, and the loop stops when the container exits.
+        // This is not a busy loop, because every iteration waits. The loop stops when the container
+        // exits.
         loop {
             let is_complete = match next.take() {
                 Some((pieces, from_log)) => {

@@ -11,10 +11,11 @@ use serde::{Deserialize, Serialize};
 /// The longest line in the engine's log. The engine splits longer lines into several entries.
 pub(super) const LINE_BYTES_MAX: i64 = 16 << 10;
 
-/// A moment at which the container was writing no output.
+/// A checkpoint in a container's output: a time at which the container was writing nothing, and the
+/// lengths of its output files at that time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Mark {
-    /// Seconds since 1970.
+    /// The time of the mark, in seconds since 1970.
     pub(super) time: i64,
     /// The lengths of the files `stdout` and `stderr` that correspond to the log entries before
     /// `time`.
@@ -26,7 +27,8 @@ pub(super) struct Mark {
 pub(super) struct FileState {
     /// The length of the file.
     pub(super) written: i64,
-    /// The length of the incomplete last line, which the log will repeat.
+    /// The length of the file's incomplete last line. Docker Engine's log will deliver these bytes
+    /// again.
     pub(super) tail: i64,
     /// Log entries after this time are new, except for the incomplete line. In milliseconds since
     /// 1970.
@@ -46,7 +48,8 @@ pub(super) struct Position {
     /// it is complete.
     complete: i64,
     found: FileState,
-    /// How many bytes of the file turned out to be missing in the log.
+    /// How many bytes of the container's output file turned out to be missing from Docker Engine's
+    /// log.
     pub(super) missing: i64,
 }
 
@@ -66,8 +69,9 @@ impl Position {
     /// Returns the part of `output` that is not in the file yet. `time` is its timestamp, if it
     /// comes from the log.
     pub(super) fn unwritten<'a>(&mut self, output: &'a [u8], time: Option<i64>) -> &'a [u8] {
-        // The log may lack entries: the engine deletes old ones, and may have sent a line without
-        // logging it before it stopped.
+        // If this entry is newer than all output that is already in the file, skip past that
+        // output, because the log may lack some of it: the engine deletes old entries, and may have
+        // sent a line without logging it before it stopped.
         if time.is_some_and(|time| time > self.found.old_until) {
             self.skip_known();
         }
@@ -81,8 +85,9 @@ impl Position {
         &output[usize::try_from(known).unwrap_or(0)..]
     }
 
-    /// Advances to the end of the file's last complete line, unless the stream is already past it.
-    /// The skipped bytes count as missing from the log.
+    /// Advances the position in the log stream to the end of the output file's last complete line,
+    /// unless the position is already past it. The skipped bytes are counted as missing from the
+    /// engine's log.
     pub(super) fn skip_known(&mut self) {
         if self.seen < self.written {
             let known = self.written - self.found.tail;
@@ -114,7 +119,7 @@ pub(super) fn split_entry(entry: &[u8]) -> (Option<i64>, &[u8]) {
     }
 }
 
-/// A time of the engine in milliseconds since 1970.
+/// Parses a timestamp from Docker Engine into milliseconds since 1970.
 pub(crate) fn parse_time(text: &str) -> Option<i64> {
     text.parse().ok().map(jiff::Timestamp::as_millisecond)
 }

@@ -131,7 +131,8 @@ impl Engine {
             let step = step.map_err(|error| Error::new(ACTION, &error))?;
             report.send_modify(|progress| ids.update(progress, &step));
         }
-        // An engine that shuts down also closes the response, so check for the image.
+        // Check that the image is really present. The end of the response does not prove that the
+        // pull succeeded, because Docker Engine also closes the response when it shuts down.
         match self.has_image(image).await? {
             true => Ok(()),
             false => Err(Error::unavailable(ACTION, "Docker Engine broke off")),

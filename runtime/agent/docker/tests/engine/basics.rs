@@ -1,4 +1,4 @@
-//! What a container does, and what the agent sees of it.
+//! Tests basic behaviour of Docker containers, and what the agent observes of them.
 
 use crate::case::Case;
 use crate::until;
@@ -124,8 +124,8 @@ async fn a_task_can_end_in_peace_or_is_killed() {
         .remove_container("mesos-stop-removed", Some(forced))
         .await
         .unwrap();
-    // The status is either unknown, or 137 if the engine reported it before the container was
-    // removed.
+    // The exit status is either unknown, or 137 (killed) if the engine reported it before the
+    // container was removed.
     let end = running.wait().await;
     assert!(matches!(end.status, None | Some(137)), "{end:?}");
     running.remove().await.unwrap();
@@ -209,7 +209,8 @@ async fn volumes_are_mounted_and_links_refused() {
         }
         std::os::unix::fs::symlink(&shared, &made).unwrap();
     };
-    // If the symlink appears early enough, the start is refused instead.
+    // Starting the container races with replacing the directory by a symlink. If the symlink
+    // appears early enough, the start is refused. Otherwise the container must exit with status 1.
     if let (Ok(running), ()) = tokio::join!(case.engine.start(container, case.sandbox("c")), swap) {
         assert_eq!(running.wait().await.status, Some(1));
         running.remove().await.unwrap();

@@ -1,4 +1,4 @@
-//! An engine that misbehaves.
+//! A fake Docker engine that misbehaves on purpose, for tests.
 
 use std::path::PathBuf;
 use std::time::Duration;

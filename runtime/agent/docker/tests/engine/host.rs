@@ -112,7 +112,7 @@ impl Host {
         fs::remove_file(self.directory.join("hold")).unwrap();
     }
 
-    /// Signals the engine itself.
+    /// Sends `signal` to the Docker engine's process.
     pub fn signal(&self, signal: Signal) {
         let pid = fs::read_to_string(self.directory.join("pid")).unwrap();
         let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();

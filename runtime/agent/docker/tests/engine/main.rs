@@ -1,4 +1,4 @@
-//! Containers of a real Docker Engine, and a fake one that misbehaves.
+//! Tests containers against a real Docker Engine, and against a fake engine that misbehaves.
 
 mod basics;
 mod broken;

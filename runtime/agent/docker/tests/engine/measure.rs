@@ -1,4 +1,5 @@
-//! How long things take. Run with `--ignored --nocapture`.
+//! Measures how long container operations take with Docker Engine. Run with `--ignored
+//! --nocapture`.
 
 use crate::case::Case;
 use std::time::{Duration, Instant};

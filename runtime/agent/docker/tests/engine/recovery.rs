@@ -1,4 +1,4 @@
-//! Restarts of the agent and of the engine, and an engine that hangs.
+//! Tests restarts of the agent and of the Docker engine, and what happens when the engine hangs.
 
 use crate::case::{Case, connect};
 use crate::until;
@@ -197,7 +197,8 @@ async fn a_start_is_repeated_only_if_the_same_engine_has_not_begun_it() {
         return;
     };
     for is_restarted in [false, true] {
-        // Simulate the leftovers of an agent that dies between two requests.
+        // Create the container but do not start it, as if the agent had died between these two
+        // requests to the engine.
         let labels = json!({ "tepui.agent": "created", "tepui.container": "created-a",
                              "tepui.framework": "f", "tepui.task": "a" });
         let body = json!({ "Image": crate::host::IMAGE, "Cmd": ["true"], "Labels": labels });

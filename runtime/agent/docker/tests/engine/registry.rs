@@ -69,7 +69,7 @@ impl Registry {
     }
 }
 
-/// Uploads an image of a few megabytes, and removes it from the engine.
+/// Pushes an image of about 20 MB to the registry as `name`, and then removes it from the engine.
 async fn publish(host: &Host, name: &str) {
     let client = host.client();
     // Random bytes cannot be compressed, so their download takes a while.

@@ -21,7 +21,8 @@ struct Answer {
     secret: String,
 }
 
-/// Returns the login that the program stores for the image's registry, if it has one.
+/// Asks the credential helper program `docker-credential-NAME` for the login to the image's
+/// registry. Returns `None` if the helper has no login for that registry.
 pub(super) async fn ask(name: &str, reference: &Reference) -> Result<Option<Login>, Error> {
     let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if !name.chars().all(valid) {

@@ -19,13 +19,13 @@ const ATTRIBUTE_PREFIX: &[u8] = b"SCHILY.xattr.";
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) name: Vec<u8>,
-    /// The target of a link.
+    /// The path that this member points to, if it is a link.
     pub(super) link: Vec<u8>,
     pub(super) kind: EntryType,
     pub(super) mode: u32,
     pub(super) user: u64,
     pub(super) group: u64,
-    /// Seconds since 1970.
+    /// The member's modification time, in seconds since 1970.
     pub(super) modified: i64,
     pub(super) attributes: Vec<(Vec<u8>, Vec<u8>)>,
     pub(super) sparse: Option<Sparse>,
@@ -49,7 +49,8 @@ pub(super) struct Archive<R> {
     source: R,
     /// Bytes of the current member that were not read yet.
     left: u64,
-    /// Bytes between the member's end and the next block.
+    /// The number of padding bytes between the end of the current tar member and the start of the
+    /// next block.
     padding: u64,
 }
 
@@ -147,7 +148,7 @@ impl<R: Read> Archive<R> {
         let rest = self.left + self.padding;
         let skipped = io::copy(&mut (&mut self.source).take(rest), &mut io::sink())?;
         (self.left, self.padding) = (0, 0);
-        // umoci writes no padding after the last member.
+        // Accept missing padding, because the image tool umoci writes none after the last member.
         match skipped >= left {
             true => Ok(()),
             false => Err(refused("it ends within a member")),
@@ -230,7 +231,8 @@ fn member(header: &Header, extension: Extension) -> io::Result<Member> {
     })
 }
 
-/// An empty field means zero.
+/// Returns the parsed `value` of a header field, or the default (zero) if the field's `text`
+/// contains only NUL bytes and spaces.
 fn field<T: Default>(text: &[u8], value: io::Result<T>) -> io::Result<T> {
     match text.iter().all(|byte| matches!(byte, 0 | b' ')) {
         true => Ok(T::default()),

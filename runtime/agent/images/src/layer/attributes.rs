@@ -21,7 +21,8 @@ pub(super) fn copy(file: impl AsFd, attributes: &[(Vec<u8>, Vec<u8>)]) -> io::Re
             continue;
         }
         match set(file.as_fd(), name, value) {
-            // Not all file systems support `user.*`, and programs rarely need it.
+            // Ignore this error for `user.*` attributes: not all file systems support them, and
+            // programs rarely need them.
             Err(error) if for_programs && is_unsupported(&error) => {}
             result => result?,
         }

@@ -73,7 +73,8 @@ impl Read for Zstandard {
                 decoded.map_err(|error| refused(error.to_string()))?;
             }
             let count = self.decoder.read(buffer)?;
-            // An empty frame may be followed by others.
+            // If the frame has no more data, continue with the next frame: an empty frame need not
+            // be the end of the stream.
             if count > 0 || !self.next_frame()? {
                 return Ok(count);
             }

@@ -33,7 +33,7 @@ const ARCHIVE_OVERHEAD_MAX: u64 = 4;
 /// An unpacked layer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Unpacked {
-    /// The estimated size on the disk.
+    /// The estimated number of bytes that the unpacked layer occupies on disk.
     pub(crate) bytes: u64,
     /// Whether the layer's root directory is marked as opaque, which means that the layer hides all
     /// lower layers. overlayfs ignores this mark on root directories, so the lower layers must be
@@ -80,7 +80,8 @@ fn fenced<T: Send>(
     let ((ask, asked), (answer, answered)) = (sync_channel(1), sync_channel(1));
     let run = move || {
         fence::write_only_in(directory).map_err(Error::storage("set up Landlock"))?;
-        // Freeing space deletes other layers, so the unrestricted calling thread does it.
+        // Freeing space deletes other layers, which Landlock forbids this thread to do. So ask the
+        // calling thread, which is not restricted, to do it.
         let make_room = &|bytes| {
             ask.send(bytes).map_err(Error::storage("make room"))?;
             answered.recv().map_err(Error::storage("make room"))?
@@ -147,7 +148,8 @@ fn write(
     Ok(unpacked)
 }
 
-/// Errors of the operating system become storage errors. All others mean that the layer is invalid.
+/// Converts an I/O error from unpacking a layer. Errors of the operating system become storage
+/// errors, and all others mean that the layer is invalid.
 fn explain(diff_id: &Digest, name: &str, error: &io::Error) -> Error {
     let what = format!("layer {diff_id}: {name}");
     if error.raw_os_error().is_some() || error.kind() == ErrorKind::StorageFull {
@@ -164,7 +166,8 @@ fn refused(reason: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, reason.into())
 }
 
-/// Computes the digest while reading. Fails at the size limit, or when the pull was cancelled.
+/// A reader that computes the digest of the layer data passing through it. Reading fails if the
+/// data exceeds the size limit, or if the pull was cancelled.
 struct Checked<'a> {
     source: Box<dyn Read>,
     hasher: Hasher,

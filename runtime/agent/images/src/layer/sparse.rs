@@ -26,7 +26,8 @@ fn invalid() -> io::Error {
 }
 
 impl Sparse {
-    /// Applies one record. `key` is the record's name without the prefix `GNU.sparse.`.
+    /// Stores the name, size or map data from one tar header record that describes a sparse file.
+    /// `key` is the record's name without the prefix `GNU.sparse.`.
     pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         match key {
             b"name" => self.name = Some(value.to_vec()),
@@ -78,7 +79,8 @@ fn push(map: &mut Vec<u64>, text: &[u8]) -> io::Result<()> {
 fn read_map(content: &mut impl Read) -> io::Result<Vec<u64>> {
     let mut map = Vec::new();
     let mut line = Vec::new();
-    // Each iteration adds a number, and their count is limited.
+    // The loop terminates: a block either completes a number, and the count of numbers is limited,
+    // or it makes `line` too long.
     while line.len() < BLOCK {
         let mut block = [0; BLOCK];
         content.read_exact(&mut block).map_err(|_| invalid())?;

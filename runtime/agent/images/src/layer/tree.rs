@@ -14,14 +14,16 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 use std::rc::Rc;
 
-/// Deleting a layer needs one file descriptor per level, so deeper directories are rejected.
+/// The maximum depth of directories in a layer. Deeper ones are rejected, because deleting a layer
+/// needs one file descriptor per level.
 const DEPTH_MAX: usize = 256;
 const PATH_LENGTH_MAX: usize = 4095;
 /// How many times to retry `openat2`. It returns EAGAIN for a symlink with `..` if any file on the
 /// host is renamed at the same time.
 const TRIES_MAX: usize = 1000;
 
-/// The limit for [`Tree::implied`].
+/// The maximum number of directories that [`Tree::implied`] lists. These are directories that have
+/// no entry of their own in the archive.
 const IMPLIED_MAX: usize = 1000;
 /// The mode of directories without an entry in the archive.
 const DIRECTORY_MODE: u32 = 0o755;
@@ -49,7 +51,7 @@ pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
     Ok(parts)
 }
 
-/// What exists under a name in this layer.
+/// The kind of file, if any, that exists under a given name in a directory of the image layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EntryKind {
     Nothing,
@@ -99,7 +101,7 @@ fn open_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
     Ok(openat(parent, name, flags, Mode::empty())?)
 }
 
-/// The directory of a layer.
+/// The directory tree into which the members of a layer's archive are unpacked.
 pub(super) struct Tree {
     root: Rc<OwnedFd>,
     /// The number of components in the path of `root`.
@@ -179,8 +181,8 @@ impl Tree {
                 Err(Errno::AGAIN) => {}
                 opened => {
                     let directory = opened?;
-                    // Through links, an archive could nest directories deeper than its names are
-                    // long.
+                    // Check the directory's real depth. By using symlinks, an archive could nest
+                    // directories more deeply than its path names show.
                     if depth(&directory)? > self.root_depth + DEPTH_MAX {
                         return Err(refused("it is nested in too many directories"));
                     }
@@ -216,12 +218,14 @@ impl Tree {
         self.implied.remove(path);
     }
 
-    /// How many directories without an entry were created since the last call.
+    /// Returns how many directories were created since the last call without having their own entry
+    /// in the archive.
     pub(super) fn count(&mut self) -> u64 {
         std::mem::take(&mut self.uncounted)
     }
 
-    /// The directories without an entry in the archive.
+    /// Returns the paths of the directories that were created implicitly, because they have no
+    /// entry of their own in the layer archive. Paths that are not valid UTF-8 are omitted.
     pub(super) fn into_implied(self) -> Vec<String> {
         let names = self.implied.into_iter().map(String::from_utf8);
         names.filter_map(Result::ok).collect()

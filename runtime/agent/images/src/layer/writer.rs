@@ -22,7 +22,8 @@ use tar::EntryType;
 
 /// The prefix of files that mark a deleted name.
 const WHITEOUT: &[u8] = b".wh.";
-/// The file that marks its directory as opaque.
+/// The name of the file that marks its directory as opaque, which hides that directory's contents
+/// in all lower layers.
 const OPAQUE_MARK: &[u8] = b".wh..wh..opq";
 /// The prefix of AUFS metadata files. Every name with this prefix is such a file, except
 /// [`OPAQUE_MARK`].
@@ -38,13 +39,13 @@ const IDS: u64 = ID_COUNT as u64;
 /// The owner of files whose ids do not exist in containers.
 const NOBODY: u32 = 65534;
 
-/// Fills the directory of a layer.
+/// Unpacks the files of an image layer into that layer's directory.
 pub(super) struct Writer<'a> {
     tree: Tree,
     guard: &'a Guard<'a>,
     unpacked: Unpacked,
     entries: u64,
-    /// Bytes that may be written before the next check of free space.
+    /// How many more bytes may be written before the disk's free space is checked again.
     room: u64,
     buffer: Vec<u8>,
     /// The modification times of directories. They are applied last, because adding files to a
@@ -75,7 +76,8 @@ impl<'a> Writer<'a> {
         member: &Member,
         archive: &mut Archive<R>,
     ) -> io::Result<()> {
-        // A single long name can create many directories.
+        // Count implicitly created directories towards the layer's limits too, because one entry
+        // with a long path can create many of them.
         let directories = self.tree.count();
         self.charge(directories * BLOCK)?;
         self.entries += 1 + directories;
@@ -169,7 +171,8 @@ impl<'a> Writer<'a> {
         Ok(is_device)
     }
 
-    /// Checks the limits before `bytes` are written.
+    /// Counts `bytes` towards the layer's size before they are written, and ensures that the disk
+    /// has space for them. Fails if the layer becomes too large or the disk is full.
     fn charge(&mut self, bytes: u64) -> io::Result<()> {
         self.unpacked.bytes += bytes;
         if self.unpacked.bytes > self.guard.limits.layer_bytes {
@@ -197,7 +200,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Calls `make`. If the name exists, removes it and calls `make` again.
+    /// Calls `make` to create the entry `name` in the directory `parent`. If an entry with that
+    /// name already exists, removes it and calls `make` again.
     fn make<T>(
         &mut self,
         parent: &OwnedFd,
@@ -245,7 +249,7 @@ impl<'a> Writer<'a> {
             if count == 0 {
                 return Ok(length);
             }
-            // Files occupy whole blocks.
+            // Count disk usage in whole blocks, because that is how much space a file occupies.
             let blocks = |length: u64| length.div_ceil(BLOCK) * BLOCK;
             self.charge(blocks(length + count as u64) - blocks(length))?;
             length += count as u64;
@@ -312,7 +316,7 @@ impl<'a> Writer<'a> {
         self.make(parent, name, || {
             mknodat(parent, name, FileType::Fifo, mode, 0)
         })?;
-        // mknod applied the umask.
+        // Set the mode again, because `mknod` has applied the umask to it.
         chmodat(parent, name, mode, AtFlags::empty())?;
         self.describe_node(parent, name, member)
     }

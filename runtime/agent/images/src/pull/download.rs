@@ -136,7 +136,8 @@ pub(super) async fn download(
     }
 }
 
-/// Repeats requests until all bytes are received.
+/// Downloads the rest of a layer into `partial`, and sends another request when a transfer is
+/// interrupted.
 async fn receive(
     agent: &Agent,
     client: &Client,
@@ -164,7 +165,8 @@ async fn receive(
     Ok(partial)
 }
 
-/// Sends one request and appends its bytes. Also returns why the transfer ended early, if it did.
+/// Requests the rest of a layer from the registry once, and appends the received bytes to
+/// `partial`. Returns `partial` and, if the transfer stopped early, the reason.
 async fn transfer(
     client: &Client,
     layer: &Layer,

@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
-/// Layers of one image that are fetched at the same time.
+/// The maximum number of layers of one image that are fetched at the same time.
 const PARALLEL: usize = 3;
 /// Estimated ratio of unpacked to compressed size. Used to evict other images early.
 const EXPANSION: u64 = 4;

@@ -22,7 +22,7 @@ use crate::store::Caller;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// How to pull.
+/// The options for pulling an image from its registry.
 #[derive(Clone, Debug, Default)]
 pub struct PullOptions {
     /// The credentials to use instead of the agent's. An image that was pulled with them is
@@ -34,15 +34,16 @@ pub struct PullOptions {
     pub refresh: bool,
 }
 
-/// One pull.
+/// The job of pulling one image from a registry.
 pub(crate) struct Job {
     pub(crate) agent: Arc<Agent>,
     pub(crate) reference: Reference,
     pub(crate) options: PullOptions,
-    /// The caller, identified by its login for the registry in the image's name.
+    /// The client that requested the pull, identified only by its login for the registry that the
+    /// image's name refers to.
     pub(crate) caller: Caller,
-    /// The caller, identified by its logins for all registries. This matters if the image's
-    /// registry redirects to another one.
+    /// The client that requested the pull, identified by its logins for all registries. These
+    /// matter if the image's registry redirects to another one.
     pub(crate) exact_caller: Caller,
 }
 
@@ -99,7 +100,8 @@ impl Job {
         }
     }
 
-    /// The image on the disk, if the registry still returns its digest for the name.
+    /// Returns the locally stored image with this name, if the registry still reports the same
+    /// digest for the name. Otherwise returns `None`.
     async fn current(&self, client: &Client, name: &str) -> Result<Option<Image>, Error> {
         let store = &self.agent.store;
         let Some(known) = store.named(name) else {

@@ -1,4 +1,4 @@
-//! The progress of a pull.
+//! The types that report the progress of an image pull, layer by layer.
 
 use std::fmt;
 
@@ -9,18 +9,18 @@ pub struct Progress {
     pub layers: Vec<LayerProgress>,
 }
 
-/// The progress of one layer.
+/// How far the pull of one image layer has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LayerProgress {
     /// Compressed bytes received so far.
     pub received: u64,
     /// Compressed size in bytes. Docker Engine reports it only when the download starts.
     pub total: u64,
-    /// The current step.
+    /// The step that the pull of this layer has reached, such as waiting or downloading.
     pub step: Step,
 }
 
-/// The steps of a layer, in order.
+/// The stages that an image layer passes through during a pull, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
     /// Not started, or another pull is fetching the same layer.

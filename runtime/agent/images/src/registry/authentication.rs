@@ -94,7 +94,8 @@ fn parameter_value(text: &str) -> (String, &str) {
     (value, "")
 }
 
-/// A request for a token.
+/// The parameters for requesting an access token in response to a registry's authentication
+/// challenge.
 pub(super) struct Token<'a> {
     pub(super) realm: &'a Url,
     pub(super) challenge: &'a Challenge,
@@ -224,7 +225,8 @@ impl Token<'_> {
     }
 }
 
-/// A value for the header `Authorization` of a request to `url`.
+/// Converts `text` to an `Authorization` header value that is marked as sensitive. `url` is only
+/// used in the error.
 pub(super) fn secret_header(text: &str, url: &Url) -> Result<HeaderValue, Failure> {
     let mut value = HeaderValue::from_str(text).map_err(|error| Failure::permanent(url, &error))?;
     value.set_sensitive(true);

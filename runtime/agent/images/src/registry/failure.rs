@@ -7,7 +7,7 @@ use tepui_http::Url;
 pub(crate) struct Failure {
     pub(crate) error: Error,
     pub(crate) temporary: bool,
-    /// The server's `Retry-After`.
+    /// How long to wait before retrying, from the response's `Retry-After` header, if it has one.
     pub(crate) delay: Option<Duration>,
 }
 

@@ -34,7 +34,7 @@ const ERROR_MAX: usize = 16 * 1024;
 const REDIRECTS_MAX: usize = 10;
 /// The maximum number of tokens that one pull caches.
 const ACCESSES_MAX: usize = 16;
-/// The number of attempts for requests with small responses.
+/// How many times to try a registry request that has a small response, before giving up.
 const ATTEMPTS: u32 = 4;
 
 /// Sends the requests of one pull.
@@ -58,7 +58,7 @@ pub(crate) struct Client {
 /// is no repository if the server is only a blob store.
 type Place = (bool, String, Option<String>);
 
-/// The credentials that satisfy a server's challenge.
+/// The credentials with which requests answer a registry server's authentication challenge.
 #[derive(Clone)]
 struct Access {
     /// The value of the `Authorization` header.
@@ -108,7 +108,8 @@ impl Client {
             .await
     }
 
-    /// A small blob. The caller must verify it.
+    /// Downloads a small blob from the registry into memory. The caller must verify the bytes
+    /// against `digest`.
     pub(crate) async fn small_blob(&self, digest: &Digest, size: usize) -> Result<Vec<u8>, Error> {
         self.document(&format!("blobs/{digest}"), None, size).await
     }
@@ -126,7 +127,8 @@ impl Client {
                     let digest = response.header("docker-content-digest");
                     return Ok(digest.and_then(|digest| digest.parse().ok()));
                 }
-                // Some registries do not support HEAD requests.
+                // Treat a permanent error from the registry as an unknown digest, because some
+                // registries do not support HEAD requests.
                 Err(Failure {
                     error: Error::Registry { .. },
                     temporary: false,
@@ -362,7 +364,8 @@ impl Client {
         if url.same_origin(&self.base) {
             return Ok(self.login.clone());
         }
-        // A registry's login is often valid for other paths on its host too.
+        // Send no login if the URL names no repository. A registry's login is often valid for other
+        // paths on its host too, so it must not be sent to an arbitrary path.
         let Some(repository) = repository_in(url) else {
             return Ok(None);
         };

@@ -11,7 +11,7 @@ const ADVICE: &str = "trust it with --registry_certificates, or see --insecure_r
 const ADVICE_IF_DAMAGED: &str =
     "a file for it in --registry_certificates cannot be used: see the agent's log";
 
-/// The operator's settings for TLS.
+/// The operator's TLS settings for connections to image registries.
 #[derive(Clone)]
 pub(crate) struct Trust {
     /// The HTTP client for registries that have no TLS settings of their own.

@@ -46,8 +46,8 @@ enum Lookup {
 type Opened = Vec<(OwnedFd, BTreeSet<String>)>;
 
 impl Store {
-    /// Creates the layer with corrected directories, if one is needed. The returned value protects
-    /// it from eviction.
+    /// Creates an extra layer that corrects the directories which the image's `layers` imply but do
+    /// not list, if such a layer is needed. The returned `Hold` protects that layer from eviction.
     pub(super) fn correct_directories(
         self: &Arc<Store>,
         layers: &[Digest],
@@ -163,7 +163,8 @@ fn look(root: &OwnedFd, path: &str) -> io::Result<Lookup> {
         let directory = match openat2(root, &path[..end], flags, Mode::empty(), strict) {
             Ok(directory) => directory,
             Err(Errno::NOENT) if !opaque => return Ok(Lookup::Nothing),
-            // A whiteout, a file or a link.
+            // This part of the path is a whiteout, a file or a link, or is missing below an opaque
+            // directory. In each case the lower layers are hidden, so the lookup stops.
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(Lookup::End(None)),
             Err(error) => return Err(error.into()),
         };

@@ -16,13 +16,13 @@ const DOWNLOAD_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// What an eviction deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evicted {
-    /// The digests of the images.
+    /// The digests of the deleted images.
     pub images: Vec<Digest>,
-    /// Freed bytes.
+    /// The number of bytes of disk space that the eviction freed.
     pub bytes: u64,
 }
 
-/// What to delete.
+/// The images and layers that were selected for eviction from the store.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Choice {
     images: Vec<Digest>,
@@ -56,7 +56,8 @@ impl Store {
         self.delete_chosen(index, choice)
     }
 
-    /// Deletes old downloads, and images beyond the limits.
+    /// Deletes old downloads, and evicts images if the store exceeds its size limit or the disk is
+    /// too full.
     pub(crate) fn tidy(&self) -> Result<Evicted, Error> {
         self.remove_downloads(&self.index.lock(), 0);
         self.make_room(0)
@@ -199,8 +200,9 @@ impl Store {
     }
 }
 
-/// Selects what to delete to free `wanted` bytes: first layers without an image, then images. A
-/// layer is deleted with the last image that contains it.
+/// Selects the stored layers and images to delete in order to free `wanted` bytes. Layers that
+/// belong to no image are selected first, and then whole images. An image's layer is deleted only
+/// together with the last image that contains it.
 fn choose(index: &Index, excluded: &BTreeSet<Digest>, wanted: u64) -> Choice {
     let in_use = index.layers_in_use();
     let mut users: BTreeMap<Digest, usize> = BTreeMap::new();

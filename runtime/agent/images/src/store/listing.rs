@@ -12,7 +12,8 @@ pub struct StoredImage {
     /// The names that resolved to this image when they were last pulled. Empty if all those tags
     /// have since moved to other images.
     pub references: Vec<String>,
-    /// Bytes of its unpacked layers, including those shared with other images.
+    /// The total size of the image's unpacked layers in bytes, including layers that it shares with
+    /// other images.
     pub bytes: u64,
     /// The number of its layers.
     pub layers: usize,

@@ -49,7 +49,8 @@ const CALLERS_MAX: usize = 64;
 /// The credentials with which an image is requested.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Caller {
-    /// No credentials, or the agent's own, which all tasks share.
+    /// The image is pulled without credentials, or with the agent's own credentials, which all
+    /// tasks share.
     Agent,
     /// Credentials of a single task or framework.
     Fingerprint(String),

@@ -31,7 +31,7 @@ fn write_new<T: Serialize>(path: &Path, record: &T) -> io::Result<(File, PathBuf
     Ok((file, new.into()))
 }
 
-/// Makes a rename durable.
+/// Syncs the directory that contains `path`, so that a rename to `path` survives a crash.
 pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().unwrap_or(Path::new("/"));
     File::open(parent)?.sync_all()
@@ -92,7 +92,8 @@ impl Records {
         fs::rename(new, path)
     }
 
-    /// Sets a record's time to now.
+    /// Records a use of the image, by setting the modification time of the record `key` to the
+    /// current time.
     pub(super) fn touch(&self, key: &str) {
         let touched =
             File::open(self.path(key)).and_then(|file| file.set_modified(SystemTime::now()));

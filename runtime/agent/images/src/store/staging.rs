@@ -1,4 +1,4 @@
-//! The directory `staging`, where layers are created and deleted.
+//! Manages the image store's `staging` directory, in which layers are created and deleted.
 
 use super::{Store, records};
 use crate::digest::Digest;
@@ -75,7 +75,8 @@ pub(super) fn remove(path: &Path) {
     }
 }
 
-/// Deletes what the previous agent did not finish.
+/// Empties the `staging` directory, which contains the unfinished work of the previous agent
+/// process.
 pub(super) fn clear(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory.join("staging"))? {
         fs::remove_dir_all(entry?.path())?;

@@ -1,4 +1,4 @@
-//! The store after restarts and crashes.
+//! Tests the state of the image store after restarts and crashes.
 
 use super::index::without_repetition;
 use super::{Caller, Store};
@@ -110,7 +110,8 @@ fn incomplete_files_do_not_count() {
     add_image(&store, "image", &["layer"]);
     add_image(&store, "broken", &["lost"]);
     store.name(NAME, digest("broken"), Caller::Agent).unwrap();
-    // What a crash may leave: half a layer in progress, a layer without its record, half a record.
+    // Create what a crash may leave behind: a partly unpacked layer, a layer without its record,
+    // and a partly written record.
     std::mem::forget(store.staging().unwrap());
     let path = |name: &str| directory.path().join(name);
     fs::remove_file(path("layers").join(digest("lost").hex()).join("layer.json")).unwrap();

@@ -1,4 +1,4 @@
-//! Registries with faults.
+//! Tests image pulls from faulty registries, such as ones that stall or send corrupt responses.
 
 use super::fake::{End, Files, Reply, Request, Server};
 use super::{open, options, pull, refresh};
@@ -11,7 +11,8 @@ type Change = fn(Reply) -> Reply;
 
 const LAYER: usize = 3 << 20;
 
-/// Parts of the error messages for the two timeouts.
+/// Text that the error message of a stalled download contains. `NO_ANSWER` is the same for a
+/// registry that does not respond in time.
 const STALLED: &str = "stalled";
 const NO_ANSWER: &str = "no answer within";
 
@@ -61,7 +62,8 @@ async fn pull_changed(
     )
 }
 
-/// The error of a pull that must fail.
+/// Runs a pull that is expected to fail, and returns its error message. `change` may alter the
+/// registry's replies.
 async fn failure(
     files: Files,
     expected: &str,
@@ -243,7 +245,8 @@ async fn an_index_leads_to_this_platform() {
     let image = pull(&images, &name).await.unwrap();
     assert_eq!(image.digest, index);
     assert_eq!(fs::read(image.layers[0].join("a")).unwrap(), b"own");
-    // A refresh costs one request without a body, in addition to the protocol probe.
+    // Refreshing an unchanged image takes only two requests: the GET that probes the registry's
+    // protocol, and one HEAD request.
     let before = server.requests().len();
     refresh(&images, &name).await.unwrap();
     let requests = server.requests().split_off(before);

@@ -1,4 +1,4 @@
-//! An agent that is killed at different moments of a pull.
+//! Tests that kill an agent at different moments of an image pull.
 
 use super::fake::{Files, Server};
 use super::{open, options, pull};

@@ -13,7 +13,7 @@ pub struct Files {
     pub blobs: BTreeMap<String, Vec<u8>>,
 }
 
-/// A layer with the file `a`.
+/// Builds an image layer with one file, `a`, that has this content.
 pub fn layer(content: &[u8]) -> Vec<u8> {
     let mut archive = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();

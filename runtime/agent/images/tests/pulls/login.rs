@@ -1,4 +1,4 @@
-//! Passwords, tokens and certificates.
+//! Tests pulling images from registries that use passwords, tokens or certificates.
 
 use super::fake::{Files, Reply, Request, Server};
 use super::installed::{Builder, Registry, available};
@@ -52,7 +52,8 @@ async fn a_registry_with_passwords() {
     // The image is on the disk now, but a caller without valid credentials still must not get it.
     assert!(pull(&images, &name).await.is_err());
     assert!(pull_with(&images, &name, &wrong).await.is_err());
-    // The agent's own file is read for each pull.
+    // New credentials in the agent's own file take effect at once, because the file is read again
+    // for each pull.
     fs::write(&file, &config).unwrap();
     assert_eq!(pull(&images, &name).await.unwrap().digest, image.digest);
     drop(registry);

@@ -28,13 +28,15 @@ fn options(directory: &Path) -> Options {
     options
 }
 
-/// A store in `directory`, unless the tests do not run as root.
+/// Opens the image store in `options.directory`. Without root, marks the test as skipped and
+/// returns `None`.
 fn open(options: Options) -> Option<Images> {
     if !rustix::process::geteuid().is_root() {
         tepui_check::skip("images need root");
         return None;
     }
-    // A process that another test is spawning briefly holds a copy of the previous store's lock.
+    // Wait until the previous store's lock is released. A child process that another test is
+    // spawning can inherit the lock and hold it for a moment.
     if let Ok(lock) = File::open(options.directory.join("lock")) {
         let start = Instant::now();
         while lock.try_lock().is_err() {

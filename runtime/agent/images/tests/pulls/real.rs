@@ -1,4 +1,5 @@
-//! Images of real tools in a real registry.
+//! Tests pulls from a real `docker-registry`, with images that real tools (`umoci` and `skopeo`)
+//! have built and pushed.
 
 use super::installed::{Builder, Registry, available, run_in};
 use super::{open, options, pull, refresh};
@@ -62,7 +63,7 @@ async fn an_image_runs() {
         assert_eq!(config.working_dir.as_deref(), Some("/etc"));
         assert_eq!(config.stop_signal(), Some(2));
     }
-    // Both formats have the same layers.
+    // The two image formats share their layers, so each layer is stored only once.
     assert_eq!(images.list().len(), 2);
     let layers = fs::read_dir(directory.path().join("store/layers"))
         .unwrap()
@@ -104,7 +105,8 @@ async fn stored_images_need_no_registry() {
     assert!(refresh(&images, &name).await.is_err());
 }
 
-/// Prints how long a large image takes. The time is not checked: the machine may be busy.
+/// Prints how long it takes to pull a large image. The test sets no limit on that time, because the
+/// machine may be busy.
 #[tokio::test]
 async fn a_large_image() {
     let directory = tempfile::tempdir().unwrap();

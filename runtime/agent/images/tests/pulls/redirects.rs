@@ -1,4 +1,4 @@
-//! Registries that redirect to other repositories and registries.
+//! Tests pulls from registries that redirect to other repositories and registries.
 
 use super::fake::{Files, Reply, Server};
 use super::installed::{Builder, Registry, available};

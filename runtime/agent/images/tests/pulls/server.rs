@@ -24,7 +24,8 @@ impl Request {
         }
     }
 
-    /// Empty if the header is missing.
+    /// Returns the value of the header `name`, or an empty string if the request has no such
+    /// header.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
@@ -90,7 +91,7 @@ impl Reply {
         self
     }
 
-    /// Changes bytes of the body.
+    /// Overwrites the response body with `bytes`, starting at the offset `place`.
     pub fn replace(mut self, place: usize, bytes: &[u8]) -> Reply {
         self.body[place..place + bytes.len()].copy_from_slice(bytes);
         self
@@ -111,7 +112,7 @@ impl Reply {
         }
         match self.end {
             End::Close => Ok(()),
-            // Returns when the client closes the connection.
+            // This read blocks until the client closes the connection.
             End::Stall | End::Silent => stream.read(&mut [0]).map(drop),
             End::Endless => loop {
                 stream.write_all(&[b'x'; 4096])?;
@@ -122,7 +123,7 @@ impl Reply {
 
 type Handler = dyn FnMut(&Request) -> Reply + Send;
 
-/// Serves until it is dropped.
+/// A test HTTP server, which runs until this value is dropped.
 pub struct Server {
     pub address: String,
     requests: Arc<Mutex<Vec<Request>>>,

@@ -84,7 +84,8 @@ async fn images_with_common_layers_fetch_them_once() {
     };
     let mut files = Files::default();
     let base = vec![b'b'; 1 << 20];
-    // The first image has the same layer twice. The highest copy must determine the result.
+    // The first image contains the same layer twice. The topmost occurrence must determine the
+    // layer's position in the result.
     files.image("1", &[&base, b"1", &base]);
     files.image("2", &[&base, b"2"]);
     let server = Server::start(move |request| files.reply(request));
@@ -99,7 +100,7 @@ async fn images_with_common_layers_fetch_them_once() {
     let blobs = requests
         .iter()
         .filter(|request| request.path.contains("blobs"));
-    // Three layers and two configurations.
+    // Exactly five blobs were requested: three layers and two image configurations.
     assert_eq!(blobs.count(), 5);
 }
 
@@ -213,7 +214,8 @@ async fn directories_without_an_entry_look_as_in_lower_layers() {
     assert_eq!(image.layers.len(), 4);
     let shown = run_in(&image.layers, "stat -c '%a %n' *; stat -c %a a/b");
     assert_eq!(shown, "700 a\n755 c\n755 new\n1777 tmp\n711\n");
-    // The shared layers are not changed for the other image.
+    // Pulling the first image must not have modified the layers that it shares with the second
+    // image.
     let other = pull(&images, &name.replace("a:1", "a:2")).await.unwrap();
     assert_eq!(other.layers, image.layers[1..3]);
     let mode = fs::metadata(other.layers[0].join("tmp"))

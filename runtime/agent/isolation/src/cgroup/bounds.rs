@@ -55,7 +55,7 @@ impl Bounds {
     fn tighten(&mut self, directory: &Path, version: Version) {
         let (memory, cpus) = match version {
             Version::One => {
-                // Without a limit, the quota is negative.
+                // If the cgroup has no CPU limit, the kernel reports a negative quota.
                 let quota = number(&directory.join("cpu.cfs_quota_us"));
                 let period = number(&directory.join("cpu.cfs_period_us"));
                 let memory = number(&directory.join("memory.limit_in_bytes"));

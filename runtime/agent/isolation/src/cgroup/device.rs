@@ -32,7 +32,7 @@ pub enum DeviceKind {
     /// For example a terminal or a GPU.
     #[serde(rename = "c")]
     Character,
-    /// For example a disk.
+    /// A block device, such as a disk.
     #[serde(rename = "b")]
     Block,
 }
@@ -41,7 +41,7 @@ pub enum DeviceKind {
 /// kernel's format, such as `c 1:3 rwm`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Device {
-    /// The type.
+    /// The type of the devices that this rule applies to.
     pub kind: DeviceKind,
     /// The driver's number. `None` for all drivers.
     pub major: Option<u32>,

@@ -28,12 +28,13 @@ const UNLESS_EQUAL: u8 = 0x55;
 const UNLESS_SAME: u8 = 0x5d;
 const RETURN: u8 = 0x95;
 
-/// The kernel's bits for the access that a process requests.
+/// The kernel's bits for the kinds of device access that a process can request: creating a device
+/// file, reading and writing.
 const CREATE: i32 = 1;
 const READ: i32 = 2;
 const WRITE: i32 = 4;
 
-/// One instruction of eight bytes.
+/// One BPF instruction, which takes eight bytes when it is encoded.
 #[derive(Clone, Copy)]
 struct Instruction {
     operation: u8,
@@ -43,7 +44,7 @@ struct Instruction {
     number: i32,
 }
 
-/// An instruction with a register and a number.
+/// Creates a BPF instruction whose operands are the register `target` and the constant `number`.
 fn with_number(operation: u8, target: u8, number: i32) -> Instruction {
     Instruction {
         operation,
@@ -54,7 +55,7 @@ fn with_number(operation: u8, target: u8, number: i32) -> Instruction {
     }
 }
 
-/// An instruction with two registers.
+/// Builds a BPF instruction whose operands are the registers `target` and `source`.
 fn with_source(operation: u8, target: u8, source: u8) -> Instruction {
     Instruction {
         source,
@@ -62,7 +63,8 @@ fn with_source(operation: u8, target: u8, source: u8) -> Instruction {
     }
 }
 
-/// Loads the 32 bits at this offset of the argument.
+/// Returns the instruction that loads 32 bits from `offset` in the program's argument into the
+/// register `target`.
 fn load(target: u8, offset: i16) -> Instruction {
     Instruction {
         offset,
@@ -169,7 +171,8 @@ pub fn object_file(devices: &[Device]) -> Result<Vec<u8>, write::Error> {
 mod tests {
     use super::*;
 
-    /// Runs the program as the kernel would.
+    /// Interprets the BPF program for `devices` as the kernel would, and returns whether it allows
+    /// this access to a device.
     fn allows(devices: &[Device], kind: i64, access: i64, major: i64, minor: i64) -> bool {
         let code = instructions(devices);
         let mut registers = [0_i64; 7];

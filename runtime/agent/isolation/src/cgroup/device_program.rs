@@ -31,7 +31,8 @@ const PROGRAMS_MAX: usize = 64;
 /// The name of the program in its object file.
 pub const NAME: &str = "devices";
 
-/// Loads and attaches programs.
+/// Loads the BPF programs that control which devices a container may access, and attaches them to
+/// cgroups.
 #[derive(Debug)]
 pub struct DevicePrograms {
     /// The directory in the `bpf` file system that holds one pin for each attached program.
@@ -115,12 +116,14 @@ impl DevicePrograms {
         pinned.map(|()| path)
     }
 
-    /// The file that keeps a program attached to the cgroup, if there is one.
+    /// The path of the pin file that keeps a BPF device program attached to the cgroup `group`, if
+    /// that file exists.
     pub fn attached_to(&self, group: &Path) -> Option<PathBuf> {
         Some(self.file_of(group)).filter(|path| path.exists())
     }
 
-    /// Removes the pins of cgroups that no longer exist.
+    /// Removes the pins of cgroups that no longer exist. A pin is a file in the `bpf` file system
+    /// that keeps a device program attached to a cgroup.
     pub fn sweep(&self) {
         for entry in fs::read_dir(&self.directory)
             .into_iter()
@@ -129,7 +132,8 @@ impl DevicePrograms {
         {
             let name = entry.file_name().to_string_lossy().into_owned();
             if !Path::new(&unescape(&name)).exists() {
-                // A pin that cannot be removed only wastes a little kernel memory.
+                // Ignore errors: a pinned BPF program that cannot be removed only wastes a little
+                // kernel memory.
                 let _ = detach(&entry.path());
             }
         }

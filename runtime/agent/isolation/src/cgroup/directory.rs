@@ -25,7 +25,8 @@ const INNER_MAX: usize = 100_000;
 const READABLE: u32 = 0o755;
 const PASSABLE: u32 = 0o011;
 
-/// The part of a cgroup that is in one hierarchy.
+/// A cgroup's directory in one hierarchy. With cgroup v1, a cgroup has a directory in each of
+/// several hierarchies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Folder")]
 pub struct Directory {
@@ -147,7 +148,7 @@ impl Directory {
     }
 }
 
-/// Creates a directory that may exist already.
+/// Creates a directory unless it already exists, and sets its permissions to `PASSABLE`.
 pub fn make(path: &Path) -> io::Result<()> {
     match fs::create_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -157,7 +158,8 @@ pub fn make(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Sets the permissions of a directory that this process has just created.
+/// Sets read permissions on a cgroup directory that this process has just created, so that the
+/// container can read its limits.
 fn make_readable(path: &Path) {
     // Ignore errors: the limits apply even if the container cannot read them.
     let _ = fs::set_permissions(path, fs::Permissions::from_mode(READABLE));

@@ -50,7 +50,7 @@ pub enum Error {
     /// The kernel refused to remove a cgroup or its device program.
     #[error("{0}")]
     Remove(String),
-    /// Memory events cannot be watched.
+    /// The agent cannot subscribe to the memory events of a cgroup.
     #[error("{0}")]
     Watch(String),
 }

@@ -50,7 +50,7 @@ impl OutOfMemory {
 }
 
 impl AsFd for OutOfMemory {
-    /// Readable as soon as there was an event.
+    /// Returns a file descriptor that becomes readable when an out-of-memory event has occurred.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.event.as_fd()
     }
@@ -86,7 +86,8 @@ impl MemoryPressure {
     }
 }
 
-/// Registers a new eventfd with the kernel, which counts the events of a control file.
+/// Creates an eventfd, and asks the kernel to count the events of the cgroup's control file `file`
+/// in it.
 fn subscribe(directory: &Path, file: &str, argument: &str) -> Result<OwnedFd, String> {
     let path = directory.join(file);
     let failed = |error: std::io::Error| format!("cannot watch {}: {error}", path.display());
@@ -98,7 +99,8 @@ fn subscribe(directory: &Path, file: &str, argument: &str) -> Result<OwnedFd, St
     Ok(event)
 }
 
-/// The number of events since the last call.
+/// Reads and resets the counter of the eventfd `event`: the number of notifications since the last
+/// call. Returns 0 if the read fails.
 fn count(event: &OwnedFd) -> u64 {
     let mut count = [0; 8];
     match rustix::io::read(event, &mut count) {

@@ -44,7 +44,8 @@ fn refused(path: &Path, value: &str, error: &io::Error) -> String {
     format!("cannot write '{value}' to {}: {error}", path.display())
 }
 
-/// Like [`write`], for callers that handle some errors.
+/// Like [`write`], but returns the original `io::Error`, so that the caller can handle specific
+/// errors.
 pub fn try_write(path: &Path, value: &str) -> io::Result<()> {
     // Do not pass `O_CREAT`. For a missing file, the kernel would then report "permission denied"
     // instead of "not found".
@@ -52,7 +53,7 @@ pub fn try_write(path: &Path, value: &str) -> io::Result<()> {
     file.write_all(value.as_bytes())
 }
 
-/// The text of a file.
+/// Reads a cgroup control file into a string.
 pub fn text(path: &Path) -> io::Result<String> {
     // Control files report no length, so `fs::read_to_string` would read them in small steps.
     let mut text = String::with_capacity(4_096);

@@ -391,7 +391,8 @@ impl Groups {
     pub fn sweep(&self) {
         for group in self.all().values() {
             if is_old(group) && !group.is_populated() {
-                // A process may have entered in the meantime.
+                // Ignore errors: the removal fails if a process has entered the cgroup since the
+                // check.
                 let _ = group.remove();
             }
         }
@@ -454,7 +455,8 @@ impl Groups {
     }
 }
 
-/// Whether the cgroup was created long ago.
+/// Whether the cgroup is older than `UNUSED_MAX`, judging by the modification time of its
+/// directory.
 fn is_old(group: &Group) -> bool {
     let directory = group
         .tracker()

@@ -11,17 +11,18 @@ use std::path::{Path, PathBuf};
 pub enum Controller {
     /// CPU time: shares and quotas.
     Cpu,
-    /// Measures CPU time. Cgroup v2 always does.
+    /// Accounting of CPU time. With cgroup v2, this is always available.
     CpuAccounting,
-    /// Memory.
+    /// Limits and measures memory usage.
     Memory,
-    /// The number of processes and threads.
+    /// Limits the number of processes and threads.
     Pids,
-    /// Which devices may be opened.
+    /// Restricts which devices may be opened.
     Devices,
     /// Reads and writes of block devices.
     Io,
-    /// Stops and continues all processes. Cgroup v2 always can.
+    /// Suspends and resumes all processes of a cgroup. In cgroup v2, this is always available
+    /// without a controller.
     Freezer,
 }
 
@@ -59,7 +60,7 @@ impl fmt::Display for Controller {
     }
 }
 
-/// The version of the kernel's interface.
+/// The version of the kernel's cgroup interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Version {
     /// One hierarchy for each controller.
@@ -70,12 +71,12 @@ pub enum Version {
     Two,
 }
 
-/// A mounted hierarchy.
+/// A cgroup hierarchy (v1 or v2) that is mounted on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hierarchy {
-    /// Where its root is mounted.
+    /// The directory at which the root of this cgroup hierarchy is mounted.
     pub mount_point: PathBuf,
-    /// The version of its files.
+    /// Whether the hierarchy uses cgroup v1 or v2.
     pub version: Version,
     /// The hierarchy's controllers. Empty on cgroup v2, where a control file lists them.
     pub controllers: Vec<Controller>,

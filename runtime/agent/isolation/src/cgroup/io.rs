@@ -13,33 +13,35 @@ pub struct BlockIoStatistics {
     pub throttling: Vec<BlockIo>,
 }
 
-/// The operations on one device.
+/// The block I/O statistics of one device: the number of operations, and the bytes that they
+/// transferred.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockIo {
-    /// `None` for the sum over all devices.
+    /// The device that these statistics are for. `None` if they are the sum over all devices.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub device: Option<DeviceNumber>,
     /// How many operations of each kind there were.
     pub io_serviced: Vec<BlockIoValue>,
-    /// How many bytes they transferred.
+    /// How many bytes the operations of each kind transferred.
     pub io_service_bytes: Vec<BlockIoValue>,
 }
 
 /// The number of a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DeviceNumber {
-    /// The driver's number.
+    /// The device's major number, which identifies its kernel driver.
     pub major_number: u64,
-    /// The number among the driver's devices.
+    /// The minor device number, which distinguishes the devices of one kernel driver.
     pub minor_number: u64,
 }
 
-/// A sum over operations of one kind.
+/// A cgroup's block I/O counter for one kind of operation, such as reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockIoValue {
     /// `READ`, `WRITE`, `SYNC`, `ASYNC`, `DISCARD` or `TOTAL`.
     pub op: String,
-    /// Operations or bytes.
+    /// The sum for this kind of operation: a number of operations or a number of bytes, depending
+    /// on the statistic.
     pub value: u64,
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn kill(directory: &Directory) -> Result<(), String> {
     freeze(directory, true)?;
     for pid in directory.processes() {
         if let Some(pid) = Pid::from_raw(pid) {
-            // The process may have exited, if it could not be frozen in time.
+            // Ignore errors: a process that could not be frozen in time may have exited already.
             let _ = kill_process(pid, Signal::KILL);
         }
     }

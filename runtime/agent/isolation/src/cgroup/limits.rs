@@ -1,4 +1,4 @@
-//! What a container may use at most, and how these limits are set.
+//! The resource limits of a container, and the code that applies them to its cgroups.
 
 use super::device::Device;
 use super::directory::Directory;
@@ -8,7 +8,7 @@ use super::memory;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-/// The default for the number of processes and threads.
+/// The default limit on the number of processes and threads in a container.
 const PROCESSES_MAX: u64 = 4_096;
 
 /// The weight of one CPU in cgroup v1 and v2, as in Mesos.
@@ -20,10 +20,10 @@ const REVOCABLE_WEIGHT: (f64, f64) = (10.0, 1.0);
 /// The CFS period, to which a CPU quota applies.
 const PERIOD_MICROS: f64 = 100_000.0;
 
-/// The smallest quota that the kernel accepts.
+/// The smallest CPU quota that the kernel accepts, in microseconds.
 const QUOTA_MICROS_MIN: f64 = 1_000.0;
 
-/// The resources of a container.
+/// The resource requests and limits that are applied to a container's cgroup.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Limits {
     /// The requested CPUs, which set the container's CPU weight under load.

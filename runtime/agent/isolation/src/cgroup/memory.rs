@@ -7,7 +7,8 @@ use super::limits::Limits;
 use std::fs;
 use std::path::Path;
 
-/// The smallest limit, as in Mesos. Many programs cannot even start with less.
+/// The smallest memory limit that is applied to a container, as in Mesos. Many programs cannot even
+/// start with less.
 const BYTES_MIN: u64 = 32 << 20;
 
 /// How far below its limit a container may run out of memory, because the kernel reserves memory in
@@ -128,7 +129,7 @@ fn limitation_2(directory: &Path) -> Option<Limitation> {
         return None;
     }
     let limit = number(&path("memory.max"));
-    // Older kernels do not record the maximum.
+    // Older kernels do not record the peak usage, so fall back to the limit.
     let used = number(&path("memory.peak")).or(limit).unwrap_or(0);
     let statistics = numbers(&path("memory.stat"));
     let values = ["anon", "file", "kernel"].map(|name| {

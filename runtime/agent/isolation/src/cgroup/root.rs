@@ -10,8 +10,8 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The controllers that are enabled in cgroup v2. It provides the other features without a
-/// controller.
+/// The controllers that are enabled under cgroup v2. The other features need no controller in
+/// cgroup v2.
 pub const CONTROLLERS_2: [Controller; 4] = [
     Controller::Cpu,
     Controller::Memory,
@@ -29,10 +29,11 @@ const MOVED: &str = "tepui-moved";
 /// processes can fork in the meantime.
 const MOVES_MAX: usize = 100;
 
-/// Whether the host may be changed.
+/// Whether the setup of the parent cgroup may change the host, or must only find out what the
+/// changes would achieve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Intent {
-    /// Create directories and enable controllers.
+    /// Set up the cgroup hierarchy: create its directories and enable its controllers.
     Prepare,
     /// Only find out what [`Intent::Prepare`] would achieve.
     Survey,
@@ -151,7 +152,8 @@ pub(crate) fn enable_nested(outer: &Directory) -> Result<(), String> {
     let between = outer.between();
     make(&between).map_err(|error| format!("cannot create {}: {error}", between.display()))?;
     let controllers = outer.controllers.iter();
-    // Programs that restrict devices need no controller.
+    // Enable only the controllers that exist in cgroup v2. There, devices are restricted by BPF
+    // programs, which need no controller.
     for controller in controllers.filter(|controller| CONTROLLERS_2.contains(controller)) {
         enable_in(&outer.path, *controller)?;
         enable_in(&between, *controller)?;

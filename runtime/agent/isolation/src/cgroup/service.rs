@@ -12,7 +12,8 @@ use std::path::Path;
 /// because every cgroup in those is treated as a container.
 const WATCHDOG_CGROUP: &str = "tepui-keepers";
 
-/// The hierarchies by which a service manager can find this process.
+/// Returns the cgroup hierarchies through which a service manager such as systemd can track this
+/// process.
 pub(super) fn tracking() -> Vec<Hierarchy> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let mut found = of_services(&read("/proc/self/mountinfo"), &read("/proc/self/cgroup"));

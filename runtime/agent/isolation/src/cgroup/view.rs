@@ -60,7 +60,8 @@ fn directory_in(groups: &str, name: &str) -> Option<PathBuf> {
         names.split(',').any(|one| one == name).then_some(path)
     })?;
     let hierarchy = Path::new(TOP).join(name);
-    // If the agent runs in a container, only its own cgroup may be mounted.
+    // Fall back to the root of the hierarchy. If the agent runs in a container, its own cgroup may
+    // be all that is mounted there.
     let directories = [hierarchy.join(group), hierarchy];
     directories.into_iter().find(|directory| directory.is_dir())
 }
@@ -74,8 +75,8 @@ fn read_only(source: &Path, target: &Path) -> Mount {
     })
 }
 
-/// An empty mount at `target` that belongs to the host's root user, so that the container cannot
-/// write to it.
+/// Describes an empty tmpfs mount at `target`. It belongs to the host's root user, so the container
+/// cannot write to it.
 fn empty(target: &Path) -> Mount {
     Mount::Tmpfs(Tmpfs {
         target: target.to_owned(),

@@ -37,14 +37,15 @@ impl Signals {
         mut pass_on: impl FnMut(Signal),
     ) -> u8 {
         loop {
-            // Signals are coalesced, so one SIGCHLD can stand for many children.
+            // Reap all children that have exited. Signals are coalesced, so one SIGCHLD can stand
+            // for many children.
             loop {
                 match wait(WaitOptions::NOHANG) {
                     Ok(Some((pid, status))) if pid == child => return exit_status(status),
                     Ok(Some(_)) => {}
                     Ok(None) => break,
-                    // The child cannot exit without being reaped here. If it somehow did, do not
-                    // wait forever.
+                    // This should not happen, because only this loop reaps the child. If the child
+                    // is gone anyway, return instead of waiting forever.
                     Err(_) => return NOT_STARTED,
                 }
             }
@@ -91,11 +92,12 @@ impl Signals {
                 if let Some(group) = group_of(child)
                     && signalled.insert(group.as_raw_nonzero())
                 {
-                    // The group may have ended.
+                    // Ignore errors, because all processes in the group may have exited already.
                     let _ = kill_process_group(group, stop);
                 }
             }
-            // The container is ending, so further signals are not passed on.
+            // Keep copying the program's output until the next signal arrives. The container is
+            // already stopping, so that signal is not forwarded to the program.
             let _ = self.next(relay);
         }
     }
@@ -156,14 +158,15 @@ fn group_of(process: Pid) -> Option<Pid> {
 /// Kills the orphans that this process has adopted, and their descendants. Without a pid namespace
 /// or a cgroup, nothing else shows that they belong to the container.
 pub(super) fn end_orphans() {
-    /// A fork bomb may outrun the kills. The agent deals with whatever is left.
+    /// The maximum number of rounds of killing orphans. The limit is needed because a fork bomb may
+    /// create processes faster than they are killed. The agent cleans up any that remain.
     const ROUNDS_MAX: usize = 400;
     for _ in 0..ROUNDS_MAX {
         if !reap() {
             return;
         }
         for pid in children() {
-            // The process may already have exited.
+            // Ignore errors, because the process may already have exited.
             let _ = kill_process(pid, Signal::KILL);
         }
         thread::sleep(Duration::from_millis(1));

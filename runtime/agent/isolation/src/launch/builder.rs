@@ -31,7 +31,8 @@ pub struct Helper {
     pub(super) launcher: Mutex<Option<Arc<OwnedFd>>>,
 }
 
-/// A container that can be started.
+/// A container that is prepared but not started yet: the command that starts it, and the means to
+/// learn whether the start succeeded.
 #[derive(Debug)]
 pub struct Launch {
     /// The command that starts the container's supervisor. Its stdin is already in use. Its stdout
@@ -67,8 +68,8 @@ impl Helper {
                 _file: Some(file),
                 launcher: Mutex::default(),
             },
-            // An unprivileged agent cannot protect the binary, but its containers cannot harm it
-            // either.
+            // Fall back to the binary's plain path. An unprivileged agent cannot protect the binary
+            // from writes, but its containers lack the privileges to modify the binary anyway.
             Err(_) => Helper {
                 path: path.to_owned(),
                 _file: None,

@@ -31,7 +31,7 @@ pub enum Error {
     /// The container's processes exited without starting the program or reporting an error.
     #[error("the container was killed before its program was started")]
     Killed,
-    /// The launch has not completed, and the report is non-blocking.
+    /// The launch has not completed yet, and its report was read without blocking.
     #[error("the container is still being started")]
     Pending,
     /// The container is no longer running.

@@ -17,7 +17,8 @@ pub(super) const ROLE: Role = Role {
 fn run(stage: &mut Stage) -> Result<u8, String> {
     let signals = Signals::catch()?;
     stage.end_with_parent()?;
-    // Programs in the container can see this process. They must not reach its files or memory.
+    // Make this process non-dumpable. Programs in the container can see it, and must not be able to
+    // access its open files or its memory.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).cannot("protect the init")?;
     // Become a subreaper. Process 1 adopts orphans anyway, but this process is not process 1 if the
     // container shares the host's PID namespace.

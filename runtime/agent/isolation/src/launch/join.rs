@@ -1,4 +1,4 @@
-//! Entering a container that runs already.
+//! Lets a new process enter a container that is already running.
 
 use super::Explain;
 use super::mounts::Tree;
@@ -16,7 +16,8 @@ pub fn first_process(supervisor: u32) -> Option<Process> {
     Process::read(first_pid(supervisor)?)
 }
 
-/// The PID of the [`first_process`].
+/// The PID of the container's [`first_process`], which is the first child of the process
+/// `supervisor`.
 #[must_use]
 pub fn first_pid(supervisor: u32) -> Option<u32> {
     let path = format!("/proc/{supervisor}/task/{supervisor}/children");

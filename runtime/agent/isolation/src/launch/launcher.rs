@@ -39,14 +39,15 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// spec.
 #[derive(Clone, Copy, Debug)]
 pub struct Inherited<'a> {
-    /// `NAME=value`, which is shown as the environment of the container's helper processes.
+    /// An environment variable in the form `NAME=value`. Other processes see it as the environment
+    /// of the container's helper processes.
     pub label: &'a OsStr,
     /// The supervisor's working directory.
     pub directory: BorrowedFd<'a>,
-    /// The program's output. A regular file is filled through a pipe. The program's user becomes
-    /// the owner of the pipe.
+    /// Receives the program's stdout. If this is a regular file, the program writes to a pipe that
+    /// its user owns, and the output is copied from that pipe to the file.
     pub stdout: BorrowedFd<'a>,
-    /// As `stdout`, for the program's stderr.
+    /// The file that receives the program's stderr. It is handled in the same way as `stdout`.
     pub stderr: BorrowedFd<'a>,
 }
 
@@ -82,7 +83,8 @@ impl Helper {
         self.launcher.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The connection to the launcher.
+    /// Returns the connection to the launcher process. If there is none yet, starts a launcher with
+    /// `spawn`.
     fn launcher(&self, spawn: impl Fn(&mut Command) -> io::Result<()>) -> io::Result<Arc<OwnedFd>> {
         let mut current = self.current();
         if let Some(launcher) = &*current {
@@ -102,7 +104,8 @@ impl Helper {
     }
 }
 
-/// Requests a supervisor. The outer error means that the launcher has not answered.
+/// Asks the launcher process to start a supervisor for a container. The outer `Err` means that the
+/// launcher did not answer; the inner one is a failure that the launcher reported.
 fn request(
     launcher: &OwnedFd,
     inherited: Inherited<'_>,
@@ -137,7 +140,7 @@ fn request(
 
 fn answer(line: impl AsFd, answer: &Result<Process, String>) {
     if let Ok(bytes) = postcard::to_slice(answer, &mut [0; 512]) {
-        // The agent may be gone.
+        // Ignore errors, because the agent may have exited.
         let _ = send(line, bytes, &[]);
     }
 }
@@ -164,7 +167,8 @@ pub(super) fn environment() -> Option<&'static mut [u8]> {
     }
 }
 
-/// Forks a supervisor for each request on the standard input, until the agent closes it.
+/// Forks a container supervisor for each request that arrives on standard input. Returns when the
+/// agent closes that input.
 pub(super) fn serve(environment: &mut [u8]) -> Result<(), String> {
     set_name(c"tepui-launcher").cannot("set the name of this process")?;
     // Cache the boot id now, so that the supervisors inherit it. If it cannot be read, each

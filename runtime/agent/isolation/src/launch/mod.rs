@@ -53,7 +53,8 @@ use stage::Stage;
 use std::fmt::Display;
 use std::process::ExitCode;
 
-/// The argument of a helper process. The binary's `main` then calls [`helper`].
+/// The command-line argument that starts the binary as a container's helper process. When `main`
+/// sees it, `main` calls [`helper`].
 pub const HELPER: &str = "container-helper";
 
 /// The exit code of a container whose program was not started. Its [`Report`] has the reason.
@@ -96,7 +97,7 @@ fn leave_terminal() {
     let _ = rustix::process::setsid();
 }
 
-/// Adds the failed action to an error message.
+/// Extends `Result` with a method that prefixes an error with the action that failed.
 trait Explain<T> {
     /// Converts the error to a message that starts with "cannot {what}".
     fn cannot(self, what: impl Display) -> Result<T, String>;

@@ -105,8 +105,8 @@ fn become_user(ids: &Ids) -> Result<(), String> {
     set_thread_groups(&groups)
         .and_then(|()| set_thread_res_gid(group, group, group))
         .and_then(|()| set_thread_res_uid(user, user, user))
-        // With `fs.suid_dumpable=1`, changing the user has just made this process traceable by that
-        // user.
+        // Make this process untraceable: with `fs.suid_dumpable=1`, changing the user has just
+        // allowed that user to trace it.
         .and_then(|()| set_dumpable_behavior(DumpableBehavior::NotDumpable))
         .cannot(format_args!("become user {uid} with group {gid}"))
 }
@@ -116,7 +116,8 @@ fn limit(kept: CapabilitySet) -> Result<(), String> {
     for one in each(CapabilitySet::from_bits_retain(!kept.bits())) {
         match remove_capability_from_bounding_set(one) {
             Ok(()) => {}
-            // This capability number is beyond the last one that the kernel knows.
+            // Stop here: this capability number is higher than the last one that the kernel
+            // supports.
             Err(Errno::INVAL) => break,
             Err(error) => return Err(error).cannot("limit capabilities"),
         }

@@ -21,7 +21,8 @@ pub(super) struct Program {
     pid: Pid,
     line: UnixStream,
     is_ready: bool,
-    /// The `/proc` that the starter created, if the starter is process 1.
+    /// The `/proc` file system that the starter process created, if the starter has PID 1 in the
+    /// container.
     pub(super) proc: Option<OwnedFd>,
 }
 
@@ -34,10 +35,12 @@ pub(super) struct Running {
     _terminal: Option<OwnedFd>,
 }
 
-/// The message that tells the starter that the container is ready.
+/// The message that tells the starter, the process that executes the container's program, that the
+/// container is ready.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Order {
-    /// `None` if the program keeps the user of its starter.
+    /// The user account under which the program runs. `None` if the program keeps the user of the
+    /// starter process.
     pub(super) account: Option<Account>,
 }
 
@@ -61,7 +64,8 @@ impl Running {
         // If the program is process 1, signal it alone, so that it can stop its children in its own
         // order.
         if self.is_process_1 || kill_process_group(self.pid, signal).is_err() {
-            // The program has no process group yet, or has already exited.
+            // Signal only the program itself: it is process 1, or signalling its group failed
+            // because it has no process group yet or has already exited.
             let _ = kill_process(self.pid, signal);
         }
     }
@@ -80,7 +84,8 @@ impl Program {
         })
     }
 
-    /// Waits until the starter has its user namespace.
+    /// Waits until the starter, the process that will execute the program, reports that it has its
+    /// user namespace.
     pub(super) fn wait_until_ready(&mut self) -> Result<(), String> {
         if !self.is_ready {
             // If the starter failed, it has already reported why, so return an empty error.
@@ -127,8 +132,9 @@ impl Program {
         open("ns/user", OFlags::RDONLY).map(Some)
     }
 
-    /// Lets the starter execute the program. `tree` is the program's root file system. The
-    /// program's user becomes the owner of the files in `owned`.
+    /// Completes the program's setup, and then tells the waiting starter process to execute the
+    /// program. `tree` is the program's root file system. The program's user becomes the owner of
+    /// the files in `owned`.
     pub(super) fn release(
         mut self,
         stage: &Stage,
@@ -156,7 +162,8 @@ impl Program {
             .map(|terminal| terminal.program_end.as_fd())
             .collect();
         let order = postcard::to_allocvec(&Order { account }).cannot("encode an order")?;
-        // If the starter has exited, it has reported why.
+        // If sending fails, the starter process has exited and has already reported the reason, so
+        // return an empty error message.
         send(&self.line, &[0], &program_end).map_err(|_| String::new())?;
         self.line.write_all(&order).map_err(|_| String::new())?;
         self.line
@@ -181,7 +188,8 @@ impl Program {
     }
 }
 
-/// Finds the program's user, and makes it the owner of `owned` and of the program's output.
+/// Looks up the user that the program runs as, and gives that user ownership of the files in
+/// `owned` and of the program's output.
 fn give_files(stage: &Stage, tree: &Tree, owned: Vec<OwnedFd>) -> Result<Option<Account>, String> {
     let account = user::find(stage.spec, tree)?;
     if let Some(account) = &account {

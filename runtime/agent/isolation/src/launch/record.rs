@@ -41,7 +41,8 @@ pub fn stat_line(pid: u32) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes[..count]).into_owned())
 }
 
-/// A lock that allows replacing a container's placeholder with its PID file. See [`PidFile`].
+/// A lock on a container's placeholder file. Its holder may replace the placeholder with the
+/// container's PID file. See [`PidFile`].
 pub(super) struct Claim<'a> {
     file: &'a PidFile,
     /// The locked placeholder file.
@@ -92,7 +93,8 @@ impl Claim<'_> {
     }
 }
 
-/// This process, with its pid on the host.
+/// Reads the record of the current process from `/proc`. The record has the process's pid on the
+/// host.
 pub(super) fn this_process() -> Result<Process, String> {
     let found = Process::read(std::process::id());
     found.ok_or_else(|| String::from("/proc does not show this process"))

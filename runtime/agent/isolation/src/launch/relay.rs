@@ -14,10 +14,11 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// The most that is copied at once: the default capacity of a pipe.
+/// The maximum number of bytes of a container's output that are copied at once. It equals the
+/// default capacity of a pipe.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// The streams that a supervisor copies. The default has none.
+/// Copies a program's output streams in its supervisor. The default value has no streams to copy.
 #[derive(Default)]
 pub(super) struct Relay {
     streams: Vec<Stream>,

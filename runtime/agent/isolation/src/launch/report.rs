@@ -9,11 +9,11 @@ use std::os::unix::net::UnixStream;
 /// The byte that the starter sends just before it executes the program.
 const STARTING: u8 = 0;
 
-/// The byte that is sent along with the terminal's master end. Any byte other than these two is
-/// part of an error message.
+/// The byte that is sent along with the file descriptor of the terminal's master end. Any byte
+/// other than `STARTING` and `TERMINAL` is part of an error message.
 const TERMINAL: u8 = 1;
 
-/// The longest error that is read.
+/// The maximum number of bytes that are read of a failed launch's error message.
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
 /// The pending result of a launch. Wait for it either with [`Report::wait`] on a thread that may

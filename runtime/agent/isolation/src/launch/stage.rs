@@ -32,7 +32,7 @@ pub(super) struct Role {
     pub(super) run: fn(&mut Stage) -> Result<u8, String>,
 }
 
-/// How many files a stage receives at most.
+/// The maximum number of file descriptors that a helper process receives in one message.
 const FILES_MAX: usize = 4;
 
 /// The state of one helper process: the supervisor, the init or the starter.
@@ -46,16 +46,18 @@ pub(super) struct Stage {
     /// The container's spec. It is never freed, because that would make each forked process copy
     /// its pages.
     pub(super) spec: &'static ContainerSpec,
-    /// The process whose container is joined.
+    /// If the program joins an existing container: a file descriptor for a process in that
+    /// container.
     pub(super) target: Option<OwnedFd>,
-    /// The output that this process copies. Only the supervisor has any.
+    /// Copies the container's output. Only in the supervisor process does it have any output to
+    /// copy.
     pub(super) relay: Relay,
     /// The program's stdin and the report socket. `None` once the program has started, or the next
     /// stage has taken over.
     files: Option<Files>,
 }
 
-/// The files of a container that is being started.
+/// The file descriptors that are needed while a container is being started.
 struct Files {
     /// The program's standard input.
     stdin: OwnedFd,
@@ -114,7 +116,8 @@ impl Stage {
         self.files().map(|files| &files.stdin)
     }
 
-    /// Where to report to the agent, if the program was not started yet.
+    /// The file descriptor through which the outcome of the launch is reported to the agent. `None`
+    /// once the program has been started.
     pub(super) fn report(&self) -> Option<&OwnedFd> {
         self.files.as_ref().map(|files| &files.report)
     }
@@ -133,7 +136,8 @@ impl Stage {
         end(self.play(role))
     }
 
-    /// Does the work of this process, and reports errors. Returns its exit status.
+    /// Names this process after `role` and runs the role's function. If either fails, reports the
+    /// error. Returns the status with which the process should exit.
     pub(super) fn play(&mut self, role: &Role) -> u8 {
         let named = set_name(role.name).cannot("set the name of this process");
         let ended = named.and_then(|()| (role.run)(self));
@@ -156,7 +160,8 @@ impl Stage {
         };
         poll(&mut line, Some(&now)).cannot("watch the parent process")?;
         match line[0].revents().contains(PollFlags::HUP) {
-            // No message is needed: the agent notices that its child has exited.
+            // The parent process has exited. The error needs no message, because the agent notices
+            // by itself that its child has exited.
             true => Err(String::new()),
             false => Ok(()),
         }
@@ -188,9 +193,9 @@ fn decode(record: &File) -> Result<ContainerSpec, String> {
 /// Which process becomes the parent of a forked process.
 #[derive(Clone, Copy)]
 pub(super) enum Parent {
-    /// This process.
+    /// The process that calls `fork` becomes the parent, as usual.
     This,
-    /// The parent of this process.
+    /// The forked process gets the same parent as this process, so the two are siblings.
     Same,
 }
 
@@ -250,7 +255,8 @@ pub(super) fn send(to: impl AsFd, bytes: &[u8], files: &[BorrowedFd<'_>]) -> io:
     Ok(())
 }
 
-/// Receives bytes, at most as many as fit, and the files that came with them.
+/// Receives one message from the socket `from` into the buffer `bytes`. Returns the number of bytes
+/// read, and the file descriptors that were sent with them.
 pub(super) fn receive(from: impl AsFd, bytes: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_MAX))];
     let mut control = RecvAncillaryBuffer::new(&mut space);

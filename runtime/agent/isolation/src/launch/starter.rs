@@ -1,4 +1,4 @@
-//! The last stage, which executes the program.
+//! The starter: the last stage of launching a container, which executes the container's program.
 
 use super::mounts::{self, Tree};
 use super::program::{Order, set_limits};
@@ -137,7 +137,8 @@ pub(super) fn start_sharing_memory(
         }
         isize::from(NOT_STARTED)
     });
-    // For a script without `#!`, the C library copies the list of arguments to the stack.
+    // Enlarge the stack by one pointer per argument: to run a script without `#!`, the C library
+    // copies the argument list onto the stack.
     let bytes = STACK_BYTES + size_of::<usize>() * spec.program.arguments.len();
     // Leak the stack: freeing its few used pages would make the kernel interrupt other CPUs.
     let stack = vec![0; bytes].leak();
@@ -198,7 +199,8 @@ fn parent_is_gone(_: Error) -> String {
     String::new()
 }
 
-/// Connects the program's input, and its output if it has a terminal.
+/// Sets up the program's standard streams. With a terminal, stdin, stdout and stderr are all
+/// connected to that terminal. Without one, only stdin is redirected.
 fn connect(stage: &Stage, terminal: Option<OwnedFd>) -> Result<(), String> {
     let Some(terminal) = terminal else {
         return dup2_stdin(stage.stdin()?).cannot("connect the input");

@@ -1,4 +1,5 @@
-//! The first stage: the container's process on the host's side.
+//! The supervisor, which is the first stage of a container's launch. It is the container's process
+//! on the host's side.
 
 use super::attend::{Signals, end_orphans};
 use super::mounts::Tree;
@@ -88,7 +89,8 @@ fn enter(stage: &Stage) -> Result<(), String> {
 enum Child {
     /// A container with its own namespaces. Its init exits when the socket closes.
     Init(Pid, UnixStream),
-    /// A program on the host, or in another container.
+    /// A program that has no namespaces of its own: it runs directly on the host, or inside another
+    /// container.
     Program(Running),
 }
 

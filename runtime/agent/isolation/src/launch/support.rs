@@ -167,7 +167,8 @@ fn can_switch_users() -> Result<(), String> {
     }
 }
 
-/// The directory, or the innermost parent that exists.
+/// Returns the absolute path of `directory` if it exists, and otherwise that of its nearest
+/// existing ancestor.
 #[must_use]
 pub fn nearest_directory(directory: &Path) -> PathBuf {
     let directory = absolute(directory).unwrap_or_default();
@@ -242,7 +243,8 @@ fn user_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
         drop(ours);
         let error = unshare(CloneFlags::CLONE_NEWUSER).err();
         let _ = theirs.write_all(&error.map_or(0, |error| error as i32).to_le_bytes());
-        // The namespace must exist until the parent has opened it.
+        // Wait for the parent, because this process must keep the namespace alive until the parent
+        // has opened it.
         let _ = theirs.read_exact(&mut [0]);
         // SAFETY: this skips the exit handlers, which belong to the parent.
         unsafe { nix::libc::_exit(0) }
@@ -261,7 +263,8 @@ fn user_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
         File::open(format!("/proc/{child}/ns/user"))
     };
     let namespace = open();
-    // Do not rely on closing the socket: the child of another thread may have a copy of it.
+    // Shut the socket down explicitly. Closing it may not be enough, because a child process that
+    // another thread has forked may have a copy of it.
     let _ = ours.shutdown(Shutdown::Both);
     // Ignore errors: the agent's reaper may have reaped the child first.
     let _ = waitpid(child, None);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The largest `/etc/passwd` or `/etc/group` of an image that is read.
 const FILE_BYTES_MAX: usize = 4 << 20;
 
-/// The user of a program.
+/// The user account under which a container's program runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Account {
     pub(super) ids: Ids,
@@ -29,7 +29,8 @@ impl Account {
     }
 }
 
-/// Finds the program's user; `None` if it keeps the agent's. `tree` is its root file system.
+/// Finds the account under which the container's program runs. Returns `None` if the program runs
+/// as the agent's own user. `tree` is the container's root file system.
 pub(super) fn find(spec: &ContainerSpec, tree: &Tree) -> Result<Option<Account>, String> {
     Ok(match &spec.user {
         // The agent's user does not exist in a container with an id map, so use the container's

@@ -162,7 +162,8 @@ impl Joined {
         error.contains("could not check ipv6 dnat") && result.iter().all(IpAddr::is_ipv4)
     }
 
-    /// The configuration of one plugin for this container.
+    /// Builds the configuration that is passed to one CNI plugin for this container, from the
+    /// plugin's entry in the network's configuration.
     fn prepare(&self, plugin: &Map<String, Value>, result: Option<&Value>) -> Map<String, Value> {
         let mut config = plugin.clone();
         config.insert(String::from("name"), Value::from(self.config.name.clone()));

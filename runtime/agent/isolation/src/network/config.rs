@@ -19,7 +19,7 @@ const VERSIONS: [&str; 7] = [
 /// may not set it.
 pub const MESOS: &str = "org.apache.mesos";
 
-/// Larger files are rejected as configurations.
+/// The maximum size of a network configuration file. Larger files are rejected.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The default `bridge` network, which Docker users expect. The operator can override it with a
@@ -50,7 +50,8 @@ pub struct NetworkConfig {
     pub file: PathBuf,
 }
 
-/// All networks of a directory by their names, and why some of its files are unusable.
+/// The networks that the configuration files in a directory define, by name, and an error message
+/// for each unusable file.
 #[derive(Clone, Debug, Default)]
 pub struct Configurations {
     pub networks: BTreeMap<String, NetworkConfig>,

@@ -28,9 +28,9 @@ pub enum Error {
     /// The container's state directory could not be created or removed.
     #[error("cannot {action} {}: {error}", path.display())]
     Directory {
-        /// "create" or "remove".
+        /// The action that failed: "create" or "remove".
         action: &'static str,
-        /// The directory.
+        /// The directory that could not be created or removed.
         path: PathBuf,
         /// The operating system's error.
         error: io::Error,

@@ -20,7 +20,7 @@ const HOSTNAME_BYTES_MAX: usize = 64;
 /// The contents of a container's own files. They are mounted over those of its file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EtcFiles {
-    /// `/etc/hosts`
+    /// The contents of the container's `/etc/hosts`.
     pub hosts: String,
     /// `/etc/hostname`
     pub hostname: String,

@@ -55,7 +55,8 @@ pub(crate) fn admit(
     } else {
         "ip6tables"
     };
-    // A host without iptables has no policy that drops forwarded packets.
+    // If iptables cannot be run, add no rules: such a host has no policy that drops forwarded
+    // packets.
     let Ok(forward) = call(children, family, &["--wait", "-S", "FORWARD"], "") else {
         return Ok(());
     };

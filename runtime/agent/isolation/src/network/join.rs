@@ -31,9 +31,9 @@ pub struct PortMapping {
 /// A label of a network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Label {
-    /// The name.
+    /// The label's name.
     pub key: String,
-    /// The value.
+    /// The label's value, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
 }
@@ -52,7 +52,8 @@ impl Join {
         mappings.collect()
     }
 
-    /// The same request as plugins written for Mesos expect it.
+    /// Formats this request to join a network as the `network_info` JSON that CNI plugins written
+    /// for Mesos expect.
     pub(super) fn mesos_arguments(&self) -> Value {
         let mut network_info = json!({ "name": self.name });
         if !self.port_mappings.is_empty() {

@@ -8,7 +8,8 @@ use std::io;
 const HEADER_BYTES: u32 = 16;
 const MESSAGE_BYTES: u32 = 32;
 
-/// `RTM_NEWLINK`, which changes an interface, and the flags that request an acknowledgement.
+/// `NEW_LINK` is the netlink message type `RTM_NEWLINK`, which changes an interface.
+/// `REQUEST_WITH_ANSWER` contains the netlink flags for a request that the kernel must acknowledge.
 const NEW_LINK: u16 = 16;
 const REQUEST_WITH_ANSWER: u16 = 0x1 | 0x4;
 
@@ -37,12 +38,13 @@ fn request() -> Vec<u8> {
     message.extend(MESSAGE_BYTES.to_ne_bytes());
     message.extend(NEW_LINK.to_ne_bytes());
     message.extend(REQUEST_WITH_ANSWER.to_ne_bytes());
-    // The sequence number and the port ID, both zero.
+    // The netlink header's sequence number and port ID, both of which are zero.
     message.extend([0; 8]);
-    // Any address family and type.
+    // Leave the address family and the device type unspecified (zero).
     message.extend([0; 4]);
     message.extend(LOOPBACK.to_ne_bytes());
-    // The new flags, and which flags to change.
+    // Set the interface's `UP` flag. The first value contains the new flags, and the second is the
+    // mask of the flags to change.
     message.extend(UP.to_ne_bytes());
     message.extend(UP.to_ne_bytes());
     message

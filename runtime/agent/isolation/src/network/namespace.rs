@@ -28,7 +28,8 @@ pub(crate) fn create(path: &Path) -> Result<(), String> {
             Ok(mount_bind("/proc/thread-self/ns/net", path)?)
         });
         if made.is_err() {
-            // Report the first error only.
+            // Remove the file again. Ignore errors from that, so that the original error is
+            // reported.
             let _ = fs::remove_file(path);
         }
         made

@@ -17,10 +17,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The namespace's file in a container's directory.
+/// The name of the file in a container's directory that refers to the container's network
+/// namespace.
 const NAMESPACE: &str = "ns";
 
-/// The record's file in a container's directory.
+/// The name of the file, in a container's directory, that holds the container's network record.
 const RECORD: &str = "record.json";
 
 /// A marker file that exists in a container's directory while plugins attach the container.

@@ -6,7 +6,7 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The pause between two searches.
+/// The pause between two searches for plugin processes that are still running for a container.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Waits until no plugin is running for the container. Kills the remaining ones after `timeout`.

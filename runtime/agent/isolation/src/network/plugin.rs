@@ -10,10 +10,10 @@ use std::time::Duration;
 /// The directories that are added to the agent's `PATH` for plugins, so that they find `iptables`.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// The longest part of a plugin's output in an error message.
+/// The maximum number of characters of a plugin's output that an error message quotes.
 const QUOTE_CHARS_MAX: usize = 500;
 
-/// How plugins are run.
+/// The settings for running CNI plugins, such as where to find them and how long they may take.
 #[derive(Clone, Copy, Debug)]
 pub struct Plugins<'a> {
     /// The directories with the plugins, in the order of the search.
@@ -23,7 +23,7 @@ pub struct Plugins<'a> {
     pub children: &'a dyn Children,
 }
 
-/// What a plugin is asked to do.
+/// The operation that a network plugin is asked to perform on a container's interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Add,
@@ -103,7 +103,7 @@ impl Plugins<'_> {
         serde_json::from_value(answer.get("supportedVersions")?.clone()).ok()
     }
 
-    /// The program of a plugin.
+    /// Finds the executable file of the network plugin `kind`.
     ///
     /// # Errors
     /// When it is not installed.
@@ -144,7 +144,8 @@ impl Plugins<'_> {
     }
 }
 
-/// The directories with programs, for the variable `PATH`.
+/// The value of `PATH` for network plugins and firewall commands: the `PATH` of this process,
+/// followed by the default directories.
 pub fn search_path() -> String {
     match env::var("PATH") {
         Ok(own) if !own.is_empty() => format!("{own}:{PATH}"),

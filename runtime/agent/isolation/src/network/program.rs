@@ -152,7 +152,7 @@ fn wait_for_output(streams: &[Stream; 2], timeout: Duration) {
     let open = streams.iter().filter(|stream| stream.is_open);
     let polled = open.map(|stream| PollFd::new(&stream.pipe, PollFlags::IN));
     let timeout = Timespec::try_from(timeout).ok();
-    // An interrupted wait is like one that timed out.
+    // Ignore errors: an interrupted `poll` is handled in the same way as one that timed out.
     let _ = poll(&mut polled.collect::<Vec<_>>(), timeout.as_ref());
 }
 

@@ -50,8 +50,9 @@ impl Record {
 mod tests {
     use super::*;
 
-    /// Pins only the network record. The types in `spec` are never stored: they pass only between
-    /// processes of the same binary.
+    /// Checks that the stored format of the network record stays compatible. The types in `spec`
+    /// need no such check, because they are never stored: they pass only between processes of the
+    /// same binary.
     #[test]
     fn the_schema_only_grows() {
         let mut tracer = tepui_schema::Tracer::json("a");

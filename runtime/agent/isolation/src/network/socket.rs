@@ -18,7 +18,7 @@ const REQUEST: u16 = 1;
 const TCP: u8 = 6;
 const LISTENING: u8 = 10;
 
-/// The attribute with the id of the cgroup.
+/// The number of the netlink attribute that contains the id of a socket's cgroup.
 const CGROUP_ID: u16 = 21;
 
 /// The ID of the root cgroup.
@@ -73,7 +73,7 @@ fn question(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
             IpAddr::V6(ip) => message.extend(ip.octets()),
         }
     }
-    // Any interface, and any cookie.
+    // Match a socket on any network interface (index 0), and with any socket cookie (all bits set).
     message.extend([0; 4]);
     message.extend([0xff; 8]);
     message
@@ -83,7 +83,8 @@ fn parse(answer: &[u8]) -> Option<ClientSocket> {
     fn at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
         bytes.get(offset..)?.first_chunk().copied()
     }
-    // Any other type is an error, such as "no such socket".
+    // Return `None` unless the reply has the type `BY_FAMILY`. Any other message type reports an
+    // error, such as "no such socket".
     (u16::from_ne_bytes(at(answer, 4)?) == BY_FAMILY).then_some(())?;
     let found = answer.get(HEADER_BYTES..)?;
     let inode = u32::from_ne_bytes(at(found, 68)?);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct Capabilities {
     effective: u64,
     bounding: u64,
-    /// Whether only root gets the capabilities.
+    /// Whether the program gets these capabilities only if it runs as root.
     only_root: bool,
 }
 
@@ -86,7 +86,7 @@ impl Capabilities {
         }
     }
 
-    /// Whether root has the capability of this name.
+    /// Whether the capability `name` is in the effective set of a program that runs as root.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
         mask([name]).is_ok_and(|bit| self.effective & bit != 0)

@@ -33,7 +33,7 @@ struct Architecture {
     others: Option<Vec<String>>,
 }
 
-/// A rule for some system calls.
+/// A rule in Docker's seccomp profile, which sets the action for a list of system calls.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Calls {
@@ -47,7 +47,7 @@ struct Calls {
     excludes: Option<Scope>,
 }
 
-/// A condition for an argument of a call.
+/// A condition on one argument of a system call, in a rule of Docker's seccomp profile.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Argument {
@@ -352,7 +352,7 @@ fn add_conditional(rules: &mut Rules) -> Result<(), String> {
     const AF_ALG: u64 = 38;
     /// The newest family of sockets that Docker allows.
     const AF_MCTP: u64 = 45;
-    /// Sockets between a virtual machine and its host.
+    /// The address family of sockets that connect a virtual machine to its host.
     const AF_VSOCK: u64 = 40;
     /// The allowed arguments of `personality`: `PER_LINUX`, `PER_LINUX32`, each of them combined
     /// with `UNAME26`, and the value that queries the current personality.

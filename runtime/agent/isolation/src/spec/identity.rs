@@ -1,11 +1,11 @@
-//! Users of the host and of images.
+//! Resolves the user account that a program runs as, on the host or in an image.
 
 use super::Error;
 use nix::unistd::getgrouplist;
 use serde::{Deserialize, Serialize};
 use std::ffi::CString;
 
-/// The user of a program.
+/// The user as which a container's program runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum User {
     /// The agent's user, which is root in a container with an id map.
@@ -21,7 +21,7 @@ pub enum User {
 /// A user's ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ids {
-    /// The user.
+    /// The numeric user id.
     pub uid: u32,
     /// The primary group.
     pub gid: u32,

@@ -6,7 +6,7 @@ pub fn version() -> (u32, u32) {
     parse(&rustix::system::uname().release().to_string_lossy())
 }
 
-/// The first two numbers of a version, which may be followed by others or by text.
+/// Parses the first two numbers of a kernel version. Any further numbers or text are ignored.
 #[must_use]
 pub(crate) fn parse(version: &str) -> (u32, u32) {
     let mut parts = version.split(|letter: char| !letter.is_ascii_digit());

@@ -87,7 +87,7 @@ pub struct ContainerSpec {
     pub is_fenced: bool,
 }
 
-/// The program of a container.
+/// The program that a container runs, with its arguments, environment and working directory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Program {
     /// The program's path in the container, or a name to look up in `PATH`.
@@ -104,11 +104,12 @@ pub struct Program {
 /// The namespaces of a container. It also gets a mount namespace if the spec requires any mounts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Namespaces {
-    /// Process ids.
+    /// The PID namespace, which isolates process ids.
     pub pid: Namespace,
-    /// Shared memory, semaphores and message queues, and also `/dev/shm`.
+    /// The IPC namespace, which isolates shared memory, semaphores and message queues. This setting
+    /// also applies to `/dev/shm`.
     pub ipc: Namespace,
-    /// The host name.
+    /// The UTS namespace, which determines the container's host name.
     pub uts: Namespace,
     /// Network interfaces. A new namespace has only a loopback interface.
     pub network: Namespace,
@@ -174,6 +175,6 @@ pub struct Process {
 pub struct TerminalSize {
     /// Characters in a line.
     pub columns: u16,
-    /// Lines.
+    /// The height of the terminal, in lines.
     pub rows: u16,
 }

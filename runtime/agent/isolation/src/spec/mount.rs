@@ -1,4 +1,4 @@
-//! A container's file systems.
+//! The types that describe a container's root file system and its mounts.
 
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ pub enum Root {
     /// A directory of the host. With an id map, its files must belong to the mapped ids.
     #[serde(rename = "Folder")]
     Directory {
-        /// The directory.
+        /// The path of the host directory that becomes the container's root file system.
         path: PathBuf,
         /// Whether the root file system is read-only. Mounts in it are not affected.
         read_only: bool,
@@ -100,7 +100,7 @@ pub struct Bind {
 pub struct Tmpfs {
     /// The absolute path in the container.
     pub target: PathBuf,
-    /// The maximum size.
+    /// The maximum size of the tmpfs, in bytes.
     pub bytes: u64,
     /// The permissions of the directory.
     pub mode: u32,

@@ -31,7 +31,7 @@ const RETURN: u16 = 0x06;
 const CALL: u32 = 0;
 const ARCHITECTURE: u32 = 4;
 
-/// The kernel's limit for a filter.
+/// The maximum number of instructions that the kernel allows in a seccomp filter.
 const INSTRUCTIONS_MAX: usize = 4096;
 
 /// The first system call number of the x32 ABI, which repeats all calls for 32-bit pointers. A
@@ -45,24 +45,25 @@ pub(super) const NO_SUCH_CALL: SeccompAction = SeccompAction::Errno(38);
 /// system call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seccomp {
-    /// Each number is one instruction.
+    /// The filter's BPF program. Each `u64` encodes one instruction.
     program: Vec<u64>,
     /// The capability sets that rules depend on, if the filter adapts to each program. See
     /// [`gate`].
     scopes: Vec<Scope>,
 }
 
-/// Selects the programs that a rule applies to, by capability bits.
+/// Selects the programs that a seccomp rule applies to, by the Linux capabilities that they have or
+/// lack. Both fields are bit masks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Scope {
-    /// The program must have all of these capabilities.
+    /// A bit mask of capabilities. The rule applies only to programs that have all of them.
     pub(super) with: u64,
     /// The program must have none of these capabilities.
     pub(super) without: u64,
 }
 
 impl Scope {
-    /// All programs.
+    /// The scope that matches every program, whatever its capabilities.
     pub(super) const ANY: Scope = Scope {
         with: 0,
         without: 0,
@@ -127,7 +128,8 @@ impl Condition {
 struct Rule {
     /// The rule's scope, as a 1-based index into [`Rules::scopes`]. 0 applies to all programs.
     scope: u16,
-    /// `None` matches any arguments.
+    /// The condition on the system call's arguments. With `None`, the rule applies whatever the
+    /// arguments are.
     condition: Option<SeccompRule>,
     action: SeccompAction,
 }

@@ -1,4 +1,4 @@
-//! Cgroups and networks, with the real kernel.
+//! Tests cgroups and networks against the real kernel.
 
 mod cgroup;
 mod network;

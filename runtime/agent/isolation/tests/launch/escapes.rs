@@ -108,7 +108,8 @@ fn a_working_directory_is_in_the_container() {
     assert_eq!(run(&spec).stdout, "/new\n");
     let (_image, spec) = image("/link");
     assert!(run(&spec).error.unwrap().contains("/link"));
-    // The same must hold for a program that joins a running container.
+    // A program that joins a running container must not escape through its working directory
+    // either.
     let (_image, mut spec) = image("/");
     spec.program.arguments[2] = String::from("echo up; exec sleep 1000");
     let mut container = start(&spec, None);

@@ -1,4 +1,4 @@
-//! Containers with their own root file system.
+//! Tests containers that have their own root file system.
 
 use crate::support::{IDS, Image, is_root, output, run, separate, start};
 use nix::libc;
@@ -56,7 +56,8 @@ fn root_of_an_image_is_an_ordinary_user_of_the_host() {
     assert!(layer.starts_with("root:"), "the layer has changed");
 }
 
-/// The kernel counts inotify instances and other things for the owner of a user namespace.
+/// The kernel applies limits, such as the number of inotify instances, to the user who owns a user
+/// namespace. Containers with the same owner would therefore share these limits.
 #[test]
 fn the_user_namespaces_of_containers_have_different_owners() {
     if !is_root() {
@@ -104,7 +105,8 @@ fn the_kernels_files_are_protected() {
                   echo x > /dev/null; echo x > /dev/full 2>/dev/null || echo full; \
                   ls /dev; stat -fc %T /dev/shm";
     let devices = "fd full null ptmx pts random shm stderr stdin stdout tty urandom zero";
-    // Without an id map, the container's root is the host's root.
+    // Test both with and without an id map. Without one, root in the container is also root on the
+    // host.
     for id_map in [Some(IDS), None] {
         let image = Image::new();
         let spec = ContainerSpec {

@@ -1,4 +1,4 @@
-//! Programs that enter a running container.
+//! Tests running additional programs in a container that is already running.
 
 use crate::support::{IDS, Image, is_root, output, run, separate, shell, start};
 use rustix::process::Signal;

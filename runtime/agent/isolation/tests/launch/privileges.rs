@@ -1,4 +1,4 @@
-//! Users, capabilities, filters for system calls and resource limits.
+//! Tests the users, capabilities, system call filters and resource limits of containers.
 
 use crate::support::{Image, is_root, output, run, separate, shell};
 use rustix::process::Uid;
@@ -119,7 +119,8 @@ fn capabilities_of_an_agent_that_is_not_root_stay_with_it() {
     if !is_root() {
         return;
     }
-    // Users and capabilities belong to a thread, and to the processes that it starts.
+    // Simulate the agent in its own thread. A change of user or capabilities affects only that
+    // thread and the processes that it starts.
     let agent = || {
         let other = Uid::from_raw(65_534);
         let own = capabilities(None).unwrap().permitted;
@@ -193,7 +194,8 @@ fn program_with_32_bits(call: u32, argument: u32) -> Vec<u8> {
         &words(&[argument]),
         &[0xcd, 0x80],
     ];
-    // neg eax; mov ebx, eax; mov eax, 1; int 0x80
+    // Exit with the negated result of the system call, which is its errno if it failed: neg eax;
+    // mov ebx, eax; mov eax, 1; int 0x80
     let end = vec![0xf7, 0xd8, 0x89, 0xc3, 0xb8, 1, 0, 0, 0, 0xcd, 0x80];
     [words(&header), words(&segment), code.concat(), end].concat()
 }

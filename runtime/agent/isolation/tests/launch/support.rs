@@ -67,7 +67,8 @@ pub fn separate(script: &str) -> ContainerSpec {
     }
 }
 
-/// A directory or file of the host in a container.
+/// Describes a bind mount of the host's directory or file `source` at the path `target` in a
+/// container.
 pub fn bind(source: &Path, target: &str) -> Bind {
     Bind {
         source: source.to_owned(),
@@ -160,7 +161,7 @@ fn copy_program(name: &str, root: &Path) {
     }
 }
 
-/// What a container did.
+/// The result of running a container in a test: its error, exit code and output.
 #[derive(Debug)]
 pub struct Outcome {
     /// The reason why the program was not started.
@@ -268,7 +269,7 @@ impl Drop for Running {
     }
 }
 
-/// Waits for a condition.
+/// Waits until `condition` is true. Panics with the message `otherwise` after `TIMEOUT`.
 pub fn until(otherwise: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {

@@ -1,4 +1,4 @@
-//! Programs with a terminal.
+//! Tests containers whose program runs with a terminal.
 
 use crate::support::{IDS, Image, Running, is_root, shell, start};
 use rustix::process::Signal;

@@ -1,4 +1,4 @@
-//! What is mounted in a container.
+//! Tests the volumes and file systems that are mounted in a container.
 
 use crate::support::{IDS, Image, bind, is_root, output, run, separate};
 use std::fs;

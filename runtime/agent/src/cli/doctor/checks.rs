@@ -21,7 +21,7 @@ const KERNEL_MIN: (u32, u32) = (5, 14);
 /// The kernel's numbers for tmpfs and ramfs.
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// The plugins of the network `bridge`.
+/// The CNI plugins that the network named `bridge` needs.
 const PLUGINS: [&str; 4] = ["bridge", "host-local", "portmap", "firewall"];
 
 /// Where Debian, Red Hat, SUSE and Alpine keep the certificate authorities.
@@ -97,9 +97,9 @@ pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
     let kind = u32::try_from(statfs(&directory).map_err(failed)?.f_type);
     let is_in_memory = kind.is_ok_and(|kind| IN_MEMORY.contains(&kind));
     require(!is_in_memory, format!("{path} is in memory"))?;
-    // Check that other users can traverse the path. The agent sets the work directory's own
-    // permissions itself. If the agent is not root, tasks run as its user, so other users need no
-    // access.
+    // Check that other users can traverse the path to the work directory. The work directory itself
+    // needs no check, because the agent sets its permissions. The check applies only if the agent
+    // is root: otherwise tasks run as the agent's user, and other users need no access.
     let mut around = directory.ancestors();
     if survey.flags.work_dir.is_dir() {
         // Check only the parents: `directory` is the work directory itself.
@@ -167,7 +167,8 @@ pub(super) fn pressure() -> Result<(), String> {
 pub(super) fn gpus() -> Result<(), String> {
     let is_loaded = Path::new("/proc/driver/nvidia/gpus").exists();
     require(is_loaded, "the kernel module nvidia is not loaded")?;
-    // The agent creates missing device files with this program.
+    // A missing device file is acceptable if `nvidia-modprobe` is installed, because the agent
+    // creates the file with that program.
     match Path::new("/dev/nvidia-uvm").exists() {
         true => Ok(()),
         false => programs(&["nvidia-modprobe"]),

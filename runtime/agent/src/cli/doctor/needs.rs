@@ -5,7 +5,8 @@ use super::checks::{self, Survey};
 use tepui_isolation::cgroup::Controller;
 use tepui_isolation::launch::Part;
 
-/// One requirement. The strings are Markdown.
+/// A requirement that the agent has of its host, with a function that checks it. The string fields
+/// contain Markdown.
 pub(super) struct Need {
     /// The name of the requirement. For a protection, this is its name in `--no_isolation`.
     pub name: &'static str,

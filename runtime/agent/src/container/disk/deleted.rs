@@ -6,13 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The maximum number of open files of one container that are looked at.
+/// The maximum number of a container's open files that are examined when searching for deleted
+/// files that still use disk space.
 const FILES_MAX: usize = 1_000_000;
 
 /// The processes whose open but deleted files count towards a directory's disk usage.
 #[derive(Clone, Debug, Default)]
 pub(in crate::container) struct Holders {
-    /// The root processes. All their descendants count too.
+    /// The pids at the roots of the process trees. The open files of all their descendants count
+    /// too.
     pub(in crate::container) roots: Vec<u32>,
     /// Whether deleted files in the processes' root file systems count too.
     pub(in crate::container) with_images: bool,
@@ -86,7 +88,8 @@ fn deleted(entry: &Path) -> Option<(PathBuf, Statx)> {
     let path = PathBuf::from(name.to_string_lossy().strip_suffix(" (deleted)")?);
     let file = stat(entry)?;
     let is_plain = FileType::from_raw_mode(file.stx_mode.into()) == FileType::RegularFile;
-    // A file with a remaining hard link is counted under that name.
+    // Count only deleted files here. A file that still has a hard link is counted under that link's
+    // name.
     (is_plain && file.stx_nlink == 0).then_some((path, file))
 }
 

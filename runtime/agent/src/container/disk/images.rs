@@ -7,7 +7,8 @@ use std::path::Path;
 use std::time::Instant;
 use tepui_images::{Error, Evicted, Images, Reference};
 
-/// Without `--image_gc_config`, images are checked once per this many checks of the sandboxes.
+/// Without `--image_gc_config`, the agent looks for images to delete only once in this many of its
+/// periodic sandbox checks.
 const INTERVAL_PART: u32 = 10;
 
 /// Deletes unused images, periodically and when the agent's disk is running out of space.
@@ -37,7 +38,8 @@ impl ImageCollector {
             return;
         }
         self.checked = Some(Instant::now());
-        // The images may be on their own disk.
+        // Measure the free space at the images' directory, because it may be on a different disk
+        // than the sandboxes.
         let space = match Space::measure(self.images.directory()) {
             Ok(space) => space,
             Err(error) => {

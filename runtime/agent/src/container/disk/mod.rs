@@ -48,7 +48,7 @@ const STEP_FILES: usize = 10_000;
 /// How long to delete sandboxes before tasks are refused because the disk is full.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The thread's metrics.
+/// The metrics of the thread that deletes old sandboxes.
 #[derive(Debug, Default)]
 pub struct Figures {
     /// How many sandboxes are not old enough to be deleted.
@@ -57,7 +57,7 @@ pub struct Figures {
     pub succeeded: AtomicU64,
     /// How many sandboxes, or parts of them, could not be deleted.
     pub failed: AtomicU64,
-    /// How long sandboxes are kept at present, in seconds.
+    /// The current maximum age of sandboxes, in seconds. Older ones are deleted.
     pub max_age_secs: AtomicU64,
 }
 
@@ -68,7 +68,7 @@ struct Collector {
     node: Handle<AgentNode>,
     queue: Queue,
     trash: Trash,
-    /// `None` if the agent runs no images.
+    /// Deletes unused images. `None` if the agent does not run containers from images.
     images: Option<ImageCollector>,
     figures: Arc<Figures>,
     full: bool,
@@ -237,7 +237,8 @@ impl Collector {
                 let taken = containers
                     .nested()
                     .while_unused(name, || self.take(sandbox));
-                // A new container of the same name uses this sandbox now, so it stays.
+                // `None` means that a new container with the same name now uses this sandbox. Treat
+                // that as not found, so that the sandbox is not deleted.
                 taken.unwrap_or(Err(io::ErrorKind::NotFound.into()))
             }
         };

@@ -5,7 +5,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// By default, the minimum free space is the disk's size divided by this number, up to a maximum.
+/// By default, the space that must stay free is the disk's size divided by this number, but at most
+/// `MARGIN_BYTES_MAX`.
 const MARGIN_PART: u64 = 100;
 const MARGIN_BYTES_MAX: u64 = 256 << 20;
 
@@ -28,7 +29,7 @@ pub struct Policy {
     pub images: Option<ImageRule>,
 }
 
-/// Mesos' rule for images.
+/// The rule for when the agent deletes unused images, as in Mesos.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ImageRule {
     /// All unused images are deleted while less than this fraction of the disk (0 to 1) is free.

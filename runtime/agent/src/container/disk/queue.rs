@@ -45,7 +45,8 @@ impl Queue {
         !self.complete && self.sandboxes.is_empty()
     }
 
-    /// Takes out the oldest sandbox, if it is old enough.
+    /// Removes the oldest sandbox from the queue and returns its path, if it is at least `max_age`
+    /// old.
     pub(super) fn next_older_than(&mut self, max_age: Duration) -> Option<PathBuf> {
         let (ended, _) = self.sandboxes.first()?;
         // If the clock was set back, a sandbox seems younger and is kept longer.

@@ -11,8 +11,8 @@ use tepui_core::model::{Reason, Termination};
 use tepui_mesos::v1::DiskStatistics;
 use tepui_node::driver::Handle;
 
-/// Checks all containers from time to time, until the node stops. They are measured every
-/// `interval`.
+/// Enforces the disk quotas of all containers until the node stops, by checking their disk usage
+/// periodically. The usage is measured every `interval`.
 pub async fn enforce(interval: Duration, containers: Containers, node: Handle<AgentNode>) {
     // The containers with a volume that appeared to exceed its quota and is being measured again.
     let mut suspects = BTreeSet::new();
@@ -50,7 +50,8 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
     }
 }
 
-/// The reason to kill a container that exceeds its quota, with Mesos' message.
+/// If a container uses more disk space than its quota allows, returns the reason for killing it,
+/// with the message that Mesos uses.
 fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
     let used = disk.used_bytes?;
     let limit = disk.limit_bytes?;

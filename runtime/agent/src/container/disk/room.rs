@@ -1,4 +1,4 @@
-//! Cancels a fetch that exceeds its disk limits.
+//! Cancels the fetching of a task's files if it uses more disk space than is allowed.
 
 use super::policy::{Policy, Space};
 use super::usage::{PAUSE_FACTOR, UNCOUNTED, size_of};
@@ -33,11 +33,13 @@ impl Room {
             exceeded = self.watch() => return exceeded,
             done = work => done,
         };
-        // The work may have exceeded a limit since the last measurement.
+        // Check the disk limits once more, because `work` may have exceeded one since the last
+        // measurement.
         self.check_margin().and(self.check_quota()).and(done)
     }
 
-    /// Returns only when a limit is exceeded.
+    /// Periodically checks the disk's free space and the sandbox's quota. Runs until one of these
+    /// checks fails, and returns its error.
     async fn watch(&self) -> Result<(), String> {
         let mut next_listing = Instant::now();
         loop {
@@ -72,7 +74,8 @@ impl Room {
             return Ok(());
         };
         let megabytes = quota.div_ceil(1 << 20);
-        // If the sandbox is gone, the fetch fails anyway.
+        // Treat a sandbox that cannot be measured as empty: if it has been deleted, the fetch fails
+        // anyway.
         match size_of(&self.sandbox).unwrap_or(0) {
             UNCOUNTED => Err(format!(
                 "there are more files or nested directories than can be measured for the quota \

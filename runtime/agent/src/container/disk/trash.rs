@@ -29,7 +29,7 @@ pub(in crate::container) struct Trash {
 }
 
 impl Trash {
-    /// Opens the directory, which must exist.
+    /// Opens the trash directory at `path`, which must exist.
     pub(in crate::container) fn open(path: &Path) -> io::Result<Trash> {
         Ok(Trash::of(open_directory(CWD, path)?))
     }
@@ -39,7 +39,8 @@ impl Trash {
             directory,
             next: 0,
             stuck: BTreeSet::new(),
-            // The agent may have stopped before the trash was empty.
+            // Assume that the trash is not empty, because the previous agent process may have
+            // stopped before emptying it.
             has_work: true,
         }
     }
@@ -104,7 +105,8 @@ impl Trash {
         names.find(|name| !self.stuck.contains(name))
     }
 
-    /// Deletes one entry, or empties it as far as the budget allows.
+    /// Deletes the entry `name` from the trash. If it is a directory with contents, empties it as
+    /// far as `budget` allows.
     fn delete(&mut self, name: &CStr, budget: &mut usize) -> io::Result<()> {
         *budget = budget.saturating_sub(1);
         let path = || path_in(&self.directory, name);
@@ -116,7 +118,7 @@ impl Trash {
             Err(error) => return Err(error.into()),
         }
         let directory = open_directory(&self.directory, name).or_else(|_| {
-            // The task may have removed the permissions.
+            // The task may have removed the directory's permissions, so restore them and try again.
             unlock(&enter_directory(&self.directory, name)?)?;
             open_directory(&self.directory, name)
         })?;
@@ -201,8 +203,8 @@ fn move_into(trash: &OwnedFd, name: &CStr, around: &OwnedFd, doomed: &OsStr) -> 
     Ok(moved?)
 }
 
-/// Moves or deletes the entry at `path` with `work`. If the entry is a mount point, unmounts it and
-/// tries again, which only works as root.
+/// Calls `work`, which moves or deletes the directory entry at `path`. If that fails because the
+/// entry is a mount point, unmounts it and calls `work` again. Unmounting works only as root.
 fn unmounted(
     path: impl Fn() -> PathBuf,
     work: impl Fn() -> Result<(), Errno>,
@@ -236,7 +238,7 @@ fn path_in(directory: &OwnedFd, name: &CStr) -> PathBuf {
 
 /// Deletes the directory `name` in the parent directory `around`, with all its contents. Blocks.
 pub(in crate::container) fn delete_all(around: &OwnedFd, name: &OsStr) -> io::Result<()> {
-    // Unmount first: otherwise the files behind the mount would be deleted.
+    // Unmount first: otherwise the files in the mounted file system would be deleted.
     while unmount(&path_of(around).join(name)) {}
     let mut opened = open_directory(around, name);
     if matches!(opened, Err(Errno::ACCESS)) {
@@ -368,7 +370,7 @@ mod tests {
         assert_eq!(fs::read_to_string(kept.join("file")).unwrap(), "kept");
     }
 
-    /// Mounts are shared by default on hosts with systemd.
+    /// This test uses shared mount propagation, which is the default on hosts with systemd.
     #[test]
     fn the_host_keeps_what_is_mounted_in_a_directory_that_a_task_mounted() {
         let mut bench = Bench::new();

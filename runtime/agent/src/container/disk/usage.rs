@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 /// measurement takes.
 pub(super) const PAUSE_FACTOR: u32 = 20;
 
-/// Results that were not requested for this long are forgotten.
+/// A directory's measured disk usage is discarded if it has not been requested for this long.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
 
 /// The maximum number of files of one directory that are counted.
@@ -62,7 +62,7 @@ struct Directory {
     last: Option<Size>,
 }
 
-/// The result of a measurement.
+/// The result of one measurement of disk usage.
 #[derive(Clone, Copy, Debug)]
 struct Size {
     bytes: u64,
@@ -142,7 +142,7 @@ impl DiskUsage {
         self.measured.lock().directories.remove(directory);
     }
 
-    /// Measures all directories whose results are old.
+    /// Measures the disk usage of each tracked directory whose last measurement is too old.
     fn measure(&self) {
         loop {
             let next = {
@@ -162,10 +162,12 @@ impl DiskUsage {
             // Look for deleted files first, so that one that is deleted in the meantime does not
             // count twice.
             let deleted = deleted::blocks_in(&path, &holders).saturating_mul(BLOCK_BYTES);
-            // A container may have exited in the meantime.
+            // Count the size as zero if the directory cannot be listed, because its container may
+            // have exited in the meantime.
             let listed = size_without(&path, Some(&self.output)).unwrap_or(0);
             let mut measured = self.measured.lock();
-            // The result is out of date if the directory was forgotten in the meantime.
+            // Discard the result if the directory was removed from the table, or added to it again,
+            // during the measurement.
             let directory = measured.directories.get_mut(&path);
             if let Some(directory) = directory.filter(|directory| directory.added <= began) {
                 directory.last = Some(Size {
@@ -224,7 +226,8 @@ fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
         if files > FILES_MAX {
             return Ok(UNCOUNTED);
         }
-        // The task may have deleted it.
+        // Skip a file that cannot be examined: the task may have deleted it since the directory was
+        // listed.
         let Ok(found) = statat(&*directory, name, AtFlags::SYMLINK_NOFOLLOW) else {
             continue;
         };

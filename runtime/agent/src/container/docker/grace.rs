@@ -18,10 +18,11 @@ use tokio::sync::oneshot;
 /// The pause between two searches for the container's processes.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// The shells to pause. Other programs may want to stop their children in a specific order.
+/// The shells that are paused while the container's other processes are stopped. Other programs are
+/// not paused, because they may want to stop their children in a specific order.
 const SHELLS: [&str; 5] = ["sh", "ash", "bash", "busybox", "dash"];
 
-/// Asks all processes of the container to end. The caller decides when to kill it.
+/// Asks all processes of the container to exit. The caller decides when to kill the container.
 pub(in crate::container) async fn terminate(running: Running, tree: Tree) {
     let signal = running.stop_signal();
     let mut paused = None;

@@ -1,4 +1,5 @@
-//! Programs that clients run in the containers of Docker Engine.
+//! Runs additional programs inside running Docker containers, at the request of the agent's API
+//! clients.
 
 use crate::container::common::Common;
 use crate::container::describe::size_of;
@@ -74,7 +75,8 @@ impl Containers {
         );
         let (end, exited) = oneshot::channel();
         tokio::spawn(async move {
-            // The receiver is gone only while the agent stops.
+            // Ignore a failure to send the exit status: the receiver is dropped only when the agent
+            // is stopping.
             let _ = end.send(visit.wait().await);
         });
         Ok(Started {
@@ -89,7 +91,8 @@ impl Containers {
         })
     }
 
-    /// Records a running program, so that the watchdog kills it if this agent dies.
+    /// Writes a PID file for a program that a client runs inside a Docker container, so that the
+    /// watchdog kills the program if this agent dies.
     fn store_visit(
         &self,
         id: &str,
@@ -124,7 +127,7 @@ fn follow_size(visit: &Visit, size: spec::TerminalSize) -> Terminal {
     tokio::spawn(async move {
         while changes.changed().await.is_ok() {
             let size = *changes.borrow_and_update();
-            // The program may have exited.
+            // Ignore errors, because the program may already have exited.
             let _ = visit.resize(in_docker(size)).await;
         }
     });

@@ -17,7 +17,8 @@ const ENDINGS: [&str; 8] = [
 ];
 
 impl Archive {
-    /// `None` if the name is not that of an archive.
+    /// Determines the kind of archive from the extension of the file name. `None` if it is not an
+    /// archive's extension.
     pub(super) fn of(name: &str) -> Option<Archive> {
         match ENDINGS.iter().any(|ending| name.ends_with(ending)) {
             true => Some(Archive::Files),
@@ -30,7 +31,7 @@ impl Archive {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Extractor {
     pub(super) command: &'static [&'static str],
-    /// The program that the host needs for this format.
+    /// The program that must be installed on the host to extract archives of this format.
     pub(super) needs: &'static str,
     /// The highest exit status that still means that all files were extracted.
     pub(super) status_max: i32,
@@ -50,7 +51,8 @@ const ZIP: Extractor = Extractor {
     // `unzip` cannot read from a pipe, so it needs the path of a file.
     command: &["unzip", "-o", "-q", "/proc/self/fd/0"],
     needs: "unzip",
-    // Status 1 is a warning about backslashes, absolute names, or bytes before the archive.
+    // Accept exit status 1, with which `unzip` only warns about backslashes, absolute names, or
+    // bytes before the archive.
     status_max: 1,
 };
 
@@ -59,7 +61,7 @@ impl Extractor {
     /// compress and decompress files without renaming them. Does not change the file position.
     pub(super) fn of(file: &File, name: &str) -> Extractor {
         let mut start = [0; 512];
-        // If the file cannot be read, the program reports that.
+        // Ignore a read error here, because the extraction program will report it.
         let length = file.read_at(&mut start, 0).unwrap_or_default();
         Extractor::starting_with(&start[..length], name)
     }
@@ -69,7 +71,8 @@ impl Extractor {
             // Check for an uncompressed tar archive first. It starts with a file name, which could
             // look like any magic number.
             _ if start.get(257..262) == Some(b"ustar") => PLAIN,
-            // The second magic number is that of `compress`.
+            // `1f 8b` is the magic number of gzip, and `1f 9d` is that of the older `compress`
+            // format, which gzip also reads.
             [0x1f, 0x8b | 0x9d, ..] => tar(&["tar", "-xzf", "-"], "gzip"),
             [b'B', b'Z', b'h', ..] => tar(&["tar", "-xjf", "-"], "bzip2"),
             // The second magic number is that of `lzma`.

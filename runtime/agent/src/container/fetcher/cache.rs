@@ -53,7 +53,7 @@ impl Entry {
     }
 }
 
-/// One file. It is not deleted while a fetch has a reference to it.
+/// A file in the fetcher's cache. It is not deleted while a fetch has a reference to it.
 #[derive(Debug)]
 pub(super) struct CachedFile {
     key: Key,
@@ -79,7 +79,8 @@ pub(super) enum Content {
 }
 
 impl Cache {
-    /// Opens a cache, and deletes all files of an earlier agent.
+    /// Opens the cache in `directory`, and deletes all files that an earlier agent process left
+    /// there.
     pub(super) fn open(directory: &Path, bytes_max: u64) -> io::Result<Cache> {
         match fs::remove_dir_all(directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -231,7 +232,8 @@ impl Table {
 }
 
 impl CachedFile {
-    /// Creates the empty file, for reading and writing.
+    /// Creates an empty file at this cache entry's path, replacing any existing one, and opens it
+    /// for reading and writing.
     pub(super) fn create(&self) -> io::Result<File> {
         // Delete the old file instead of reusing it. A download program that was started for a
         // destroyed container may still be writing to it.

@@ -199,7 +199,7 @@ pub(super) async fn download(
     }
 }
 
-/// Sends one request, and appends what it returns.
+/// Sends one HTTP request for the file, and appends the response body to the partial download.
 async fn transfer(
     http: &Http,
     address: &Address,

@@ -111,7 +111,8 @@ impl Fetch {
 /// An in-memory config file that passes the URL to `curl`. The URL may contain a password, and all
 /// users can read command lines.
 fn configuration(url: &str) -> Result<File, String> {
-    // A line break would start another option.
+    // Reject control characters, because a line break in the URL would start another option in the
+    // configuration.
     if url.contains(char::is_control) {
         return Err(String::from("the address has invalid characters"));
     }

@@ -31,7 +31,8 @@ use tepui_http::{Http, Proxies, Timeouts, connector};
 /// The size of the largest file that is fetched. A larger one makes the fetch fail.
 const FILE_BYTES_MAX: u64 = 64 << 30;
 
-/// The maximum number of attempts. The count resets when an attempt makes enough progress.
+/// The maximum number of attempts to download one file. The count resets when an attempt makes
+/// enough progress.
 const ATTEMPTS: u32 = 6;
 
 /// How an agent fetches files.
@@ -49,7 +50,8 @@ pub struct Options {
     pub hadoop_home: Option<PathBuf>,
 }
 
-/// What all fetches of an agent share.
+/// Fetches files into the sandboxes of an agent's containers. All fetches share its options, cache
+/// and HTTP client.
 pub struct Fetcher {
     options: Options,
     cache: Cache,
@@ -120,7 +122,7 @@ impl Fetcher {
 enum FetchError {
     /// The file does not fit in the cache, and must be fetched directly.
     NoRoom,
-    /// Anything else, as a message.
+    /// Any other failure, with its error message.
     Failed(String),
 }
 

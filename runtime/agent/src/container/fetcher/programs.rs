@@ -42,7 +42,8 @@ const OF_AGENT: [&str; 6] = [
     "WATCHDOG_",
 ];
 
-/// Whether a program inherits one of the agent's variables, which may contain passwords.
+/// Whether the download program `program` inherits the environment variable `name` from the agent.
+/// Only selected variables are passed on, because they may contain passwords.
 fn inherits(program: &str, name: &str) -> bool {
     match program.rsplit('/').next() {
         _ if name == "PATH" => true,
@@ -57,7 +58,8 @@ fn inherits(program: &str, name: &str) -> bool {
 /// Checks that a program is installed.
 pub(super) fn require(program: &str) -> Result<(), String> {
     if program.contains('/') {
-        // A path is used as it is, without a search.
+        // Skip the check for a program that is given as a path, because it is not looked up in
+        // `PATH`.
         return Ok(());
     }
     let Some(paths) = std::env::var_os("PATH") else {
@@ -88,7 +90,7 @@ pub(super) struct Files {
 /// may have large archives.
 const RESOURCES: &str = "cpus:1;mem:512";
 
-/// How long the processes of a program may take to exit.
+/// How long to wait for the processes of a fetcher program to exit.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cgroup of a program. Dropping it kills all processes in the cgroup.
@@ -134,7 +136,7 @@ struct KillOnDrop(Option<Pid>);
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
         if let Some(pid) = self.0 {
-            // The program may have exited already.
+            // Ignore errors, because the program may have exited already.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
@@ -215,8 +217,8 @@ impl Fetch {
                 spec.mounts.push(Mount::Bind(Bind {
                     source: PathBuf::from(OWN_SANDBOX),
                     target: target.clone(),
-                    // One archive could create a symlink to the host, and the next could write
-                    // through it.
+                    // Do not follow symlinks on this mount. Otherwise one archive could create a
+                    // symlink to a host path, and the next archive could write through it.
                     disables_links: true,
                     ..Bind::default()
                 }));

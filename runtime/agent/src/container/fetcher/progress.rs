@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// sooner.
 const FIRST_LINE: Duration = Duration::from_secs(3);
 
-/// The pause between two lines.
+/// The pause between two progress lines of a download.
 pub(super) const LINES_PAUSE: Duration = Duration::from_secs(10);
 
 /// Writes the progress of one fetch to the sandbox's `stderr`.
@@ -33,7 +33,7 @@ impl Lines {
     }
 
     fn write(&mut self, text: &str) {
-        // The sandbox's disk may be full, in which case the fetch fails anyway.
+        // Ignore errors: if the sandbox's disk is full, the fetch fails anyway.
         let _ = writeln!(self.output, "Fetching {}: {text}", self.uri);
         self.next = Instant::now() + LINES_PAUSE;
     }

@@ -27,28 +27,28 @@ use tokio::sync::MutexGuard;
 /// How many bytes to copy from the cache between checks for cancellation.
 const COPIED_BYTES: u64 = 8 << 20;
 
-/// A fetch into one sandbox.
+/// Everything that is needed to fetch files into one sandbox.
 #[derive(Clone, Debug)]
 pub(in crate::container) struct Fetch {
     pub(in crate::container) fetcher: Arc<Fetcher>,
     /// Starts the programs that the fetch needs.
     pub(in crate::container) isolation: Arc<Isolation>,
-    /// Waits for these programs.
+    /// Waits for the programs that the fetch starts, until they exit.
     pub(in crate::container) reaper: Reaper,
     /// Records the running programs, so that a restarted agent can find those that its predecessor
     /// left behind.
     pub(in crate::container) run_dir: RunDir,
-    /// Where files go.
+    /// The sandbox directory in which the fetched files are stored.
     pub(in crate::container) sandbox: PathBuf,
     /// The directory with the sandboxes of all containers. An absolute path without links.
     pub(in crate::container) work_dir: PathBuf,
     /// The directories with the volumes on other disks.
     pub(in crate::container) volumes: Vec<PathBuf>,
-    /// The owner of the files.
+    /// The user who becomes the owner of the fetched files.
     pub(in crate::container) user: Arc<User>,
-    /// The limits on the disk space that the files may use.
+    /// The limits on the disk space that the fetched files may use.
     pub(in crate::container) room: Room,
-    /// Cancels the fetch.
+    /// The signal that cancels the fetch.
     pub(in crate::container) stop: Stop,
 }
 
@@ -137,8 +137,8 @@ impl Fetch {
         }
     }
 
-    /// Downloads a file into `partial`, or only the missing rest if `partial` already has its
-    /// start.
+    /// Downloads `source` into the file `partial`. If `partial` already contains the beginning of
+    /// the data, only the rest is downloaded.
     async fn receive(
         &self,
         source: &Source,
@@ -205,7 +205,8 @@ impl Fetch {
                 _entry: entry,
             })),
             Err(error) => {
-                // Another program, such as a cleanup job, has deleted the file.
+                // Treat this as a cache miss: another program, such as a cleanup job, has probably
+                // deleted the file.
                 tracing::warn!(%error, "cannot open a cached file");
                 self.fetcher.cache.forget(&entry);
                 Ok(None)
@@ -305,7 +306,8 @@ impl Observer for Caching<'_> {
     }
 }
 
-/// Waits until no other container downloads the file.
+/// Locks a cached file, which means waiting while another container downloads it. Reports that
+/// download's progress to `lines` during the wait.
 async fn turn<'a>(entry: &'a CachedFile, lines: &mut Lines) -> MutexGuard<'a, Content> {
     let mut turn = std::pin::pin!(entry.content.lock());
     loop {

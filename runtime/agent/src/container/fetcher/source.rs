@@ -1,4 +1,4 @@
-//! Where a file comes from.
+//! The sources from which the fetcher can get a file, such as a path on this host.
 
 use super::download::Address;
 use std::fs;
@@ -12,9 +12,9 @@ pub(super) enum Source {
     Host(PathBuf),
     /// An HTTP server.
     Http(Address),
-    /// An address for `curl`.
+    /// An FTP URL, which is downloaded with `curl`.
     Ftp(String),
-    /// An address for Hadoop's client.
+    /// A URL that is fetched with Hadoop's client program.
     Hadoop(String),
 }
 
@@ -46,7 +46,8 @@ impl Source {
         }
     }
 
-    /// The permissions of the new file.
+    /// The permission bits for the fetched file: those of the source if it is a file on this host,
+    /// and otherwise `0o666`.
     pub(super) fn mode(&self) -> u32 {
         let found = match self {
             Source::Host(path) => fs::metadata(path).ok(),

@@ -1,4 +1,4 @@
-//! Where a file goes in a sandbox.
+//! The destination of a fetched file within a task's sandbox.
 
 use crate::container::directory::{open_around, path_of};
 use crate::container::user::User;

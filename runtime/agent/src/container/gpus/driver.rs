@@ -27,7 +27,8 @@ const PROGRAMS: [&str; 4] = [
     "nvidia-smi",
 ];
 
-/// Where NVIDIA's images look for the driver.
+/// The directories inside a container in which NVIDIA's images expect the driver's libraries and
+/// programs, each with the environment variable that lists it.
 const INSIDE: [(&str, &str); 2] = [
     ("LD_LIBRARY_PATH", "/usr/local/nvidia/lib64"),
     ("PATH", "/usr/local/nvidia/bin"),
@@ -104,7 +105,8 @@ pub(in crate::container) fn add_driver(spec: &mut ContainerSpec) {
                 ..Bind::default()
             })
         }));
-        // If a variable is set more than once, the last value wins.
+        // Add the directory to the variable's last occurrence, because the last value wins if a
+        // variable is set more than once.
         let environment = &mut spec.program.environment;
         match environment.iter_mut().rfind(|(name, _)| name == variable) {
             Some((_, value)) if value.split(':').any(|one| one == directory) => {}
@@ -123,7 +125,8 @@ fn libraries() -> BTreeMap<String, PathBuf> {
         "/usr/lib64",
         "/usr/lib",
     ];
-    // Of two files with the same name, the one that is inserted last stays.
+    // Read the directories in reverse order. If two have a library with the same name, the one from
+    // the directory that is listed first is then inserted last, and wins.
     let files = directories
         .into_iter()
         .rev()

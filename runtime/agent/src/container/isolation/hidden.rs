@@ -10,7 +10,8 @@ use tepui_http::secure;
 use tepui_isolation::spec::Mount;
 
 impl Isolation {
-    /// Whether containers without an image get [`Isolation::covers`].
+    /// Whether the mounts from [`Isolation::covers`], which hide files of the host, are applied to
+    /// containers that have no image.
     pub(in crate::container) fn hides_files(&self) -> bool {
         // Warn here, and not only at startup, because the cluster may have become secure since the
         // agent started.
@@ -88,7 +89,9 @@ impl Isolation {
     pub(in crate::container) fn mount_point(&self, path: &Path) -> Option<PathBuf> {
         let hidden = self.hidden();
         let is_hidden = |path: &PathBuf| hidden.iter().any(|directory| path.starts_with(directory));
-        // Symlinks inside a hidden directory are hidden too, so resolve only those that lead to it.
+        // If `path` is already inside a hidden directory, use it unchanged, because any symlinks in
+        // that directory are hidden too. Otherwise resolve its symlinks, which may lead into a
+        // hidden directory.
         let given = Some(path.to_owned()).filter(is_hidden);
         given.or_else(|| path.canonicalize().ok().filter(is_hidden))
     }

@@ -32,13 +32,15 @@ impl Isolation {
         })
     }
 
-    /// Sets the ids and capabilities of a container with an image.
+    /// Restricts the root user of a container that runs from an image, by setting the user ids and
+    /// capabilities in `spec`.
     pub(in crate::container) fn limit_root(&self, spec: &mut ContainerSpec) {
         set_root(spec, self.has(Isolator::UserNamespace));
     }
 
-    /// Gives a joining program the same root user as the container of process `pid`. That container
-    /// may have been started by an agent with different flags.
+    /// Sets up a program that is started inside the running container of process `pid`, so that it
+    /// has the same root user as that container. The container may have been started by an agent
+    /// with different flags.
     pub(in crate::container) fn follow_root(&self, spec: &mut ContainerSpec, pid: u32) {
         // Check first that the process has dropped its capabilities. It does so only after entering
         // its user namespace at the end of the container's setup, so until then its namespace is

@@ -183,7 +183,8 @@ pub(in crate::container) fn token() -> String {
     format!("nested-{}-{nanos:x}-{number}", std::process::id())
 }
 
-/// The input and output of a container: through the agent, or to files in its sandbox.
+/// Opens a container's input and output. They go through the agent if the request asks for a
+/// session. Otherwise the output goes to files in the sandbox.
 fn streams(
     wanted: &LaunchRequest,
     sandbox: &Path,

@@ -88,7 +88,8 @@ impl NestedTable {
         found.ok_or(NestedError::Unknown)
     }
 
-    /// A container that has not exited.
+    /// Returns the entry of the container `name`, or `None` if that container is unknown or has
+    /// exited.
     pub(in crate::container) fn living(&self, name: &[String]) -> Option<Entry> {
         self.get(name).ok().filter(|entry| !entry.has_ended())
     }
@@ -160,7 +161,7 @@ impl NestedTable {
         Ok(())
     }
 
-    /// Removes the reservation of a container that was not started.
+    /// Removes the table entry that reserved `name` for a container which was not started.
     pub(super) fn cancel(&self, name: &[String]) {
         self.stages().remove(name);
     }

@@ -79,7 +79,7 @@ impl Stream<'_> {
         }
     }
 
-    /// Creates an empty file in place of whatever has this name.
+    /// Creates an empty file called `name`, after removing any existing entry with that name.
     pub(super) fn create(self, name: &str) -> io::Result<File> {
         self.remove(name);
         self.open(name, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)
@@ -124,7 +124,8 @@ impl Stream<'_> {
         Ok((index, length))
     }
 
-    /// Replaces the index atomically.
+    /// Atomically replaces the index file of this output stream with `index`, by writing a new file
+    /// and renaming it.
     pub(super) fn store(self, index: &Index) -> io::Result<()> {
         let name = self.index_name();
         let new = format!("{name}.new");

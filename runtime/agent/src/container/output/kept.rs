@@ -28,7 +28,7 @@ pub struct Kept {
     size: u64,
 }
 
-/// A part of the output.
+/// A contiguous range of bytes from a task's output stream.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Piece {
     /// The offset of `bytes`. It is larger than the requested offset if the output there has been
@@ -39,10 +39,10 @@ pub struct Piece {
 }
 
 impl Kept {
-    /// Opens the stream `name` of a sandbox.
+    /// Opens the output file `name`, such as `stdout`, in the sandbox `directory` for reading.
     ///
     /// # Errors
-    /// When it is not a regular file.
+    /// If `name` is not a regular file.
     pub fn open(directory: OwnedFd, name: &str) -> io::Result<Kept> {
         let stream = Stream {
             directory: &directory,
@@ -60,14 +60,15 @@ impl Kept {
         Ok(kept)
     }
 
-    /// The offset of the oldest byte that is kept.
+    /// The offset in the output stream of the oldest byte that output rotation has not deleted yet.
     #[must_use]
     pub fn first(&self) -> u64 {
         let oldest = self.old.first();
         oldest.map_or(self.index.moved, |(offsets, _)| offsets.start)
     }
 
-    /// How much output there was since the container's start.
+    /// The total number of bytes written to this output since the container started, including
+    /// bytes that are no longer stored.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.size
@@ -139,8 +140,9 @@ fn too_fast() -> io::Error {
 fn open_old(stream: Stream<'_>, index: &Index) -> Vec<(Range<u64>, File)> {
     let mut end = index.moved;
     let opened = index.old.iter().enumerate().map_while(|(place, old)| {
-        // The index is stored before the files are renamed, so try the old name first. In this
-        // order, a concurrent rename cannot make the file be missed.
+        // A rotation stores the index before it renames the files, so each file may still have its
+        // old name. Try that name first: in this order, the file is found even if it is renamed
+        // concurrently.
         let file = [place, place + 1].into_iter().find_map(|number| {
             let name = old_name(stream.name, number);
             let file = stream.open(&name, OFlags::RDONLY).ok()?;
@@ -156,8 +158,9 @@ fn open_old(stream: Stream<'_>, index: &Index) -> Vec<(Range<u64>, File)> {
     opened
 }
 
-/// Appends the part of the `wanted` range that `file` contains. The file holds the output at
-/// `offsets`, starting at `position`.
+/// Reads from `file` the part of the container's output that lies in the range `wanted`, and
+/// appends it to `bytes`. The file contains the output range `offsets`, starting at the file
+/// position `position`.
 fn append(
     bytes: &mut Vec<u8>,
     file: &File,

@@ -1,4 +1,5 @@
-//! How much output is kept.
+//! The limits on how much of a container's stdout and stderr is retained when these files are
+//! rotated.
 
 use super::STREAMS;
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,8 @@ pub struct Limit {
 /// The rotation settings from the agent's flags.
 #[derive(Clone, Copy, Debug)]
 pub struct Rotation {
-    /// The limit for containers that do not override it.
+    /// The output rotation limit for containers that do not set their own through environment
+    /// variables.
     pub default: Limit,
     /// The maximum amount of output that a container may keep per stream. The agent must cap this,
     /// because rotated output does not count towards the container's `disk`.

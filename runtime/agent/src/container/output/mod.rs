@@ -27,7 +27,7 @@ pub(super) use kept::end_of;
 pub(super) use registry::Registry;
 pub(super) use watch::watch;
 
-/// The files that are rotated.
+/// The names of a container's output files, which are rotated.
 pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
 
 #[cfg(test)]

@@ -31,11 +31,11 @@ pub(super) struct Entry {
     /// The outermost parent container, whose disk usage includes this sandbox.
     pub(super) outermost: String,
     pub(super) sandbox: PathBuf,
-    /// One limit for each of [`STREAMS`].
+    /// The rotation limit for each of the output files in [`STREAMS`].
     pub(super) limits: [Limit; 2],
 }
 
-/// The directory with all entries.
+/// The directory with one entry for each sandbox whose output is rotated.
 #[derive(Clone, Debug)]
 pub(in crate::container) struct Registry {
     pub(super) directory: PathBuf,
@@ -54,7 +54,7 @@ impl Registry {
         Ok(self.directory.join(name))
     }
 
-    /// Creates the directory, unless it exists.
+    /// Creates the directory that stores this registry's entries, unless it already exists.
     pub(super) fn create(&self) -> io::Result<()> {
         match fs::create_dir(&self.directory) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),

@@ -17,7 +17,8 @@ use std::path::Path;
 #[must_use]
 pub fn is_supported(directory: &Path) -> bool {
     let punched = tempfile::tempfile_in(directory).and_then(|file| punch(&file, 1));
-    // A full disk does not mean that the feature is missing: space may be freed later.
+    // Only an `Unsupported` error shows that hole punching is missing. Other errors, such as a full
+    // disk, may be temporary.
     !punched.is_err_and(|error| error.kind() == io::ErrorKind::Unsupported)
 }
 
@@ -68,7 +69,8 @@ impl Stream<'_> {
                 Ok(()) => {}
                 // The task has truncated the file in the meantime.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(error),
-                // On a full disk, deleting output is the only way to free space.
+                // The output could not be moved, so discard it: on a full disk, that is the only
+                // way to free space.
                 Err(_) => {
                     let rest = end - index.stale;
                     self.discard(&current, &mut index, rest, limit)?;
@@ -160,11 +162,13 @@ impl Stream<'_> {
         }
     }
 
-    /// Cuts the hole out of the current file.
+    /// Removes the first `index.stale` bytes, which are a hole, from the current output file, if
+    /// the file system supports that.
     fn collapse(self, current: &File, index: &mut Index) -> io::Result<()> {
         index.is_collapsing = true;
         self.store(index)?;
-        // Only some file systems can cut a range out of a file. On the others, the hole stays.
+        // Remove the hole at the start of the file, where the stale output was. Only some file
+        // systems support this. On the others the call fails, and the hole stays in the file.
         if fallocate(current, FallocateFlags::COLLAPSE_RANGE, 0, index.stale).is_ok() {
             index.stale = 0;
         }

@@ -49,7 +49,8 @@ impl Sandbox {
         Kept::open(self.directory.try_clone().unwrap(), "stdout").unwrap()
     }
 
-    /// Asserts that exactly these offsets of [`output`] are kept.
+    /// Asserts that the stored stdout consists of exactly the bytes of [`output`] from `offset` to
+    /// `end`.
     fn keeps(&self, offset: u64, end: u64) {
         let bytes = output(offset, end);
         assert!(self.kept().read(0, u64::MAX).unwrap() == Piece { offset, bytes });
@@ -64,7 +65,7 @@ fn output(start: u64, end: u64) -> Vec<u8> {
 #[test]
 fn a_reader_gets_the_right_bytes_while_they_are_written_and_rotated() {
     const END: u64 = 3_000_000;
-    // `/dev/shm` is a tmpfs, which cannot cut a range out of a file.
+    // Also test in `/dev/shm`, because it is a tmpfs, which cannot cut a range out of a file.
     let temporary = std::env::temp_dir();
     let usual = temporary.as_path();
     let memory = Path::new("/dev/shm");

@@ -39,7 +39,8 @@ const POLL: Timespec = Timespec {
 /// How often all files are checked, and the entries of exited containers are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How many processes of a container, and how many open files of each, are searched for writers.
+/// Limits on the search for processes that write to a container's output files: the number of
+/// processes per container, and the number of open files per process.
 const PROCESSES_MAX: usize = 1_024;
 const OPEN_FILES_MAX: usize = 32;
 
@@ -66,14 +67,15 @@ struct Watched {
     name: &'static str,
     path: PathBuf,
     limit: Limit,
-    /// The file lengths that require no work, starting at the last length seen. `None` before the
-    /// first check, which finishes any rotation that a killed watchdog left incomplete.
+    /// The range of file lengths for which no rotation work is needed. It starts at the length that
+    /// was last seen. `None` before the first check, which finishes any rotation that a killed
+    /// watchdog left incomplete.
     fine: Option<RangeInclusive<u64>>,
-    /// `identity` identifies the file that `fine` refers to, and `sandbox` identifies the
-    /// container's sandbox directory.
+    /// The identity of the output file whose lengths `fine` describes. The next field is the
+    /// identity of the container's sandbox directory.
     identity: Option<Identity>,
     sandbox: Option<Identity>,
-    /// The watch that reports the next write.
+    /// The inotify watch descriptor that reports the next write to the output file.
     watch: Option<i32>,
     has_failed: bool,
 }
@@ -104,7 +106,8 @@ pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Res
         let mut ended = Vec::new();
         if is_sweep {
             swept = Some(Instant::now());
-            // Find exited containers before the check, so that their files get one last check.
+            // Find the exited containers before checking which output files need rotation, so that
+            // their files are checked one last time.
             ended = watcher.sweep();
         }
         let checked = watcher.check(|watch| is_sweep || written.contains(&watch));
@@ -121,7 +124,7 @@ impl Watcher {
     fn wait(&mut self) -> BTreeSet<i32> {
         let mut waiting =
             Vec::from_iter(self.events.iter().map(|fd| PollFd::new(fd, PollFlags::IN)));
-        // A wait that is interrupted is like one that timed out.
+        // Ignore errors: an interrupted `poll` is handled in the same way as one that timed out.
         let _ = poll(&mut waiting, Some(&POLL));
         let mut written = BTreeSet::new();
         let mut added = Vec::new();
@@ -156,7 +159,8 @@ impl Watcher {
         let Ok(Some(entry)) = record::read::<Entry>(&path) else {
             return;
         };
-        // A rewritten entry belongs to a new container, even if its contents are the same.
+        // Track the entry's output files from scratch, even if this path was loaded before. A
+        // rewritten entry belongs to a new container, even if its contents are the same.
         let streams = STREAMS
             .into_iter()
             .zip(entry.limits)
@@ -214,8 +218,9 @@ impl Watcher {
                 .filter(|file| file.watch.is_none_or(&is_due))
             {
                 checked += 1;
-                // Add the watch before measuring, so that no later write is missed. The task can
-                // redirect this path, but events are only hints.
+                // Add the watch before measuring the file, so that no later write is missed. The
+                // task could make this path refer to another file, but that is harmless, because
+                // inotify events serve only as hints.
                 let flags = WatchFlags::MODIFY | WatchFlags::ONESHOT | WatchFlags::DONT_FOLLOW;
                 // These events report that the file was renamed or deleted, after which a new file
                 // may appear.

@@ -19,7 +19,7 @@ pub struct Thresholds {
     pub load_5min: Option<f64>,
     /// The maximum 15-minute load average. `None` for no limit.
     pub load_15min: Option<f64>,
-    /// The minimum time between two kills.
+    /// The minimum time between two kills of containers with revocable resources.
     pub pause: Duration,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Controller {
     ended: Option<Instant>,
 }
 
-/// The state of the host.
+/// Measurements of the host's memory and CPU load.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Host {
     /// The share of the time for which processes wait for memory. `None` if the kernel does not
@@ -83,7 +83,7 @@ impl Controller {
 }
 
 impl Thresholds {
-    /// Which threshold the host exceeds.
+    /// Describes a threshold that the host exceeds, or returns `None` if it exceeds none.
     fn exceeded(&self, host: &Host) -> Option<String> {
         if let Some(pressure) = host
             .memory_pressure

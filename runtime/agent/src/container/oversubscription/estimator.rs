@@ -21,11 +21,11 @@ const GROWTH_MIN: f64 = 1.1;
 pub(super) struct Sample {
     /// The requested CPUs.
     pub(super) cpus: f64,
-    /// The requested memory.
+    /// The memory that the container has requested, in megabytes.
     pub(super) megabytes: f64,
     /// The CPU time since the container's start.
     pub(super) cpu_secs: f64,
-    /// The memory that its processes use now.
+    /// The memory that the container's processes currently use, in megabytes.
     pub(super) used_megabytes: f64,
 }
 

@@ -28,7 +28,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// the interval between estimates. By default that is one minute.
 const WARM_UP_INTERVALS: u32 = 4;
 
-/// How often the pressure on the host is read.
+/// How often the agent checks whether the host is under memory or CPU pressure.
 const PRESSURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The operator's oversubscription settings.
@@ -40,7 +40,9 @@ pub struct Options {
     pub thresholds: Option<Thresholds>,
 }
 
-/// Runs the estimator and the controller until the node stops.
+/// Runs oversubscription until the agent stops. The estimator finds unused resources to offer as
+/// revocable, and the controller kills containers with revocable resources when thresholds are
+/// exceeded. Each runs only if `options` enables it.
 pub async fn run(options: Options, containers: Containers, node: Handle<AgentNode>) {
     let protecting = async {
         if let Some(thresholds) = options.thresholds {
@@ -68,7 +70,7 @@ async fn lend(interval: Duration, containers: &Containers, node: &Handle<AgentNo
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL.min(interval)).await;
         let measuring = containers.clone();
-        // Reading the files of many cgroups takes a while.
+        // Measure on a blocking thread, because reading the files of many cgroups takes a while.
         let measured = tokio::task::spawn_blocking(move || measuring.samples()).await;
         estimator.observe(began.elapsed(), &measured.unwrap_or_default());
         if told.elapsed() < interval {

@@ -4,7 +4,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// The maximum length of a piece.
+/// The maximum size of one piece of a program's output, in bytes.
 pub(super) const PIECE_BYTES: usize = 16 << 10;
 
 /// An upper bound on the memory that a queued piece needs in addition to its bytes.
@@ -26,10 +26,10 @@ pub enum Output {
     Stderr,
 }
 
-/// One piece of output.
+/// One chunk of a container's output: the stream that it was written to, and its bytes.
 pub type Piece = (Output, Arc<[u8]>);
 
-/// Who listens to a container's output.
+/// The kind of client that receives a container's output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listener {
     /// The client that started the container. If it reads slowly, the program blocks.
@@ -68,7 +68,7 @@ struct Queue {
 /// The listeners to a container's output.
 #[derive(Debug)]
 pub(super) struct Listeners {
-    /// `None` once the output has ended.
+    /// One queue of output for each listener. `None` once the container's output is closed.
     queues: Mutex<Option<Vec<Queue>>>,
 }
 
@@ -95,7 +95,7 @@ impl CutOff {
         }
     }
 
-    /// Whether the output ended for this listener because it was cut off.
+    /// Whether this listener's output stopped because the listener was cut off from the session.
     pub fn has_happened(&mut self) -> bool {
         self.0.try_recv().is_ok()
     }
@@ -135,7 +135,8 @@ impl Listeners {
         self.queues.lock()
     }
 
-    /// Sends a piece to all listeners. Waits until it fits in the owner's buffer.
+    /// Sends a piece of the container's output to all listeners. If the client that owns the
+    /// session has a full buffer, waits until the piece fits in it.
     pub(super) async fn send(&self, piece: Piece) {
         let room = u32::try_from(piece.1.len() + PIECE_OVERHEAD).unwrap_or(u32::MAX);
         let Some((owner, owners_room)) = self.send_to_attached(&piece, room) else {
@@ -144,7 +145,7 @@ impl Listeners {
         };
         tokio::select! {
             Ok(_room) = owners_room.acquire_many_owned(room) => {
-                // The owner may have left.
+                // Ignore the error: the client that owns the session may have disconnected.
                 let _ = owner.send(Waiting { piece, _room });
             }
             () = owner.closed() => {}

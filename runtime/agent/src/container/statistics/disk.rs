@@ -91,7 +91,8 @@ impl Containers {
         measured.collect()
     }
 
-    /// Discards the sizes of a container's persistent volumes, and begins to measure them. Blocks.
+    /// Discards the cached disk usage of a container's persistent volumes, and starts a new
+    /// measurement. This call blocks the thread.
     pub(in crate::container) fn measure_volumes_again(&self, id: &ContainerId) {
         let Some(subject) = self.executor_to_measure(id.as_str()) else {
             return;
@@ -165,7 +166,8 @@ impl Containers {
             let own = disks.filter(|item| directory_of(root, item).is_none());
             own.map(bytes).reduce(u64::saturating_add)
         };
-        // Tasks that arrived after the launch add to the quota.
+        // Also consider the executor's current tasks, because tasks that arrived after its launch
+        // raise its disk quota.
         let needed = self.needed(&launch.executor);
         quota(&launch.resources).max(needed.and_then(|share| quota(&share.requested)))
     }

@@ -25,8 +25,8 @@ pub(super) fn find_groups<'a>(subjects: impl Iterator<Item = &'a mut Subject>) {
             continue;
         };
         let hierarchies = hierarchies.get_or_insert_with(Hierarchies::find);
-        // If the process is not in the container's cgroup, it is an unrelated one: the engine uses
-        // a different PID namespace.
+        // Look up the container's cgroup through `pid`. There is no result if Docker Engine runs in
+        // a different PID namespace, because `pid` then belongs to an unrelated process here.
         let group = hierarchies.group_of(pid, running.id());
         if group.is_some() && !running.addresses().is_empty() {
             subject.network = Some(PathBuf::from(format!("/proc/{pid}/ns/net")));

@@ -23,10 +23,10 @@ use tepui_core::resources::Resources;
 use tepui_node::access::{Caller, Gate, How, Identity};
 use tepui_node::disk::replaced;
 
-/// The [`Ledger`], in the work directory.
+/// The path of the file that stores the [`Ledger`], relative to the agent's work directory.
 const LEDGER: &str = "meta/volumes";
 
-/// How often all directories are checked.
+/// How often the agent checks the directories of all its volumes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of deferred deletions. Beyond it, a destroyed volume's data is left on disk.
@@ -57,7 +57,8 @@ struct LedgerState {
 }
 
 impl Directories {
-    /// `root` is the agent's work directory. Call [`Directories::recover`] before all else.
+    /// Creates the manager of the volume directories below `root`, the agent's work directory. Call
+    /// [`Directories::recover`] before any other method.
     #[must_use]
     pub fn new(root: &Path, gate: Option<Gate>) -> Directories {
         Directories {
@@ -159,7 +160,8 @@ impl Directories {
         let id = id_of(volume_dir);
         let path = volume_dir.display();
         let problem = match Directory::at(volume_dir) {
-            // The directory is created at first use, so it is not missing.
+            // The volume has never been used, so the absence of its directory is not a problem: the
+            // directory is created at first use.
             Ok(None) if entry.state == State::Unused => {
                 self.problems.lock().remove(volume_dir);
                 return Ok(None);

@@ -17,7 +17,7 @@ use tepui_core::message::agent::OperationReport;
 use tepui_core::model::{OperationState, ResourceOperation, TaskState};
 use tepui_core::resources::{Resource, Resources};
 
-/// The contents of the file.
+/// The contents of the ledger file, which has an entry for each volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Ledger {
@@ -60,7 +60,7 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// `None` if there is nothing at `path`.
+    /// Inspects the volume directory at `path`. Returns `None` if there is nothing at that path.
     pub(super) fn at(path: &Path) -> io::Result<Option<Directory>> {
         let found = match fs::metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -140,8 +140,8 @@ impl Ledger {
                 continue;
             };
             let key = key(root, &directory);
-            // The journal still lists the volume, so it must not be deleted, whatever its entry
-            // says.
+            // The journal still lists the volume, so the volume must not be deleted, even if its
+            // previous ledger entry says that it was destroyed.
             let entry = match previous.remove(&key) {
                 Some(stored) if stored.state != State::Destroyed => stored,
                 _ => Entry {
@@ -171,8 +171,8 @@ fn presumed_state(item: &Resource, last: Option<State>) -> State {
     match last {
         Some(State::Used) => State::Used,
         Some(State::Unused | State::Destroyed) => State::Unused,
-        // `tepui service` uses a volume as soon as it has created it, so assume that the volume has
-        // had a directory.
+        // `tepui service` uses a volume as soon as it has created it, so assume that an app's
+        // volume has already been used and had a directory.
         None if app_of(item).is_some() => State::Used,
         None => State::Unused,
     }

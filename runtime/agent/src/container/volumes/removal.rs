@@ -26,8 +26,8 @@ fn disk_of(directory: &Path) -> io::Result<&Path> {
     disk.ok_or_else(|| io::ErrorKind::InvalidInput.into())
 }
 
-/// Deletes a volume's directory. It is gone at once; the disk space is freed later, since that may
-/// take long.
+/// Deletes a volume's directory. The directory disappears at once, but its disk space is freed
+/// later, since that may take a long time.
 pub(super) fn delete(directory: &Path) -> io::Result<()> {
     let (parent, name) = split(directory)?;
     let doomed = create_numbered(&disk_of(directory)?.join(DOOMED))?;
@@ -44,7 +44,8 @@ pub(super) fn set_aside(directory: &Path) -> io::Result<PathBuf> {
     Ok(aside)
 }
 
-/// Creates a new, numbered directory for one volume.
+/// Creates a subdirectory of `parent` to hold one volume, and returns its path. Its name is the
+/// lowest number that is not in use yet.
 pub(super) fn create_numbered(parent: &Path) -> io::Result<PathBuf> {
     create_passable(parent)?;
     let mut number = 0_u64;

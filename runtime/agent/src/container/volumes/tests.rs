@@ -32,7 +32,8 @@ fn volume_on(source: Option<&DiskSource>, id: &str, path: &str) -> Resources {
     .unwrap()
 }
 
-/// The directories of an agent that has started with this journal.
+/// Simulates an agent's start with the journal records `writes`, and returns the recovered state of
+/// its volume directories.
 fn started(root: &Path, writes: &[Write]) -> Directories {
     fs::create_dir_all(root.join("meta")).unwrap();
     let directories = Directories::new(root, None);

@@ -15,7 +15,8 @@ use tepui_images::volume::{Target, pack, unpack};
 /// that must not delete data that was restored into it in the meantime.
 static PENDING_WIPES: AtomicUsize = AtomicUsize::new(0);
 
-/// Records that a wipe was queued.
+/// Counts one more pending wipe of volumes. `is_wiping` returns true until `wipe_finished` was
+/// called for each such wipe.
 pub fn wipe_queued() {
     PENDING_WIPES.fetch_add(1, Ordering::SeqCst);
 }
@@ -42,8 +43,8 @@ pub struct VolumeLocation {
 }
 
 impl VolumeLocation {
-    /// `None` if `item` is not a volume, or its disk has no directory. `root` is the work
-    /// directory.
+    /// Returns the location of the volume `item`, or `None` if `item` is not a volume or its disk
+    /// has no directory. `root` is the work directory.
     #[must_use]
     pub fn of(root: &Path, item: &Resource) -> Option<VolumeLocation> {
         let Value::Scalar(mebibytes) = &item.value else {
@@ -100,10 +101,10 @@ pub struct Staged(Vec<(PathBuf, VolumeLocation)>);
 const DATA: &str = "data";
 
 impl Staged {
-    /// Reads a whole archive.
+    /// Reads a whole archive from `source` into temporary directories, one for each volume.
     ///
     /// # Errors
-    /// When it is invalid or too large, or an I/O operation fails.
+    /// When the archive is invalid or too large, or an I/O operation fails.
     pub fn read(
         volumes: &[VolumeLocation],
         source: impl Read,
@@ -119,7 +120,8 @@ impl Staged {
             directory: staging_dir.join(DATA),
             bytes_max: volume.bytes,
         });
-        // Opened before the writes, so that `syncfs` reports their errors.
+        // Open the staging directories before writing to them, because `syncfs` reports only write
+        // errors that occur after its file was opened.
         let disks = staged
             .0
             .iter()

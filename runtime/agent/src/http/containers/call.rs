@@ -1,4 +1,5 @@
-//! Reads which container a call is about, with the same checks as Mesos' agents.
+//! Extracts from an API call which container it refers to, and validates the call with the same
+//! checks as Mesos' agents.
 
 use super::super::answer::{inner, invalid, refused};
 use crate::container::nested::Name;
@@ -12,10 +13,11 @@ use tepui_mesos::v1;
 use tepui_mesos::v1::agent::Call;
 use tepui_mesos::v1::agent::call::Type;
 
-/// The maximum nesting depth. It is far above what is used in practice.
+/// The maximum nesting depth of containers. It is far above what is used in practice.
 const DEPTH_MAX: usize = 16;
 
-/// The longest id: ids become file names.
+/// The maximum length of a container id, in bytes. It is limited because ids are used as file
+/// names.
 const ID_BYTES_MAX: usize = 255;
 
 /// The relevant values from the field of a call that its type selects, such as `kill_container`.
@@ -32,7 +34,8 @@ pub(super) struct Part {
     pub(super) needs: Arc<Launch>,
 }
 
-/// Reads the field of `call` that its type selects.
+/// Reads the parameters of a container call, from the field of `call` that belongs to the call type
+/// `kind`.
 ///
 /// # Errors
 /// If the field is missing or invalid.
@@ -55,7 +58,8 @@ pub(super) fn part(kind: Type, call: Call) -> Result<Part, Refusal> {
     })
 }
 
-/// What a standalone container may use.
+/// The resources that a standalone container may use. `None` if the call requests no resources, so
+/// that the container is not limited.
 fn share(call: &v1::agent::call::LaunchContainer) -> Result<Option<Share>, Refusal> {
     let requested = to_core(&call.resources).map_err(|error| invalid(&error.to_string()))?;
     let is_limited = !requested.is_empty();

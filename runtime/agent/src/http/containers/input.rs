@@ -75,12 +75,12 @@ async fn attach(
     }
 }
 
-/// The calls in the records of a request.
+/// Decodes the calls in a streaming request body, one from each record.
 struct Calls {
     body: Body,
     codec: Codec,
     decoder: Decoder,
-    /// The largest record.
+    /// The maximum size of one record, in bytes.
     bytes_max: usize,
     received: VecDeque<Vec<u8>>,
 }
@@ -130,7 +130,8 @@ impl Calls {
     }
 }
 
-/// The container that the first record names.
+/// Validates the first record of an `ATTACH_CONTAINER_INPUT` stream, and returns the session of the
+/// container that this record names.
 fn begin(
     agent: &AgentHttp,
     sender: &Sender,
@@ -156,7 +157,7 @@ fn begin(
     session_of(agent, &name)
 }
 
-/// What a record asks for.
+/// What one record in a client's `ATTACH_CONTAINER_INPUT` stream asks the agent to do.
 enum InputRequest {
     Input(Vec<u8>),
     Size(WindowSize),
@@ -164,7 +165,8 @@ enum InputRequest {
     Nothing,
 }
 
-/// Passes on the input in one record, or the size of the client's window.
+/// Handles one record from the client: passes its input on to the session, or applies the new size
+/// of the client's window.
 async fn feed(
     session: &Session,
     turn: &InputTurn,

@@ -1,4 +1,4 @@
-//! Streams of a container's output.
+//! Streams a container's output to a client in an HTTP response.
 
 use super::super::AgentHttp;
 use crate::container::nested::Name;
@@ -40,7 +40,8 @@ pub(super) fn output(
             // the container at that point would lose the exit status.
             let ended = async {
                 if let Some(name) = &own {
-                    // The container may have been removed already.
+                    // Ignore an error from the wait, because the container may already have been
+                    // removed.
                     let _ = agent.nested.wait(name).await;
                 }
             };
@@ -56,7 +57,8 @@ pub(super) fn output(
                 hangup.now();
             }
             if let Some(name) = own {
-                // This has no effect on a container that has exited.
+                // Ignore the result: the container may already have exited, and then the kill has
+                // no effect.
                 let _ = agent.nested.kill(&name, 9);
             }
         });

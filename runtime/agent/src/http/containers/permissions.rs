@@ -14,7 +14,7 @@ use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::agent::call::Type;
 use tepui_node::access::Caller;
 
-/// The sender of a call.
+/// The client that sent an API call to the agent, for the permission checks of that call.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Sender {
     pub(in super::super) caller: Caller,
@@ -22,7 +22,7 @@ pub(in super::super) struct Sender {
     pub(in super::super) executor: Option<ContainerId>,
 }
 
-/// The executor that a container is nested in.
+/// The access control data of the executor in which a container is nested.
 struct Around {
     owners: Vec<Ownership>,
     /// The permissions that were required to launch the executor's tasks.
@@ -125,8 +125,8 @@ impl Sender {
         let info = framework.info.clone();
         let executor = executor.clone();
         drop(history);
-        // An executor already has all the privileges of its tasks, so only other callers are
-        // checked against them.
+        // Check the caller against the privileges of the executor's tasks, unless the caller is the
+        // executor itself, which already has all those privileges.
         let mut tasks = Vec::new();
         if enters && self.executor.is_none() {
             tasks.extend(executor.tasks.values().chain(&executor.completed_tasks));

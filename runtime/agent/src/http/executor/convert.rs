@@ -71,8 +71,8 @@ impl Place {
     }
 }
 
-/// The original message of a status. If it cannot be decoded, a message with the required fields
-/// only.
+/// Decodes the original protobuf message that is stored in `status`. If that fails, returns a
+/// message with only the required fields.
 fn described(status: &TaskStatus) -> v1::TaskStatus {
     let written = protobuf::decode(&status.verbatim).ok();
     written.unwrap_or_else(|| v1::TaskStatus {

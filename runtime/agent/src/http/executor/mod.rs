@@ -87,7 +87,7 @@ impl Streams {
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Handles one call.
+/// Handles one HTTP call to the agent's executor API.
 pub async fn serve(State(api): State<ExecutorApi>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     if head.method != Method::POST {
@@ -253,7 +253,7 @@ impl ExecutorApi {
     }
 }
 
-/// The host's network, which has no name.
+/// Builds the `NetworkInfo` for the host's network: it contains `ip` and has no network name.
 fn of_host(ip: IpAddr) -> v1::NetworkInfo {
     v1::NetworkInfo {
         ip_addresses: vec![address(ip)],

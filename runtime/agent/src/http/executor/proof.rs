@@ -146,7 +146,8 @@ fn token_in(head: &Parts) -> Option<&str> {
     (scheme.eq_ignore_ascii_case("bearer") && token.starts_with(HEADER)).then_some(token)
 }
 
-/// Serves the requests of executors, and passes all others to the gate.
+/// Middleware that handles requests from executors itself, and passes all other requests on to
+/// `gate`, the normal access check.
 pub(in super::super) async fn intercept(
     State(own): State<Arc<Recognizer>>,
     request: Request,

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 /// queued in their unencoded form, which is smaller.
 const RECORDS_MAX: usize = 64;
 
-/// A channel for the records of a stream.
+/// Creates the bounded channel that carries encoded records to the body of a streaming response.
 pub(crate) fn channel() -> (mpsc::Sender<Bytes>, mpsc::Receiver<Bytes>) {
     mpsc::channel(RECORDS_MAX)
 }

@@ -16,7 +16,7 @@ use tepui_core::agent::{AgentNode, Effect, Input, Write};
 use tepui_core::ids::ContainerId;
 use tepui_node::driver::Handle;
 
-/// Performs the effects on containers and executors.
+/// Performs those effects of the agent's state machine that concern containers and executors.
 #[derive(Clone, Debug)]
 pub struct Host {
     containers: Containers,
@@ -36,8 +36,9 @@ impl Host {
         }
     }
 
-    /// Notes a write to the journal. `Effect::WipeVolumes` does not say whether its volumes were
-    /// created or destroyed, but the write before it does.
+    /// Tells the volume directories about a write to the agent's journal. They need it because
+    /// `Effect::WipeVolumes` does not say whether its volumes were created or destroyed, but the
+    /// write before that effect does.
     pub fn note(&self, write: &Write) {
         self.containers.settings().volumes.note_write(write);
     }
@@ -91,7 +92,8 @@ impl Host {
             container_id,
             message: format!("Failed to update resources for container: {message}"),
         };
-        // Do not wait here: the node's queue may be full.
+        // Send the failure to the node from a separate tokio task, because sending waits while the
+        // node's input queue is full.
         tokio::spawn(async move { node.input(failed).await });
     }
 }
@@ -111,12 +113,13 @@ impl<T> Default for Turns<T> {
     }
 }
 
-/// Which thread handles an item.
+/// Says whether the caller or a worker thread handles a submitted item.
 #[derive(Debug, PartialEq, Eq)]
 enum Turn<T> {
     /// The caller handles the item immediately.
     Now(T),
-    /// The worker thread handles the item, after the earlier ones.
+    /// The item was queued. The worker thread that is already running handles it after the earlier
+    /// items.
     Later,
     /// The caller must start a worker thread, which calls [`Turns::next`] until it returns `None`.
     Elsewhere,

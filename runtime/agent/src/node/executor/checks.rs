@@ -21,7 +21,8 @@ use tepui_node::http::client;
 /// lines count towards the task's disk quota.
 const CAUSES_MAX: usize = 100;
 
-/// The maximum length of a cause, in characters. Longer ones are truncated.
+/// The maximum length of the message that explains why a check failed, in characters. Longer
+/// messages are truncated.
 const CAUSE_CHARS_MAX: usize = 500;
 
 /// What one check does.
@@ -38,7 +39,7 @@ enum CheckMethod {
     },
 }
 
-/// The result of one check.
+/// The result of running a task's check once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seen {
     Exited(i32),
@@ -57,7 +58,8 @@ struct Watched {
     causes: Mutex<Causes>,
 }
 
-/// The causes of failed health checks that were written to a task's `stderr`.
+/// Tracks the messages about failed health checks that were written to a task's `stderr`: the last
+/// cause, and a count.
 #[derive(Debug, Default)]
 struct Causes {
     last: String,
@@ -73,7 +75,7 @@ pub struct Checks {
 }
 
 impl Checks {
-    /// The checks of the executor `node`. It has no tasks yet.
+    /// Creates the check runner for the executor `node`. It starts without any tasks to check.
     #[must_use]
     pub fn new(containers: Containers, node: Handle<CommandExecutor>) -> Checks {
         Checks {
@@ -148,7 +150,8 @@ impl Checks {
             let (seen, cause) = checks.see(method, *time_limit, &watched).await;
             tracing::debug!(task_id = %watched.task_id, ?kind, ?seen, cause, "checked a task");
             let passed = passes(method, seen);
-            // Write the cause first, because the result may get the task killed.
+            // Record why the health check failed before reporting its result, because that result
+            // may cause the task to be killed.
             if !passed && matches!(kind, CheckKind::Health) {
                 checks.explain(&watched, &cause).await;
             }

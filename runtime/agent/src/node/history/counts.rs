@@ -1,13 +1,14 @@
-//! What an agent counts, for its metrics.
+//! The counters from which an agent's metrics are built.
 
 use std::collections::BTreeMap;
 use tepui_core::agent::Write;
 use tepui_core::model::TaskState;
 
-/// Counts since the process began.
+/// Counters of events on this agent, such as finished tasks and status updates, since the agent's
+/// process started.
 #[derive(Clone, Debug, Default)]
 pub struct Counts {
-    /// Tasks that ended, by state.
+    /// The number of tasks that have reached each terminal state.
     pub ended: BTreeMap<TaskState, u64>,
     /// The number of executors that have exited.
     pub executors_terminated: u64,

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use tepui_core::ids::TaskId;
 use tepui_mesos::v1;
 
-/// The shares of an executor and of its live tasks.
+/// The resources that an executor's container needs: the sum of those of the executor and of its
+/// live tasks.
 #[derive(Clone, Debug, Default)]
 pub struct Needs {
     sum: ShareSum,
@@ -17,13 +18,14 @@ pub struct Needs {
 }
 
 impl Needs {
-    /// What the executor's container needs.
+    /// The total resources that the executor's container needs.
     #[must_use]
     pub fn share(&self) -> Share {
         self.sum.total()
     }
 
-    /// Why the description of one of the tasks is invalid.
+    /// If any of the executor's tasks has an invalid description, returns the error message for one
+    /// such task.
     #[must_use]
     pub fn invalid(&self) -> Option<&String> {
         self.invalid.values().next()
@@ -71,7 +73,8 @@ impl ExecutorEntry {
         })
     }
 
-    /// Changes, adds or replaces a task through `change`, and updates the needs.
+    /// Calls `change` to modify, add or replace the task `task_id`, and updates the cached sum of
+    /// the resources that the executor and its live tasks need.
     pub(super) fn change_task(
         &mut self,
         task_id: &TaskId,

@@ -104,7 +104,7 @@ fn the_tasks_of_a_framework_that_was_torn_down_are_over() {
     writes.push(Write::FrameworkTornDown {
         framework_id: framework_id.clone(),
     });
-    // The processes of the framework's tasks may take a while to end.
+    // The task is still listed after the teardown, because its processes may take a while to exit.
     let history = AgentHistory::replay(&writes);
     let executor = history.frameworks[&framework_id].executors.values().next();
     assert_eq!(executor.unwrap().tasks.len(), 1);

@@ -1,4 +1,5 @@
-//! `tepui drain --start-first`.
+//! The command `tepui drain --start-first`, which starts replacement tasks before it drains an
+//! agent.
 
 use super::survey::Survey;
 use super::{Leaving, carry_out, some_of};

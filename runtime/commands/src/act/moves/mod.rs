@@ -22,7 +22,7 @@ const MOVES_AT_ONCE: usize = 500;
 /// The maximum number of names listed in one sentence.
 const NAMED: usize = 5;
 
-/// An app: the index of its scheduler, and its id.
+/// Identifies an app by the index of its scheduler and the app's id.
 type AppKey = (usize, String);
 
 /// A task to be moved.

@@ -121,8 +121,8 @@ fn room_for(
     }
     let why = command(&["why", &id]);
     let task = app.rules.instance(&role_of(session, service)?);
-    // An instance with an idle volume waits for that volume's agent, which the planner does not
-    // model.
+    // Fail if moves cannot help the app. For example, an instance whose volume already exists must
+    // wait for that volume's agent, and the planner does not model this.
     let is_own = |one: &&tepui_plan::cluster::Running| one.task.application == task.application;
     let placed = survey.snapshot.running.iter().filter(is_own).count();
     if app.has_volumes() && placed >= app.status.instances || !app.is_modelled() {
@@ -212,8 +212,8 @@ fn make(
     let mut taken = BTreeSet::new();
     let mut expected: BTreeMap<(&AppKey, usize), usize> = BTreeMap::new();
     for one in batch {
-        // A plan may move a task twice, which changes its id. Any other instance of the app will
-        // do.
+        // Choose any instance of the app on the source agent, instead of looking up the planned
+        // task id. A plan may move a task twice, and the first move changes its id.
         let key = app_of(survey, one).0;
         let app = read_app(session, services, key)?;
         let mut tasks = app

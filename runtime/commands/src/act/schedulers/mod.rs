@@ -177,7 +177,8 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
         (Some(one), _) if broken.is_none() => Change::Rollback {
             deployment: one.id.clone(),
         },
-        // Reverting one app would cancel the deployment for its other apps too.
+        // Revert the app only if no running deployment includes other apps, because the revert
+        // would cancel the deployment for those apps too.
         (running, Some(version)) if running.iter().all(|one| one.apps.len() == 1) => {
             deploying.force |= running.is_some();
             Change::Revert { app, version }

@@ -233,7 +233,8 @@ fn run_job(
     }
 }
 
-/// Waits for a run and prints its output. A nonzero exit code becomes the command's own.
+/// Waits for a job's run to finish, and prints its output. If the run's exit code is not zero, this
+/// command exits with the same code.
 fn follow(
     session: &mut Session<'_, '_>,
     job: &str,

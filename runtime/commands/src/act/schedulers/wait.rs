@@ -13,13 +13,14 @@ use tepui_page::schedulers::{
 };
 use tepui_page::time::{Moment, SECOND};
 
-/// The polling interval.
+/// The interval at which a waiting command polls the scheduler.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// How long to wait before showing the scheduler's reason for a delay. Most waits are shorter.
 const QUIET: u64 = 3 * SECOND;
 
-/// The minimum time between two printed reasons. Many reasons contain a countdown.
+/// The minimum time between two messages that show the scheduler's reason for a delay. Without it,
+/// a reason that contains a countdown would be printed again whenever the countdown changes.
 const REPEAT: u64 = 15 * SECOND;
 
 /// How long to tolerate unavailable masters or schedulers, as during an election.
@@ -28,7 +29,8 @@ const OUTAGE_MAX: u64 = 60 * SECOND;
 /// The maximum number of apps listed in a progress line.
 const NAMED: usize = 3;
 
-/// The progress that has been printed so far.
+/// The state of a command that is waiting, including the progress messages that it has printed so
+/// far.
 struct Watch {
     end: Option<Moment>,
     progress: String,

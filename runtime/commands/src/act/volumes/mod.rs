@@ -145,7 +145,7 @@ struct Mounted {
 }
 
 impl Volume {
-    /// Whether it belongs to an instance of its app.
+    /// Whether the volume belongs to an instance of its app.
     fn is_attached(&self) -> bool {
         matches!(&*self.state, "used" | "idle")
     }

@@ -70,7 +70,7 @@ pub struct Save {
     force: bool,
 }
 
-/// The address of a volume on its agent.
+/// The agent's address and the URL path at which that agent provides a volume.
 pub struct Endpoint {
     address: String,
     path: String,
@@ -152,7 +152,8 @@ impl Endpoint {
             path: format!("{}&live=true", self.path),
         };
         let get = async || live.send("GET", Empty::new()).await;
-        // Check only the status: a running task can delete files, which aborts the archive.
+        // Check only the response's status, and do not read the archive. A running task can delete
+        // files, which would abort the archive's transfer.
         live.settled(get).await.map(drop)
     }
 

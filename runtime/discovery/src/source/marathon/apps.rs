@@ -19,7 +19,8 @@ pub struct OneApp {
     app: Application,
 }
 
-/// Marathon writes `null` for many fields that are absent.
+/// Deserializes `null` as the type's default value, because Marathon writes `null` for many absent
+/// fields.
 fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     from: D,
 ) -> Result<T, D::Error> {
@@ -98,7 +99,7 @@ struct HealthResult {
     last_failure: Option<String>,
 }
 
-/// The apps that were read last.
+/// The apps from the most recent read of Marathon's API.
 #[derive(Default)]
 pub struct Apps {
     scheduler: (String, Endpoint),
@@ -115,7 +116,8 @@ impl Apps {
         self.apps = apps.map(|app| (app.id.clone(), app)).collect();
     }
 
-    /// `None` removes the app.
+    /// Replaces the stored app `id` with the one in `answer`, or removes the app if `answer` is
+    /// `None`.
     pub fn update(&mut self, id: &str, answer: Option<OneApp>) {
         match answer {
             Some(answer) => self.apps.insert(id.to_owned(), self.convert(answer.app)),

@@ -28,12 +28,15 @@ struct Report {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Confirmation {
     name: String,
-    /// All removed tasks, not only the latest, because a new leader needs them again.
+    /// The ids of all draining tasks that the load balancer has removed from its configuration.
+    /// Tasks that were confirmed earlier are repeated, because a new leader needs their
+    /// confirmations too.
     removed: Vec<String>,
 }
 
 impl Confirmation {
-    /// `loaded` is the catalog from which the load balancer's current configuration was rendered.
+    /// Creates the confirmation that the load balancer `name` has removed the draining tasks in
+    /// `loaded`, the catalog from which its current configuration was rendered.
     pub fn new(name: &str, loaded: &Catalog) -> Confirmation {
         let removed = loaded.apps.iter().flat_map(|app| &app.draining);
         Confirmation {
@@ -43,7 +46,8 @@ impl Confirmation {
     }
 }
 
-/// Sends the current confirmation at once, after each change, with new traffic, and to renew the
+/// Keeps sending this load balancer's current confirmation to the scheduler: immediately, whenever
+/// it changes, whenever new traffic was measured, and periodically to renew the load balancer's
 /// registration.
 pub async fn send_all(
     scheduler: &Scheduler,
@@ -69,7 +73,8 @@ pub async fn send_all(
                 Ok(status) if status.is_success() => was_refused = false,
                 Ok(StatusCode::SERVICE_UNAVAILABLE) | Err(_) => pause = RETRY,
                 Ok(_) if was_refused => {}
-                // This happens with the real Marathon, which lacks this endpoint.
+                // Warn once that the server refuses confirmations. The original Marathon does so,
+                // because it lacks this endpoint.
                 Ok(status) => {
                     was_refused = true;
                     tracing::warn!(

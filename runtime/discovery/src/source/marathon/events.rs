@@ -48,7 +48,8 @@ impl Changes {
         }
     }
 
-    /// Returns whether the event is of interest.
+    /// Records the changes that the Marathon event in `data` reports. Returns whether the event is
+    /// relevant.
     fn add(&mut self, data: &[u8]) -> bool {
         let event: Value = serde_json::from_slice(data).unwrap_or_default();
         // Check the event type here too, because older servers ignore the filter in the request.
@@ -73,12 +74,13 @@ impl Changes {
     }
 }
 
-/// Splits a stream into lines.
+/// Splits the stream of server-sent events into lines. Holds the line that is not complete yet.
 #[derive(Default)]
 pub struct Lines(Vec<u8>);
 
 impl Lines {
-    /// Returns whether `bytes` completed an event of interest.
+    /// Reads the next `bytes` of the event stream, and passes the data of each complete event to
+    /// `changes`. Returns whether any of these events reported a relevant change.
     pub fn read(&mut self, bytes: &[u8], changes: &mut Changes) -> bool {
         let mut is_changed = false;
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {

@@ -21,12 +21,14 @@ use tepui_http::Response;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// All apps are read this often, in case a change has no event.
+/// The interval at which all apps are read from the scheduler again, to catch changes for which it
+/// sent no event.
 const REREAD: Duration = Duration::from_secs(30);
-/// The minimum time between two reads.
+/// The minimum time between two reads of the apps from Marathon's API.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Follows `server` until the connection fails or the leader changes.
+/// Keeps `apps` up to date from the scheduler at `server`, and passes the resulting catalogs to
+/// `publish`. Returns when the connection fails or the scheduler's leader changes.
 pub(crate) async fn read(
     scheduler: &Scheduler,
     server: &Server,

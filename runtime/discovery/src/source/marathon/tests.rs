@@ -40,7 +40,8 @@ fn only_running_tasks_that_passed_their_checks_serve() {
     ];
     assert_eq!(healthy(apps, &tasks), ["good", "without-checks"]);
     assert_eq!(apps.catalog().apps[0].draining, ["draining"]);
-    // A new leader has no results yet.
+    // A newly elected Marathon leader has no health check results yet. A task that was healthy
+    // before must still count as healthy.
     assert_eq!(
         healthy(apps, &[("good", "TASK_RUNNING", "2", json!([]))]),
         ["good"]

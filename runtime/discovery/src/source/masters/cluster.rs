@@ -37,7 +37,8 @@ impl Cluster {
         self.is_incomplete
     }
 
-    /// Returns false for heartbeats and for events that are unknown or invalid.
+    /// Updates the cluster's state with an event from the master. Returns false if the event is a
+    /// heartbeat, or is unknown or invalid.
     pub fn apply(&mut self, event: Event) -> bool {
         self.try_apply(event).is_some()
     }

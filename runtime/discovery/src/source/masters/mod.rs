@@ -12,12 +12,14 @@ use std::time::Duration;
 use tepui_mesos::{protobuf, recordio};
 use tokio::time::{Instant, sleep_until};
 
-/// Events within this time are published together.
+/// Events from the master that arrive within this time are combined into one update of the
+/// published catalog.
 const BATCH: Duration = Duration::from_millis(10);
 /// The delay before the whole state is read again, when the events have left it incomplete.
 const RESUBSCRIBE: Duration = Duration::from_secs(1);
 
-/// Follows the leader that `server` names. Returns `Ok` if the caller should subscribe again.
+/// Finds the leading master through `server`, subscribes to its events, and publishes the resulting
+/// catalogs. Returns `Ok` if the caller should subscribe again.
 pub(crate) async fn read(
     client: &Client,
     server: &Server,

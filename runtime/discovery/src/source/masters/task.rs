@@ -1,4 +1,4 @@
-//! What is kept of a task that the master reports.
+//! The information that service discovery stores about each task that the master reports.
 
 use crate::catalog::{Port, ServicePort, Task};
 use std::collections::BTreeMap;
@@ -60,7 +60,8 @@ impl Entry {
     }
 }
 
-/// The ports of the discovery information, or else those of the resources.
+/// Returns the ports that the task's discovery information lists. If it lists none, returns the
+/// ports in the task's `ports` resource.
 fn ports(task: &v1::Task) -> Vec<(Port, ServicePort)> {
     let resources = task.resources.iter();
     let ranges = resources

@@ -56,7 +56,8 @@ const PRIVATE: [&str; 9] = [
     "mesos",
 ];
 
-/// The names of a node, and the hosts whose pages may use it.
+/// The host names by which a node may be addressed, and the hosts whose web pages may send requests
+/// to it.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     own: BTreeSet<String>,

@@ -12,7 +12,7 @@ async fn a_new_connection_takes_the_place_of_the_longest_silent() {
     let c = all.enter(Hangup::default()).unwrap();
     second.wanted().await;
     assert_eq!(all.count(), 2);
-    // The evicted connection is not counted any more, so its end changes nothing.
+    // The evicted connection `b` is no longer counted, so dropping it does not change the count.
     drop(b);
     assert_eq!(all.count(), 2);
     drop((a, c));
@@ -29,7 +29,8 @@ fn connections_with_requests_keep_their_places() {
     assert!(all.enter(Hangup::default()).is_some());
 }
 
-/// Whether a head has begun but not arrived completely, with a timeout of zero.
+/// Whether the connection has received the beginning of a request's headers, but not their end. The
+/// check uses a timeout of zero, so it does not wait.
 async fn is_late(connection: &Connection) -> bool {
     let looking = connection.head_is_late(Duration::ZERO);
     tokio::time::timeout(Duration::ZERO, looking).await.is_ok()

@@ -28,11 +28,12 @@ pub fn pid(info: &AgentInfo) -> String {
 /// How much of an agent a page shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// Amounts of resources.
+    /// Shows only the amounts of the agent's resources.
     State,
     /// Amounts, counts of tasks, and the ids of the frameworks on the agent.
     Summary,
-    /// Amounts, and every resource with all its fields.
+    /// Shows the amounts of the agent's resources, and also lists each resource with all its
+    /// fields.
     Full,
 }
 
@@ -43,7 +44,7 @@ pub struct Agent<'a> {
     pub cluster: &'a Cluster,
     /// The agent's index in the snapshot's agents.
     pub at: usize,
-    /// How much is shown.
+    /// How much detail about the agent the response includes.
     pub detail: Detail,
 }
 
@@ -119,7 +120,7 @@ impl Agent<'_> {
     }
 }
 
-/// Writes how many tasks are in each of the states that the summary contains.
+/// Writes one map entry for each task state in `COUNTED`, with the number of tasks in that state.
 pub fn count_entries<M: SerializeMap>(sums: &UsageSums, map: &mut M) -> Result<(), M::Error> {
     const COUNTED: [TaskState; 10] = [
         TaskState::Staging,
@@ -191,7 +192,8 @@ impl Serialize for ByRole<'_> {
     }
 }
 
-/// All agents of a page, or `only` the one with this id.
+/// Serializes all registered agents for a classic JSON endpoint. If `only` is set, includes only
+/// the agent with that id.
 pub fn all(cluster: &Cluster, only: Option<&str>, detail: Detail) -> impl Serialize {
     Each(move || {
         let agents = cluster.snapshot.agents.iter().enumerate();

@@ -1,4 +1,5 @@
-//! `/files/{browse,read,download,debug}` of a master, which shows its log file and nothing else.
+//! Handles a master's endpoints `/files/{browse,read,download,debug}`, which expose only the
+//! master's log file.
 
 use crate::http::master::MasterHttp;
 use axum::extract::State;
@@ -29,7 +30,7 @@ async fn with_log<T: Send + 'static>(
     read.map_err(|_| ending())?.map_err(|error| failed(&error))
 }
 
-/// A portion of the log file, and its size.
+/// Reads a portion of the master's log file. Returns its bytes, and the size of the whole file.
 ///
 /// # Errors
 /// The response to send if the path does not exist or cannot be read.

@@ -36,7 +36,8 @@ struct Form {
     body: Vec<u8>,
 }
 
-/// Reads a request. Returns an error response if another master leads or the method is not allowed.
+/// Reads an HTTP request into a `Form`. Returns an error response if another master leads, or if
+/// the request's method is not in `allowed`.
 async fn form(
     master: &MasterHttp,
     form_request: FormRequest,
@@ -128,7 +129,8 @@ fn role_of(path: &str) -> Result<String, Refusal> {
     })
 }
 
-/// Handles `/weights`.
+/// Handles the classic endpoint `/weights`, which reads (GET) or updates (PUT) the weights of
+/// roles.
 pub async fn weights(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
     let form = form(&master, form_request, &["GET", "PUT"]).await?;
     if form.method == Method::PUT {

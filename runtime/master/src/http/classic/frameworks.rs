@@ -1,4 +1,4 @@
-//! Frameworks in the JSON format of the classic pages.
+//! Formats frameworks as JSON for Mesos' classic HTTP endpoints.
 
 use super::agents::count_entries;
 use super::tasks::{Each, Executor, List, Offered, Task};
@@ -187,7 +187,8 @@ pub fn all_active(cluster: &Cluster, only: Option<&str>, summary: bool) -> impl 
     })
 }
 
-/// Frameworks that ended, or `only` the one with this id.
+/// Lists the frameworks that have ended. If `only` is set, the list is limited to the framework
+/// with that id.
 pub fn all_ended(cluster: &Cluster, only: Option<&str>) -> impl Serialize {
     let ended = || cluster.snapshot.frameworks_ended.iter().map(Ended);
     Each(move || ended().filter(move |one| is_wanted(&one.0.info, only)))

@@ -130,7 +130,8 @@ fn add_agents(
     let leading = node.leading()?;
     let registry = node.registry();
     let mut last = None;
-    // Iterating over the registry's admitted agents covers all registered agents.
+    // Every registered agent is also admitted in the registry, so this loop over the admitted
+    // agents misses none of them.
     for (id, _) in next(registry.admitted(), after) {
         last = Some(id);
         let Some(agent) = leading.known_agent(id) else {

@@ -125,7 +125,7 @@ impl Serialize for Status<'_> {
     }
 }
 
-/// Messages of the API as a part of a classic page.
+/// Serializes a list of API messages as part of the response of a classic endpoint.
 pub(crate) struct List<'a, M>(pub(crate) &'a [M]);
 
 impl<M: tepui_mesos::reflect::Message> Serialize for List<'_, M> {
@@ -134,7 +134,7 @@ impl<M: tepui_mesos::reflect::Message> Serialize for List<'_, M> {
     }
 }
 
-/// An executor.
+/// An executor, in the form in which the master's classic JSON endpoints serialize it.
 #[derive(Clone, Copy, Debug)]
 pub struct Executor<'a> {
     /// The executor's description.
@@ -192,7 +192,7 @@ impl Serialize for Command<'_> {
     }
 }
 
-/// An offer.
+/// Serializes an offer as JSON for Mesos' classic endpoints.
 #[derive(Clone, Copy, Debug)]
 pub struct Offered<'a>(pub &'a Offer);
 

@@ -37,7 +37,8 @@ pub fn check(call: &Call) -> Result<Type, Refusal> {
     }
 }
 
-/// The request that the node receives. `None` for calls that only read.
+/// Converts an operator API call to a request for the master's state machine. Returns `None` for
+/// read-only calls.
 ///
 /// # Errors
 /// If the call is invalid.
@@ -51,7 +52,8 @@ pub fn request(call: &Call) -> Result<Option<Request>, Refusal> {
     operation(call)
 }
 
-/// Calls about roles, machines and frameworks.
+/// Converts an operator call about roles, machines or frameworks to a request for the master's
+/// core.
 fn of_cluster(call: &Call) -> Result<Option<Request>, Refusal> {
     let kind = call.r#type;
     Ok(Some(match call {
@@ -159,7 +161,8 @@ pub fn update_weights(infos: &[v1::WeightInfo]) -> Request {
     }
 }
 
-/// Replaces the maintenance schedule.
+/// Converts a maintenance schedule of the v1 API to the request that replaces the cluster's
+/// schedule.
 #[must_use]
 pub fn schedule(asked: &v1::maintenance::Schedule) -> Request {
     let windows = asked.windows.iter().map(|window| {
@@ -176,7 +179,7 @@ pub fn schedule(asked: &v1::maintenance::Schedule) -> Request {
     }
 }
 
-/// Tears down a framework.
+/// Builds the request that tears down a framework.
 ///
 /// # Errors
 /// If the id is invalid, so that no framework can have it.
@@ -186,7 +189,8 @@ pub fn teardown(id: Option<&v1::FrameworkId>) -> Result<Request, Refusal> {
     Ok(Request::Teardown { framework_id })
 }
 
-/// Calls about an agent as a whole.
+/// Converts an operator call that concerns a whole agent, such as `MARK_AGENT_GONE`, to a request
+/// for the core.
 fn of_agent(call: &Call) -> Result<Option<Request>, Refusal> {
     Ok(Some(match call.r#type {
         Some(Type::MarkAgentGone) => {
@@ -249,7 +253,8 @@ fn known(id: Option<&v1::AgentId>) -> Result<AgentId, Refusal> {
     ids::agent_id(id).map_err(|_| Refusal::bad("Unknown agent"))
 }
 
-/// Calls that change an agent's resources.
+/// Converts a call that changes an agent's resources, such as a reservation, to a request for the
+/// master.
 fn operation(call: &Call) -> Result<Option<Request>, Refusal> {
     let of = |list: &[v1::Resource]| read_resources(list);
     let (id, operation) = match call.r#type {

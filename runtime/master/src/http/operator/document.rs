@@ -18,7 +18,8 @@ pub struct Document {
 }
 
 impl Document {
-    /// A message written by `write`.
+    /// Encodes a message with `codec`, and returns its bytes. The closure `write` adds the
+    /// message's fields.
     pub fn write(codec: Codec, write: impl FnOnce(&mut Document)) -> Vec<u8> {
         let mut document = Document {
             codec,

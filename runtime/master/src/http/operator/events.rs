@@ -31,14 +31,16 @@ use tokio::sync::{Notify, mpsc};
 /// disconnected, because they would miss events.
 const WAITING_MAX: usize = 1 << 16;
 
-/// The maximum number of listeners, as in Mesos.
+/// The maximum number of clients that may subscribe to the operator API's event stream, as in
+/// Mesos.
 pub const LISTENERS_MAX: usize = 1_000;
 
 /// The maximum number of records queued for one listener. A listener that exceeds it is
 /// disconnected.
 pub const RECORDS_MAX: usize = 1 << 14;
 
-/// The listeners, and the queue of events for them.
+/// The clients that have subscribed to the cluster's events, and the queue of events that wait to
+/// be sent to them.
 #[derive(Clone, Debug, Default)]
 pub struct Events(Arc<Shared>);
 
@@ -49,7 +51,8 @@ struct Shared {
     /// [`Subject`].
     is_filtered: AtomicBool,
     writer: Mutex<Option<mpsc::Sender<Item>>>,
-    /// Notices of the input that the node is handling.
+    /// Collects the notices that the master's state machine emits while it handles the current
+    /// input.
     noticed: Mutex<Vec<Of>>,
 }
 
@@ -69,7 +72,7 @@ type Subject = (Arc<FrameworkInfo>, Arc<TaskInfo>);
 pub struct Listener {
     /// The listener's permissions. `None` if it may see everything.
     pub limited: Option<Arc<Rights>>,
-    /// The codec of its records.
+    /// The format in which events are encoded for this listener.
     pub codec: Codec,
     /// The queue of records for this listener.
     pub records: mpsc::Sender<Bytes>,
@@ -88,7 +91,8 @@ impl Drop for Slot {
     }
 }
 
-/// An event, with references to the leader's state at that moment.
+/// An event for subscribers of the operator API, with the parts of the leader's state that it
+/// describes, as they were when it occurred.
 #[derive(Debug)]
 enum ClusterEvent {
     TaskAdded(FrameworkId, KnownTask),
@@ -118,9 +122,9 @@ impl Events {
         (taken < LISTENERS_MAX).then_some(slot)
     }
 
-    /// Adds a listener for all later events. Call this between two inputs of the node, so that
-    /// there is no gap or overlap between a snapshot taken at that moment and the events that
-    /// follow.
+    /// Adds a listener for all later events. Call this while the master is not handling an input,
+    /// so that a snapshot taken at that moment and the events that follow have no gap and no
+    /// overlap.
     pub fn join(&self, listener: Listener) {
         // Discard stale notices, which predate this listener. They remain if the last listener left
         // while the node was handling an input.
@@ -130,7 +134,8 @@ impl Events {
         self.hand_over(Item::Joined(listener));
     }
 
-    /// Stores a notice until its input has been handled.
+    /// Buffers a notice for the listeners until the master has finished handling the input that
+    /// caused it.
     pub fn noticed(&self, notice: &Notice) {
         if let Notice::Cluster(notice) = notice
             && self.listeners() > 0

@@ -161,7 +161,7 @@ pub fn framework_to_v1(part: &FrameworkPart, sums: &UsageSums) -> get_frameworks
     }
 }
 
-/// A framework that ended.
+/// Converts a completed framework to its entry in the v1 API's `GET_FRAMEWORKS` response.
 #[must_use]
 pub fn ended_to_v1(part: &EndedPart) -> get_frameworks::Framework {
     get_frameworks::Framework {
@@ -198,7 +198,8 @@ pub fn state(cluster: &Cluster, document: &mut Document) {
     document.part(("get_agents", 4), |part| agents(cluster, part));
 }
 
-/// The scalar resources that all tools support.
+/// Converts the amounts of `cpus`, `gpus`, `mem` and `disk` to v1 resources. Other resources are
+/// left out, because not all tools support them.
 fn scalars(amounts: &Quantities) -> Vec<v1::Resource> {
     const KNOWN: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
     let known = amounts.iter().filter(|(name, _)| KNOWN.contains(name));

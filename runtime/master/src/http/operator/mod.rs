@@ -120,7 +120,8 @@ async fn answer(
     }
 }
 
-/// Handles a call that need not be sent to the node.
+/// Handles an operator call that this HTTP layer answers itself, without sending it as a request to
+/// the master's state machine.
 async fn answer_here(
     master: &MasterHttp,
     head: &Parts,
@@ -163,8 +164,8 @@ async fn answer_here(
         Type::GetExecutors => list(T::GetExecutors, 12, lists::executors).await,
         Type::GetTasks => list(T::GetTasks, 13, lists::tasks).await,
         Type::GetRoles => list(T::GetRoles, 14, lists::roles).await,
-        // The node handles all changes. They are listed here so that a new call type causes a
-        // compile error.
+        // The remaining call types are not handled here: all changes go to the master's state
+        // machine. They are listed explicitly so that a new call type causes a compile error.
         Type::Unknown
         | Type::UpdateWeights
         | Type::ReserveResources
@@ -187,7 +188,8 @@ async fn answer_here(
     }
 }
 
-/// A response of this type. `fill` sets the field that belongs to the type.
+/// Builds and encodes an operator API response of type `kind`. `fill` sets the response field that
+/// corresponds to that type.
 fn encoded(codec: Codec, kind: T, fill: impl FnOnce(&mut Answer)) -> Response {
     let mut answer = Answer {
         r#type: Some(kind),
@@ -302,7 +304,8 @@ fn setting(
     answer
 }
 
-/// The type of an answer, the number of its field, and the function that writes the field.
+/// Describes how to answer a call that lists objects: the response type, the protobuf field number
+/// of the list in the response, and the function that writes that field.
 type List = (T, u32, fn(&Cluster, &mut Document));
 
 /// Handles the calls that list agents, frameworks, executors and tasks.

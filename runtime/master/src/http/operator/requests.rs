@@ -9,7 +9,8 @@ use tokio::sync::oneshot;
 /// The node's answer to a request.
 pub type Outcome = Result<Answer, Refusal>;
 
-/// The maximum number of waiting requests. Further ones are rejected.
+/// The maximum number of operator requests that may wait for the node's answer at once. Further
+/// requests are rejected.
 const WAITING_MAX: usize = 1_024;
 
 /// Requests that the node has not answered yet.
@@ -68,7 +69,7 @@ impl<T> Requests<T> {
     }
 }
 
-/// A request that waits for its answer until this value is dropped.
+/// A request that is waiting for the node's answer. Dropping this value cancels the wait.
 #[derive(Debug)]
 pub struct PendingRequest<T = Outcome> {
     /// Identifies the request in the node's answer.

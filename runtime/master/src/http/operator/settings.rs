@@ -14,7 +14,7 @@ use tepui_mesos::v1::maintenance::{ClusterStatus, Schedule, Window, cluster_stat
 use tepui_mesos::v1::quota::{QuotaConfig, QuotaInfo, QuotaStatus};
 use tepui_mesos::v1::{self, value};
 
-/// The state of an agent's drain.
+/// Converts the state and settings of an agent's drain to Mesos' v1 `DrainInfo`.
 #[must_use]
 pub fn drain_to_v1(info: &model::DrainInfo) -> v1::DrainInfo {
     let grace = info.config.max_grace_period;
@@ -40,7 +40,8 @@ pub fn machine_to_v1(id: &MachineId) -> v1::MachineId {
     }
 }
 
-/// The inverse of [`machine_to_v1`].
+/// Converts a machine id from Mesos' v1 form to the core's. This is the inverse of
+/// [`machine_to_v1`].
 #[must_use]
 pub fn machine_to_core(id: &v1::MachineId) -> MachineId {
     MachineId {
@@ -49,7 +50,7 @@ pub fn machine_to_core(id: &v1::MachineId) -> MachineId {
     }
 }
 
-/// The schedule of maintenance.
+/// Converts the maintenance schedule to the v1 API's message.
 #[must_use]
 pub fn schedule(state: &OperatorState) -> Schedule {
     let windows = state.schedule.iter().map(|window| Window {

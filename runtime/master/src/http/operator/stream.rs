@@ -1,4 +1,5 @@
-//! The stream of one listener: first the cluster's state, then events and heartbeats.
+//! The event stream that one subscriber of the operator API receives: first the cluster's state,
+//! then events and heartbeats.
 
 use super::document::Document;
 use super::events::{Listener, RECORDS_MAX, record};
@@ -25,7 +26,8 @@ use tokio::sync::{Notify, mpsc};
 /// The interval of the heartbeats, as in Mesos.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// How many records may wait for the connection, in addition to those in the listener's queue.
+/// How many event records may be buffered for sending to a subscriber, in addition to those in that
+/// subscriber's `Listener` queue.
 const UNDER_WAY_MAX: usize = 4;
 
 /// Handles `SUBSCRIBE`.

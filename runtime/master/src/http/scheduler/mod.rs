@@ -47,14 +47,14 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The header that contains the id of a subscription.
 const STREAM_ID: &str = "Mesos-Stream-Id";
 
-/// The state that all handlers share.
+/// The state that all handlers of the scheduler API share.
 #[derive(Clone, Debug)]
 pub struct SchedulerHttp {
     /// The master's state machine.
     pub node: Handle<MasterNode>,
-    /// The current leader.
+    /// Tracks which master is currently the leader.
     pub leader: Leader,
-    /// The subscriptions.
+    /// The event streams of the subscribed schedulers.
     pub streams: Streams,
     /// Assigns a peer ID to each subscription, from the same sequence as the IDs of native
     /// connections.
@@ -65,7 +65,7 @@ pub struct SchedulerHttp {
     pub guard: PeerGuard,
 }
 
-/// The scheduler API, with and without the master's prefix.
+/// Builds the routes of the scheduler API, both with and without the prefix `/master`.
 pub fn router(api: SchedulerHttp) -> Routes {
     Routes::new()
         .route("/api/v1/scheduler", any(answer))
@@ -191,7 +191,8 @@ impl SchedulerHttp {
         (EventStream::new(reading, codec, held), name)
     }
 
-    /// Sends the SUBSCRIBE of a new stream to the core.
+    /// Passes the SUBSCRIBE call that opened a new event stream to the master's state machine, and
+    /// returns the answer.
     async fn begin(&self, peer: Peer, admitted: &Admitted, called: Called) -> Option<Answer> {
         let subscriber = admitted.subscriber();
         if let Some(subscriber) = &subscriber {

@@ -24,7 +24,8 @@ pub struct SubscriptionGuard {
     pub peer: Peer,
     /// The list of all subscriptions.
     pub streams: Streams,
-    /// The node that is notified.
+    /// The master node, which is told that the scheduler has disconnected when this guard is
+    /// dropped.
     pub node: Handle<MasterNode>,
 }
 
@@ -81,7 +82,8 @@ impl EventStream {
         }
     }
 
-    /// Runs `watch` as long as the stream exists.
+    /// Runs the future `watch` in a background tokio task, which is cancelled when this stream is
+    /// dropped.
     #[must_use]
     pub fn watched(mut self, watch: impl Future<Output = ()> + Send + 'static) -> EventStream {
         self.watching.spawn(watch);
@@ -96,7 +98,8 @@ impl EventStream {
         self
     }
 
-    /// The next event, as this framework receives it.
+    /// Polls for the next event of the subscription, and converts it to the v1 form that is sent to
+    /// this framework.
     pub fn poll_event(
         &mut self,
         context: &mut Context<'_>,

@@ -23,7 +23,7 @@ pub type Answer = Result<(), Reject>;
 /// The state that the queue of a stream shares with its reader.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    /// The total weight of the events in the queue.
+    /// The total size of the events in the queue: the sum of their weights, in bytes.
     bytes: AtomicUsize,
     /// Whether the reader fell too far behind. In this case, the queue lacks the latest events.
     cut: AtomicBool,
@@ -59,9 +59,10 @@ impl Backlog {
 pub struct Reading {
     /// The events, each with its weight. The stream ends when this channel is closed.
     pub events: mpsc::UnboundedReceiver<(Event, usize)>,
-    /// Where the reader reports its progress.
+    /// Tracks the events that are queued for this stream. The stream's reader updates it as it
+    /// consumes them.
     pub backlog: Arc<Backlog>,
-    /// The stream's name, for `Mesos-Stream-Id`.
+    /// The stream's id, which is sent in the `Mesos-Stream-Id` header.
     pub stream_id: String,
 }
 
@@ -115,7 +116,7 @@ pub enum RouteError {
     WrongStreamId,
 }
 
-/// All subscriptions over HTTP.
+/// The event streams of all schedulers that have subscribed over HTTP.
 #[derive(Clone, Debug)]
 pub struct Streams {
     table: Arc<Mutex<Table>>,
@@ -125,8 +126,9 @@ pub struct Streams {
 }
 
 impl Streams {
-    /// Starts without subscriptions. `rng` must differ between processes, because the stream ids
-    /// are drawn from it. `bytes_max` limits the weight of the events that wait for one reader.
+    /// Creates an empty table of subscriptions. `rng` must differ between processes, because it
+    /// generates the stream ids. `bytes_max` limits the total size of the events that are queued
+    /// for one reader.
     #[must_use]
     pub fn new(rng: &Rng, bytes_max: usize) -> Streams {
         Streams {
@@ -213,9 +215,9 @@ impl Streams {
         }
     }
 
-    /// Registers a call through `peer`. Returns its id and the receiver for its answer, or `None`
-    /// if the stream has ended. `capabilities` are those that the call sets for the framework, if
-    /// any.
+    /// Registers a scheduler's call that awaits an answer on the event stream of `peer`. Returns
+    /// the call's id and the receiver for the answer, or `None` if the stream has closed.
+    /// `capabilities` are the framework's new capabilities, if the call sets any.
     #[must_use]
     pub fn expect_answer(
         &self,
@@ -251,7 +253,8 @@ impl Streams {
                     if let (Some(capabilities), true) = (capabilities, result.is_ok()) {
                         *stream.backlog.lock_capabilities() = capabilities;
                     }
-                    // The request may have been dropped meanwhile.
+                    // Ignore a failed send, because the request that waited for this result may
+                    // have been dropped meanwhile.
                     let _ = answer.send(result);
                 }
             }
@@ -306,7 +309,7 @@ fn push(stream: &mut Stream, event: Event, bytes_max: usize) {
 /// The approximate memory, in bytes, that a queued event uses. Data that it shares with other
 /// events is counted in full.
 fn weight(event: &Event) -> usize {
-    /// The size of a status or an offer with strings of typical length.
+    /// The estimated size in bytes of a task status or an offer whose strings have typical lengths.
     const USUAL: usize = 256;
     size_of::<Event>()
         + match event {

@@ -17,16 +17,18 @@ use tokio::time::sleep;
 /// were started together are listening by then.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
-/// The pause between two rounds of requests.
+/// The pause between two rounds of requests to the other masters while there is no leader.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How long another master may take to answer.
+/// How long this master waits for another master's response to a request that it sends while there
+/// is no leader.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a request waits for the end of an election.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The result of the last round of requests. It is empty while a master leads.
+/// The result of the last round of requests to the other masters, which finds out which of them
+/// respond while there is no leader. It is empty while a master leads.
 #[derive(Clone, Debug, Default)]
 pub struct Absence(Arc<watch::Sender<Survey>>);
 

@@ -22,7 +22,8 @@ const OTHERS_FIRST: Duration = Duration::from_secs(5);
 /// The resources whose quotas the web UI shows.
 const KNOWN: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
 
-/// Sends the change to the leader. Returns a sentence that describes what was done.
+/// Sends the change that a user requested in the web UI to the leader. Returns a sentence that
+/// describes what was done.
 pub(crate) async fn perform(
     master: &MasterHttp,
     asked: &UiRequest,

@@ -17,13 +17,15 @@ use tepui_page::rights::Caller;
 /// Marks a request that a follower forwarded to the leader. Its value is the client's address.
 pub(super) const PASSED_ON: HeaderName = HeaderName::from_static("x-tepui-passed-on");
 
-/// Longer user names are truncated.
+/// The maximum length of a user name that is recorded in the timeline, in characters. Longer names
+/// are truncated.
 const NAME_CHARS_MAX: usize = 64;
 
 /// The maximum number of objects that a sentence lists for one request.
 const NAMED_MAX: usize = 5;
 
-/// Whether the client is authenticated.
+/// Whether the client that originally sent this request is authenticated. A request that a master
+/// has passed on with its own certificate, for an unauthenticated client, does not count.
 pub(super) fn is_authenticated(head: &Parts) -> bool {
     let caller = access::Caller::in_head(head);
     // While a cluster is being secured, a master forwards unauthenticated clients' requests with

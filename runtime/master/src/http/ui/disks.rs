@@ -17,25 +17,25 @@ use tepui_page::model;
 /// The path at which a master reports on its disk.
 pub const PATH: &str = "/tepui/v1/disk";
 
-/// How often the leader polls the masters.
+/// How often the leader asks all masters for the latency and usage of their disks.
 const INTERVAL: Duration = Duration::from_secs(15);
 
-/// How long a master may take to answer.
+/// How long the leader waits for a master's report on its disk.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The disk of a master.
+/// The write latency and the used space of a master's disk.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Disk {
     /// The 99th percentile of the write latency, in milliseconds.
     sync_p99_ms: Option<f64>,
-    /// The used share, from 0 to 1.
+    /// The fraction of the disk's space that is in use, from 0 to 1.
     used: Option<f64>,
 }
 
 /// The latencies of this master's recent writes.
 static WRITES: Window = Window::new(&JOURNAL_SYNC);
 
-/// The disk of this master.
+/// Responds with the write latency and the usage of this master's disk, as JSON.
 pub async fn own(State(master): State<MasterHttp>) -> Response {
     let directory = master.about.flags.get("work_dir").cloned();
     let sizes = tokio::task::spawn_blocking(move || rustix::fs::statvfs(directory?).ok());

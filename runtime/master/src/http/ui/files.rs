@@ -17,10 +17,10 @@ use tepui_page::time::Moment;
 use tepui_page::{Entry, Part, Place, Text, encoded};
 use tokio::sync::Semaphore;
 
-/// The maximum number of concurrent requests to agents.
+/// The maximum number of concurrent requests that the web UI sends to agents for sandbox files.
 const REQUESTS_MAX: usize = 64;
 
-/// How long an agent may take for a directory or a part of a file.
+/// How long an agent may take to return a directory listing or a part of a file.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size limit for an agent's response. It is enough for the longest directory listing.
@@ -37,7 +37,7 @@ struct Browsed {
     mtime: f64,
 }
 
-/// The answer of `/files/read`.
+/// An agent's response to `/files/read`, which contains a piece of a file.
 #[derive(Deserialize)]
 struct Read {
     data: String,
@@ -121,7 +121,7 @@ async fn ask(
     }
 }
 
-/// The entries of a directory.
+/// Asks the agent for the entries of the sandbox directory at `place`.
 pub(crate) async fn list(
     mirror: &Mirror,
     caller: &Caller,
@@ -139,7 +139,7 @@ pub(crate) async fn list(
     Ok(entries.collect())
 }
 
-/// A part of a file.
+/// Reads `part` of the sandbox file at `place` from the agent that stores it.
 pub(crate) async fn read(
     mirror: &Mirror,
     caller: &Caller,
@@ -165,8 +165,10 @@ pub(crate) async fn read(
         }
     };
     let length = length.min(size.saturating_sub(offset));
-    // The agent omits a character that the end of the part would split. The next part starts with
-    // that character.
+    // If the requested range ends in the middle of a UTF-8 character, the agent omits that
+    // character. Report the length of the received text, so that the next read starts at that
+    // character. Text with replacement characters has a different length than the file's bytes, so
+    // the requested length is used for it.
     let is_exact = !text.contains(char::REPLACEMENT_CHARACTER);
     Ok(Text {
         offset,

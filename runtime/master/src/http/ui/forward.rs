@@ -62,7 +62,7 @@ pub async fn pass_on_authenticated(
     (StatusCode::MISDIRECTED_REQUEST, why).into_response()
 }
 
-/// The request that the leader receives.
+/// Builds the request with which this master forwards the web UI request `asked` to the leader.
 fn request_for(leader: &MasterInfo, asked: &UiRequest) -> Result<Request<Full<Bytes>>, String> {
     let head = &asked.head;
     let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
@@ -144,8 +144,8 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &UiRequest) -> R
     }
 }
 
-/// The leader's response body, which ends when another master becomes leader. Otherwise a stream
-/// would hang forever.
+/// Wraps the leader's response body, and cuts it off when another master becomes the leader.
+/// Otherwise a forwarded stream would hang forever.
 struct WhileLeading {
     body: Incoming,
     changes: Pin<Box<dyn Future<Output = ()> + Send>>,

@@ -81,7 +81,8 @@ const WITHOUT_LEADER: [&str; 3] = [
 /// The paths that show the failover capacity.
 const OVERVIEWS: [&str; 4] = ["/ui", "/ui/overview", "/tepui/v1", "/tepui/v1/overview"];
 
-/// The maximum number of rounds of IO that the renderer may request for one response.
+/// The maximum number of times that the web UI's page renderer may ask the master to perform IO
+/// while it builds one response.
 const NEEDS_MAX: usize = 5;
 
 /// All routes of the web UI.
@@ -196,7 +197,8 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
         Ok(asked) => asked,
         Err(refused) => return refused,
     };
-    // Assets and refusals need neither a leader nor the mirror.
+    // Respond immediately to requests for static assets, and to callers who may not view the
+    // cluster. Neither response needs a leader or the cluster's state.
     if is_asset || !asked.caller.may(Action::ViewCluster, &Object::CLUSTER) {
         return match asked.answer(&Cluster::default(), None, None) {
             Answer::Done(response) => sent(response),
@@ -314,7 +316,8 @@ async fn lead(master: &MasterHttp, asked: &UiRequest) -> Response {
     }
 }
 
-/// Makes one attempt, and adds the schedulers' responses to `replies`.
+/// Makes one attempt to answer the web UI request `asked` as the leading master. Adds the responses
+/// that it receives from schedulers to `replies`.
 async fn lead_once(
     master: &MasterHttp,
     asked: &UiRequest,
@@ -449,8 +452,8 @@ fn sent(response: tepui_page::Response) -> Response {
         Cow::Borrowed(bytes) => Body::from(bytes),
         Cow::Owned(bytes) => Body::from(bytes),
     };
-    // This fails if a header, such as a redirect's location, contains a name with control
-    // characters.
+    // Building the response fails if a header contains control characters, for example in a name
+    // within a redirect's location.
     let answer = answer.body(body);
     answer.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
 }

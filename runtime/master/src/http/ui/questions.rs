@@ -26,13 +26,14 @@ use tokio::sync::Semaphore;
 /// The largest task count in a query about how many tasks fit.
 const COUNT_MAX: u64 = 1_000_000;
 
-/// How long a query waits for other queries to finish.
+/// The longest time that a query waits for its turn while other queries are running.
 const TURN_MAX: Duration = Duration::from_secs(10);
 
-/// A query whose names have been resolved.
+/// A query about why something is waiting for resources, after the names in it have been looked up
+/// in the cluster.
 struct ResolvedQuestion {
     waiting: Waiting,
-    /// The subject of the query, for display.
+    /// The display name of the framework, role or app that the query is about.
     asked: String,
     framework: Option<Framework>,
     /// The app's newest task.
@@ -148,7 +149,8 @@ fn would_start(is_another: bool, ready: usize, agents: usize) -> Cause {
     }
 }
 
-/// All findings with their remedies, the main one first.
+/// Lists all findings of `explanation` as causes, each with its remedies. The main finding comes
+/// first.
 fn in_order(
     explanation: &Explanation,
     waiting: Option<&Framework>,
@@ -226,7 +228,8 @@ fn words(code: &str) -> Option<&'static str> {
     })
 }
 
-/// A finding, without its remedies.
+/// Converts one of the allocator's findings about why a framework is waiting to the `Cause` that
+/// the web UI shows. Its list of remedies is left empty.
 fn cause(explanation: &Explanation, found: &Finding, has_shape: bool, now: Wall) -> Cause {
     Cause {
         id: found.cause.code().to_owned(),
@@ -247,7 +250,8 @@ fn cause(explanation: &Explanation, found: &Finding, has_shape: bool, now: Wall)
     }
 }
 
-/// Resolves the names in a query.
+/// Looks up the app, or the framework and role, that a question about waiting tasks refers to by
+/// name.
 fn resolve(cluster: &Cluster, question: &WhyQuestion) -> Result<ResolvedQuestion, String> {
     if !question.app.is_empty() {
         return of_task(cluster, &question.app);
@@ -339,7 +343,8 @@ fn framework<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Framework, Stri
     }
 }
 
-/// A query about one more task like an app's newest task, or like the task with this ID.
+/// Builds the query about why one more task would have to wait. `name` is a task ID or an app; the
+/// task with that ID, or the app's newest task, is used as the template.
 fn of_task(cluster: &Cluster, name: &str) -> Result<ResolvedQuestion, String> {
     let same = cluster
         .tasks()
@@ -406,7 +411,7 @@ fn state_of(task: &Task) -> Cause {
 /// Limits concurrent queries, because each one reads the whole state and occupies a thread.
 static FITTING: Semaphore = Semaphore::const_new(2);
 
-/// How many tasks of a shape fit.
+/// Runs the planner to find out how many tasks with the given resource requests fit in the cluster.
 pub(crate) async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, String> {
     let turn = tokio::time::timeout(TURN_MAX, FITTING.acquire()).await;
     let _turn = turn.map_err(|_| "Too many such queries are running. Try again in a moment.")?;

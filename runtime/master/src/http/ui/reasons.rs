@@ -17,17 +17,20 @@ use tepui_page::view::explain;
 /// previous status.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// If the queue is longer than this, events no longer wait for their reasons.
+/// If more events than this are queued, they are passed on without waiting for the task status that
+/// explains them.
 const WAITING_MAX: usize = 1_024;
 
 const REASON_BYTES_MAX: usize = 500;
 
-/// A queue of events, the first of which may still be waiting for its reason.
+/// A queue of events that are held back in order, because a task event at its front may still be
+/// waiting for the reason that explains it.
 #[derive(Debug, Default)]
 pub struct Unexplained(VecDeque<(Instant, Event)>);
 
 impl Unexplained {
-    /// Queues the event, or returns it at once if it need not wait.
+    /// Queues the event, so that a task's event can wait for its reason and the order is kept.
+    /// Returns the event instead if it is not about a task and the queue is empty.
     pub fn add(&mut self, event: Event) -> Option<Event> {
         if self.0.is_empty() && event.kind != EventKind::Task {
             return Some(event);
@@ -36,7 +39,9 @@ impl Unexplained {
         None
     }
 
-    /// The next event that is complete, or has waited long enough.
+    /// Removes and returns the oldest queued event, with its reason appended if one is known.
+    /// Returns `None` while that event is still waiting for its reason, which it does only for a
+    /// limited time.
     pub fn take(&mut self, node: &MasterNode) -> Option<Event> {
         let (since, first) = self.0.front()?;
         let may_wait = self.0.len() <= WAITING_MAX && since.elapsed() < WAIT_MAX;

@@ -12,16 +12,18 @@ use tepui_page::time::Moment;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// How many requests may be open.
+/// The maximum number of concurrent requests that ask nodes for their release.
 const REQUESTS_MAX: usize = 128;
 
 /// How long a node may take to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long readers wait for nodes that are queried for the first time.
+/// How long a reader of the web UI's state waits for nodes to report their software release, when
+/// they are asked for the first time.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How often masters are polled. The leader may not notice their restarts otherwise.
+/// How often the leader polls the other masters for their release. Without polling, it might not
+/// notice that they have restarted.
 const MASTER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay before an agent that did not respond is queried again.
@@ -41,7 +43,8 @@ pub(super) fn own() -> Release {
     }
 }
 
-/// The latest request to a node.
+/// The record of the latest query for a node's release, which determines when the node is queried
+/// again.
 #[derive(Debug)]
 struct LastRequest {
     /// When the agent last registered. `None` for a master.
@@ -56,7 +59,7 @@ pub(super) struct Releases {
     asked: HashMap<Arc<str>, LastRequest>,
     requests: JoinSet<(Arc<str>, Option<Release>)>,
     answers: Vec<(Arc<str>, Option<Release>)>,
-    /// Whether a node was asked for the first time since the last wait.
+    /// Whether a node that was never queried before has been queried since the last call to `wait`.
     has_new: bool,
 }
 
@@ -114,7 +117,8 @@ impl Releases {
                     self.answers.extend(answer);
                 }
             };
-            // Responses that arrive later are stored in a later round.
+            // Wait only briefly for the responses. A later call of `store` picks up those that
+            // arrive after the timeout.
             let _ = timeout(FIRST_REQUEST_TIMEOUT, all).await;
         }
     }
@@ -144,7 +148,8 @@ impl Releases {
     }
 }
 
-/// Requests the releases of these nodes, all at once. Returns those that arrive in time.
+/// Asks the agents at `addresses`, concurrently, which software release they run. Returns the
+/// answers that arrive within `limit`.
 pub async fn of_all(addresses: Vec<Arc<str>>, limit: Duration) -> Vec<(Arc<str>, Release)> {
     let ask = |address: Arc<str>| async move {
         let release = timeout(limit, request(&address)).await.ok()??;

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// The shortest pause between two checks.
+/// The shortest pause between two checks of the cluster's spare capacity.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The pause is this many times as long as the check took, so checks use at most 5 % of one core.
@@ -29,10 +29,10 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 /// new `upgradeStrategy` changes no task, so the cluster's fingerprint does not reflect it.
 const DEFINITIONS_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// The state between checks.
+/// The state that is carried over from one check of the cluster's failover capacity to the next.
 #[derive(Debug, Default)]
 pub struct Watch {
-    /// Locked during a check.
+    /// The result of the last failover capacity check. The mutex stays locked while a check runs.
     last: Arc<Mutex<Checked>>,
     is_slow: AtomicBool,
 }
@@ -44,7 +44,8 @@ struct Checked {
     fingerprint: u64,
 }
 
-/// Starts a check if one is due, and waits briefly for it.
+/// Starts a check of the cluster's failover capacity if one is due, and waits briefly for its
+/// result.
 pub async fn refresh(master: &MasterHttp) {
     let watch = master.mirror.reserve();
     if let Ok(mut last) = Arc::clone(&watch.last).try_lock_owned() {
@@ -65,7 +66,8 @@ pub async fn refresh(master: &MasterHttp) {
     }
 }
 
-/// `None` if this master has stopped leading meanwhile.
+/// Checks the cluster's failover capacity, unless the result recorded in `last` is still current.
+/// Returns `None` if this master lost its leadership during the check.
 async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
     let mirror = &master.mirror;
     let began = Instant::now();

@@ -7,7 +7,8 @@ use tepui_node::access::objects::{Owner, Work};
 use tepui_page::model::{Cluster, Framework, Task, Visible};
 use tepui_page::rights::{self, Object as Named, Policy, Verb};
 
-/// The view of a caller with limited permissions.
+/// Decides which roles, apps and other objects a caller with limited permissions may see in the web
+/// UI.
 pub struct Limits<'a>(pub &'a Caller);
 
 impl Visible for Limits<'_> {
@@ -69,7 +70,7 @@ fn work<'a>(framework: &'a Framework, id: &'a str, task: Option<&'a Task>) -> Wo
 /// Answers the web UI's permission checks for one request.
 pub struct CallerPolicy<'a> {
     caller: &'a Caller,
-    /// What the caller sees.
+    /// The part of the cluster that the caller may see.
     cluster: &'a Cluster,
     is_logged_in: bool,
     last_refused: Mutex<Option<(Verb, Named)>>,
@@ -128,7 +129,8 @@ impl<'a> CallerPolicy<'a> {
         let action = action(verb);
         let whole = || may(action, &Object::CLUSTER);
         let some = || self.caller.rights().allows_some(action) || whole();
-        // A hidden object must be indistinguishable from one that does not exist.
+        // The decision for an object that is not found. It must not let the caller distinguish a
+        // hidden object from one that does not exist.
         let unknown = || if action.is_read() { some() } else { whole() };
         let of_framework = |id: &str| match self.cluster.framework(id) {
             Some(one) if !action.is_read() => {
@@ -138,13 +140,15 @@ impl<'a> CallerPolicy<'a> {
             _ => unknown(),
         };
         match named {
-            // The only change with this verb and no object is the deletion of a scheduler's state.
+            // A teardown that names no framework can only be the deletion of a scheduler's stored
+            // state, which requires an administrator.
             Named::All if verb == Verb::TeardownFrameworks => {
                 may(Action::Administer, &Object::CLUSTER)
             }
             Named::All if is_of_hosts(verb) => whole(),
-            // Require cluster-wide permission. This caller cannot see the scheduler, so the web UI
-            // would otherwise wrongly advise starting a scheduler.
+            // If the caller's permissions cover no app (or no job) at all, require cluster-wide
+            // permission. Such a caller cannot see the scheduler, so the web UI would otherwise
+            // wrongly advise starting one.
             Named::All if self.has_none(verb) => whole(),
             Named::All => some(),
             Named::Agent(_) | Named::Machine(_) => whole(),

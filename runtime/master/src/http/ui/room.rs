@@ -8,7 +8,8 @@ use tepui_node::access::Caller;
 use tepui_page::act::{RoomAnswer, RoomQuestion};
 use tokio::sync::Semaphore;
 
-/// Each check holds an export of the cluster in memory, so only one runs at a time.
+/// Allows only one capacity check to run at a time, because each holds an export of the cluster in
+/// memory.
 static TURN: Semaphore = Semaphore::const_new(1);
 
 pub async fn answer(master: &MasterHttp, caller: &Caller, question: RoomQuestion) -> RoomAnswer {

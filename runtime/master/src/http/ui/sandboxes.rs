@@ -21,12 +21,13 @@ const REQUESTS_MAX: usize = 128;
 /// How long an agent may take to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a search may take. A follower that forwarded the request waits for 30 s.
+/// How long a search for sandboxes on the agents may take. This is less than the 30 s that a
+/// follower waits after forwarding the request to the leader.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 const ANSWER_BYTES_MAX: usize = 512 << 10;
 
-/// The most tasks that one search adds.
+/// The maximum number of tasks that one search for sandboxes adds.
 const FOUND_MAX: usize = 200;
 
 static SEARCHES: Semaphore = Semaphore::const_new(4);
@@ -110,7 +111,8 @@ async fn search(mirror: &Mirror, wanted: &SandboxSearch, found: &mut Vec<Sandbox
         found.extend(answer.ok().flatten().into_iter().flatten());
         found.sort_by_key(|one| (*one.task_id != *wanted.name, Reverse(one.ended_millis)));
         found.truncate(FOUND_MAX);
-        // Only one task can match, so do not wait for the remaining agents.
+        // With a framework id, only one task can match the query. Once that task is found, do not
+        // wait for the remaining agents.
         if wanted.framework_id.is_some() && !found.is_empty() {
             return;
         }
@@ -126,7 +128,8 @@ async fn ask(id: Arc<str>, address: Arc<str>, path: String) -> Option<Vec<Sandbo
     )
     .await;
     let found: Vec<Sandbox> = serde_json::from_slice(&answer.ok()?.ok()?.body).ok()?;
-    // Another agent may have this address by now. That agent is queried under its own ID.
+    // Keep only the sandboxes reported by the agent `id`, because another agent may have taken over
+    // its address. That other agent is queried separately, under its own ID.
     let own = found.into_iter().filter(|sandbox| sandbox.found_by == id);
     Some(own.take(FOUND_MAX).collect())
 }

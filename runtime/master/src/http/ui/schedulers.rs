@@ -26,10 +26,10 @@ const TIMEOUT: Duration = Duration::from_secs(9);
 /// down.
 const TIMEOUT_OPTIONAL: Duration = Duration::from_secs(1);
 
-/// The longest answer.
+/// The maximum size of the body of a scheduler's response, in bytes.
 const BYTES_MAX: usize = 8 << 20;
 
-/// How many answers are read at the same time.
+/// The maximum number of responses from schedulers that are read at the same time.
 const REQUESTS_MAX: usize = 16;
 
 static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);

@@ -15,8 +15,8 @@ const ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// enough.
 const WAITING_MAX: usize = 2;
 
-/// Streams changes from now on. A client that missed a change detects that by the event ID, and
-/// reloads its page.
+/// Responds with an event stream that notifies the web UI of all future changes to the cluster. A
+/// client detects from the event ID that it has missed a change, and then reloads its page.
 pub fn answer(mirror: &Mirror) -> Response {
     let (records, body) = mpsc::channel(WAITING_MAX);
     tokio::spawn(feed(mirror.clone(), records));
@@ -35,7 +35,8 @@ async fn feed(mirror: Mirror, records: mpsc::Sender<Bytes>) {
         if records.send(Bytes::from(text)).await.is_err() {
             return;
         }
-        // An open page counts as a reader, so the mirror is kept.
+        // Mark the mirror of the leader's state as in use, so that it is not discarded while a
+        // browser has this page open.
         mirror.use_now();
         let changed = tokio::select! {
             changed = tokio::time::timeout(ALIVE_INTERVAL, updates.changed()) => changed,

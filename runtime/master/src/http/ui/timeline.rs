@@ -22,19 +22,19 @@ use tepui_page::time::Moment;
 /// How many events are kept in memory.
 const EVENTS_MAX: usize = 20_000;
 
-/// When the file is this large, a new one is started. The one before it is kept.
+/// The size in bytes at which the timeline starts a new file. The previous file is not deleted.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
 /// How many events may wait to be written. Further events are not written to the file.
 const WRITES_MAX: usize = 4_096;
 
-/// How often the leader's events are copied.
+/// How often a follower copies the leader's events into its own timeline.
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many events one answer has at most.
+/// The maximum number of timeline events in one response.
 pub const ANSWER_MAX: usize = 1_000;
 
-/// The newest events. Clones share them.
+/// The newest events of the timeline. All clones of this value share the same list.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline(Arc<Mutex<Events>>);
 
@@ -43,7 +43,7 @@ struct Events {
     kept: VecDeque<Event>,
     /// How many events there were, including those that are no longer kept.
     count: u64,
-    /// Distinguishes this run of the master from others.
+    /// An id that distinguishes this run of the master's process from its earlier and later runs.
     run: u64,
     /// The number of this master.
     me: u32,
@@ -60,7 +60,8 @@ impl Events {
     }
 
     fn store(&mut self, event: Event) {
-        // A disk that is too slow must not delay the master.
+        // Queue the event for the file without waiting, so that a slow disk cannot delay the
+        // master. If the queue is full, the event stays only in memory.
         if let Some(file) = &self.file {
             let _ = file.try_send(event.clone());
         }
@@ -79,7 +80,8 @@ impl Timeline {
         for path in [old(path), path.to_owned()] {
             let lines = File::open(path).map(BufReader::new).into_iter();
             let lines = lines.flat_map(BufRead::lines).map_while(Result::ok);
-            // The last line may be incomplete.
+            // Skip lines that cannot be parsed, because the last line of the file may be
+            // incomplete.
             let stored = lines.filter_map(|line| serde_json::from_str(&line).ok());
             stored.for_each(|event| events.push(event));
         }
@@ -108,7 +110,7 @@ impl Timeline {
         })
     }
 
-    /// Adds an event, which gets an id.
+    /// Assigns an id to `event`, and adds it to the timeline.
     pub fn add(&self, event: Event) {
         let mut events = self.0.lock();
         let id = Arc::from(format!("{}.{}:{}", events.me, events.run, events.count));
@@ -177,7 +179,7 @@ impl Timeline {
     }
 }
 
-/// Where masters read each other's events.
+/// The HTTP path at which a master provides its timeline events to the other masters.
 pub const HISTORY: &str = "/tepui/v1/history";
 
 /// A file that events are appended to.
@@ -384,7 +386,8 @@ fn sentence(event: &Event, cluster: &Cluster) -> Arc<str> {
     };
     let ids = event.framework_id.as_ref().zip(event.task_id.as_ref());
     let task = ids.and_then(|(framework, task)| cluster.tasks().get(framework, task));
-    // The text already contains the reason, unless the reason arrived late or an earlier
+    // Append the message that explains the task's state only if the event's text has none. The text
+    // normally contains it already, after `: `, unless the message arrived late or an earlier
     // release stored the event.
     let task = if event.text.contains(": ") {
         None

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tepui_node::http::client;
 use tepui_page::model::{Amounts, Cluster, Measured};
 
-/// The pause between two batches.
+/// The pause between two batches of requests that poll agents for their resource usage.
 const INTERVAL: Duration = Duration::from_secs(4);
 
 /// How many agents are polled in one batch. A round over 10,000 agents then takes five minutes, and
@@ -21,8 +21,8 @@ const AGENTS_MAX: usize = 128;
 /// CPU usage is computed from two samples that are this far apart.
 const SPAN: Duration = Duration::from_secs(1);
 
-/// How long an agent may take for both samples. It is less than [`INTERVAL`], so batches do not
-/// overlap.
+/// How long an agent may take to answer the two requests from which its CPU usage is computed. It
+/// is less than [`INTERVAL`], so that one batch of requests is over before the next begins.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(3_500);
 
 /// The size limit for a sample, enough for a few thousand executors. An agent with a larger
@@ -57,7 +57,7 @@ struct Statistics {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Disk {
-    /// Present only for a persistent volume.
+    /// Present only if this disk is a persistent volume. The field's content is ignored.
     persistence: Option<IgnoredAny>,
     used_bytes: f64,
 }
@@ -84,7 +84,7 @@ impl Sample {
 /// An agent's id, and what its executors use. `None` if it did not answer.
 type Answer = (Arc<str>, Option<Measured>);
 
-/// Polls the agents in batches.
+/// Polls the agents, in batches, for the resources that their executors use.
 #[derive(Debug, Default)]
 pub struct Usage {
     answers: Arc<Mutex<Vec<Answer>>>,
@@ -141,7 +141,8 @@ async fn measure(address: &str) -> Option<Measured> {
     Some(between(&before, &sample().await?))
 }
 
-/// The usage of the executors that appear in both samples.
+/// Computes the resource usage of each executor between two samples. Executors that are not in both
+/// samples are left out.
 fn between(before: &[Sample], after: &[Sample]) -> Measured {
     let before: HashMap<_, _> = before.iter().map(|one| (one.ids(), one)).collect();
     let used = after.iter().filter_map(|sample| {

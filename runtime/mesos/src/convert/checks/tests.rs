@@ -1,4 +1,5 @@
-//! Invalid descriptions with their error messages, and valid ones that pass.
+//! Tests the validation of task and executor descriptions: invalid ones get the expected error
+//! messages, and valid ones are accepted.
 
 use super::{group, grouped, launched};
 use crate::json;

@@ -1,4 +1,5 @@
-//! `zk://user:password@host1:port1,host2:port2/path`, as Mesos writes it.
+//! Parses ZooKeeper addresses in the format that Mesos uses:
+//! `zk://user:password@host1:port1,host2:port2/path`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,9 +9,9 @@ use zookeeper_client::Connector;
 /// Where ZooKeeper stores the nodes for a cluster's masters.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Address {
-    /// `host:port,host:port`.
+    /// The addresses of the ZooKeeper servers, as `host:port,host:port`.
     pub servers: String,
-    /// The directory, without a slash at its end unless it is the root.
+    /// The ZooKeeper path in the URL. It has no trailing slash unless it is the root.
     pub path: String,
     /// `user:password`, for the digest scheme.
     credentials: Option<String>,
@@ -35,7 +36,7 @@ impl FromStr for Address {
         let rest = text
             .strip_prefix("zk://")
             .ok_or_else(|| wrong("it begins with zk://"))?;
-        // The password may contain an `@`.
+        // Split at the last `@`, because the password may itself contain one.
         let (credentials, rest) = match rest.rsplit_once('@') {
             Some((credentials, rest)) => (Some(String::from(credentials)), rest),
             None => (None, rest),
@@ -74,7 +75,7 @@ impl Address {
         self.credentials.is_some()
     }
 
-    /// Adds the login of this address, if it has one.
+    /// Adds the credentials of this ZooKeeper address, if it has any, to `connector`.
     pub fn sign_in(&self, connector: Connector) -> Connector {
         match &self.credentials {
             Some(credentials) => connector.with_auth("digest", credentials.as_bytes()),
@@ -83,7 +84,7 @@ impl Address {
     }
 }
 
-/// Omits the password.
+/// Formats the address as a `zk://` URL, without the password.
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "zk://{}{}", self.servers, self.path)

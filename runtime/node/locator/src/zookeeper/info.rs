@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
 /// The version of Mesos whose API we implement, for clients that request a version.
 pub const MESOS_VERSION: &str = "1.12.0";
 
-/// The fields of a node that clients read.
+/// The contents of a master's ZooKeeper node: the fields that clients read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     address: NodeAddress,
@@ -33,20 +33,21 @@ struct NodeAddress {
 }
 
 impl Node {
-    /// Reads a node; `None` if its format is unknown.
+    /// Parses the data of a ZooKeeper node; `None` if its format is unknown.
     #[must_use]
     pub fn read(data: &[u8]) -> Option<Node> {
         serde_json::from_slice(data).ok()
     }
 
-    /// `host:port`.
+    /// The address of the master that this ZooKeeper node describes, as `host:port`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("{}:{}", self.address.hostname, self.address.port)
     }
 }
 
-/// The content of the node for the master with this id at `address`.
+/// Builds the JSON content of the ZooKeeper node that announces the master with this id and
+/// address.
 #[must_use]
 pub fn node_json(id: &str, address: &str) -> String {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "5050"));

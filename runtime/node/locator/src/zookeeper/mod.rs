@@ -18,7 +18,8 @@ pub const PREFIX: &str = "json.info_";
 /// A running ZooKeeper has usually responded by then, so that this check is not needed.
 const CHECK_AFTER: Duration = Duration::from_millis(300);
 
-/// How long a server may take to accept a connection. A lost packet is sent again after a second.
+/// How long a ZooKeeper server may take to accept a connection. This leaves time for TCP to resend
+/// a lost packet, which it does after one second.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 const NOT_REQUIRED: &str = "Tepui needs none: name the masters with --master=HOST:PORT,HOST:PORT";
@@ -30,7 +31,7 @@ pub enum LookupError {
     /// No server accepts connections.
     #[error("no ZooKeeper accepts connections at {0}. {hint}", hint = NOT_REQUIRED)]
     Unreachable(String),
-    /// No master has published itself.
+    /// ZooKeeper contains no address of a leading master.
     #[error("no master leads, according to {0}: masters publish their leader there only with --zk")]
     NoLeader(String),
     /// ZooKeeper returned an error.

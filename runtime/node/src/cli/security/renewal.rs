@@ -11,27 +11,29 @@ use tepui_security::certificates::{self, CertificateError, Key};
 use tepui_security::directory::{self, Directory, DirectoryError, Refused};
 use tepui_security::token::Token;
 
-/// How often the directory and the certificate's age are checked. Also the minimum time between two
-/// requests.
+/// How often the host's security directory and the age of its certificate are checked. This is also
+/// the minimum time between two renewal requests.
 pub(super) const TICK: Duration = Duration::from_millis(500);
 
-/// The longest pause after a failure, and the pause after a refusal.
+/// `RETRY_MAX` is the longest pause before a failed certificate request is repeated.
+/// `RETRY_REFUSED` is the pause after a request that was refused.
 const RETRY_MAX: Duration = Duration::from_secs(8);
 const RETRY_REFUSED: Duration = Duration::from_secs(30);
 
-/// How often a host polls the masters for changes, in case it missed a nudge, the masters' request
-/// to renew.
+/// How often a host polls the masters for changes, in case it missed their request to renew (a
+/// nudge).
 const CHECK: Duration = Duration::from_secs(3_600);
 /// The polling interval while the cluster is being secured. It is short, because the host admits
 /// all callers until it learns that the cluster is secure.
 const CHECK_SECURING: Duration = Duration::from_secs(30);
-/// The polling interval of a scheduler instance. It is short, because masters never tell instances
-/// to renew.
+/// How often a scheduler instance checks whether it must renew its certificate. The interval is
+/// short, because masters never tell instances to renew.
 const CHECK_INSTANCE: Duration = Duration::from_secs(5);
 
-/// Where the identity comes from.
+/// Where this process gets its identity (its certificate and key) from.
 pub(super) enum Source {
-    /// The host's directory, and a token to join with.
+    /// The identity comes from the host's security directory. The optional token lets the host join
+    /// the cluster.
     Host(Directory, Option<Token>),
     /// A scheduler's name, token and key, for a certificate that is kept only in memory.
     Instance(String, Token, Box<Key>),
@@ -73,7 +75,8 @@ fn is_due(identity: &HostIdentity) -> bool {
 }
 
 impl Renewal {
-    /// Returns when the first identity is installed, or at once if the host has no identity.
+    /// Starts the thread that obtains and renews this process's certificates. Blocks until the
+    /// first identity is installed, or returns at once if the host has no identity.
     pub(super) fn start(source: Source, applicant: Applicant) -> Result<(), String> {
         let last_read = Mutex::default();
         let (report, started) = mpsc::channel();
@@ -122,7 +125,8 @@ impl Renewal {
         let Source::Host(directory, _) = &self.source else {
             return Ok(());
         };
-        // A process never becomes insecure again, even if its directory is deleted.
+        // If the stored identity is missing, for example because the directory was deleted, keep
+        // the installed one: a secure process must never become insecure again.
         let Some(stored) = directory.identity()? else {
             return Ok(());
         };

@@ -22,7 +22,8 @@ use tepui_core::registry::{Batch, Operation};
 use tepui_core::time::Wall;
 use tepui_core::wire::{self, DecodeError};
 
-/// The first bytes of an envelope of version 1.
+/// The first two bytes of an encoded record (an envelope) in version 1 of the format: the version
+/// number.
 pub const VERSION: [u8; 2] = 1_u16.to_le_bytes();
 
 /// Whether this envelope is of version 1.
@@ -94,7 +95,8 @@ fn void(before: &mut Before) {
     before.lives = u64::MAX;
 }
 
-/// Version 1 had no cluster ID. Epoch zero makes the next leader generate one.
+/// Converts a membership of format version 1, which had no cluster ID. The result has epoch zero,
+/// which causes the next leader to generate an ID.
 fn unfounded(membership: &Membership) -> Result<Membership, DecodeError> {
     Membership::new(0, membership.masters().to_vec()).map_err(|error| DecodeError::Malformed {
         expected: "Membership",

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// The version of the resulting envelopes.
+/// The wire format version of the envelopes that this module produces from envelopes of version 1.
 const MADE: u16 = 2;
 
 /// The longest varint, in bytes.
@@ -16,7 +16,7 @@ const VARINT_BYTES_MAX: usize = 10;
 
 const CUT: &str = "it ends too early";
 
-/// A struct or an enum.
+/// The declaration of a struct or an enum in the schema of the version 1 format.
 struct Declared {
     is_enum: bool,
     /// The name and the type of each field or variant.
@@ -36,7 +36,8 @@ static SCHEMA: LazyLock<BTreeMap<&str, Declared>> = LazyLock::new(|| {
     types.map(declare).collect()
 });
 
-/// Converts `body`, a value of the type with the name `root` without its version, to an envelope.
+/// Converts `body`, which is encoded in wire version 1 and has no version prefix, to an envelope
+/// with such a prefix. `root` is the name of the value's type in the schema.
 pub(super) fn envelope(root: &str, mut body: &[u8]) -> Result<Vec<u8>, String> {
     let mut out = MADE.to_le_bytes().to_vec();
     value(root, &mut body, &mut out)?;
@@ -46,7 +47,8 @@ pub(super) fn envelope(root: &str, mut body: &[u8]) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Converts one value of the type `of`: consumes it from `input` and appends it to `out`.
+/// Converts one value whose type is named by the parameter `of`: consumes the value from `input`,
+/// and appends the converted bytes to `out`.
 fn value(of: &str, input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), String> {
     match of {
         "nothing" => Ok(()),
@@ -108,7 +110,8 @@ fn declared(name: &str, input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Stri
     Ok(())
 }
 
-/// Appends the value of the type `of` in which all numbers are zero and all lists are empty.
+/// Appends the encoding of an empty value of the type named `of` to `out`: all its numbers are
+/// zero, and all its lists are empty.
 fn zero(of: &str, out: &mut Vec<u8>) {
     match SCHEMA.get(of) {
         Some(declared) if !declared.is_enum => {

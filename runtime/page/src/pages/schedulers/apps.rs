@@ -1,4 +1,4 @@
-//! The list of apps, one app, and the deployments.
+//! The web UI's pages for the list of apps, for the details of one app, and for deployments.
 
 use super::{Links, pretty, selected, sentence, served, when};
 use crate::answer::{Answer, Context, Refusal};

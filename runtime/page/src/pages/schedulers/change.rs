@@ -22,7 +22,7 @@ struct Form<'a> {
     problem: Option<&'a str>,
 }
 
-/// The request's fields other than the change itself.
+/// The options that are sent with a change request, such as `force` and `dry_run`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Sent {
@@ -146,7 +146,7 @@ pub(super) fn page(links: &Links<'_>, change: &Change, may_be_absent: bool) -> S
     }
 }
 
-/// The form that confirms a change.
+/// Renders the form in which the user confirms a change.
 pub(super) fn form(
     links: &Links<'_>,
     change: &Change,

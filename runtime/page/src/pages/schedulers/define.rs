@@ -27,7 +27,7 @@ struct Page<'a> {
     frame: Frame<'a>,
     links: Links<'a>,
     view: &'a View,
-    /// `apps` or `jobs`.
+    /// The name of the list page to which the definition belongs: `apps` or `jobs`.
     list: &'a str,
 }
 

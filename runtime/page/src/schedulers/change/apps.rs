@@ -1,4 +1,5 @@
-//! Changes of apps. Their effects come from a dry run by the scheduler.
+//! Plans changes to apps. The effects of a change are determined by asking the scheduler for a dry
+//! run.
 
 use super::{Change, NAMED, Plan, REPLACES, rollout, volumes};
 use crate::answer::Refusal;
@@ -44,7 +45,8 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
             put(format!("{}?embed=tepui", path("pods", &id)), definition)
         }
         Change::PutGroup { definition } => {
-            // Relative ids in the body are resolved against the path, which has the id already.
+            // Put the absolute id into the body. The scheduler would resolve a relative id against
+            // the URL path, which already contains that id.
             let mut group = definition.clone();
             group["id"] = json!(id);
             put(path("groups", &id), &group)

@@ -5,9 +5,11 @@ use crate::act::{AppQuestion, RoomQuestion};
 use crate::schedulers::{Connection, absolute};
 use serde_json::Value;
 
-/// `current` is the current JSON of the app being changed, or null. `replaced` lists the apps whose
-/// instances are replaced. Call this only after the scheduler's dry run has succeeded, because the
-/// dry run rejects oversized constraints.
+/// Adds to `plan` the question whether the cluster has enough capacity for a change of an app.
+///
+/// `current` is the current JSON of that app, or null. `replaced` lists the apps whose instances
+/// are replaced. Call this only after the scheduler's dry run has succeeded, because the dry run
+/// rejects oversized constraints.
 pub(super) fn of_app(
     plan: &mut Plan,
     to: &Connection<'_>,

@@ -1,4 +1,4 @@
-//! Changes of jobs.
+//! Plans the changes that a user requests for a job.
 
 use super::{Change, Plan, REPLACES};
 use crate::answer::Refusal;
@@ -80,7 +80,8 @@ fn put(definition: &Value) -> Call {
     Call::new("POST", "/scheduler/jobs".to_string(), Some(&list))
 }
 
-/// A definition without its schedule, whose text changes with each run.
+/// Lists a job definition's fields as `key=value` strings. The schedule is left out, because its
+/// text changes with each run.
 fn settings(definition: &Value) -> Vec<String> {
     let keys = definition
         .as_object()
@@ -92,8 +93,8 @@ fn settings(definition: &Value) -> Vec<String> {
 
 fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Plan, Stop> {
     let mut calls = vec![status_of(name)];
-    // The scheduler only returns hints about these settings, so skip the check request if the job
-    // has none of them.
+    // Send the extra request to `/scheduler/check` only if the job has one of the settings below,
+    // because the scheduler returns hints about no others.
     let has = |key: &str| !crate::schedulers::editor::is_empty(&definition[key]);
     if has("container") || has("fetch") || has("secrets") || has("parents") && has("schedule") {
         calls.push(Call::new(

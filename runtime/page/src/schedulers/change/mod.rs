@@ -61,7 +61,7 @@ pub enum Change {
     PutGroup {
         definition: Value,
     },
-    /// Zero instances suspend the app.
+    /// Set an app's number of instances. Scaling to zero suspends the app.
     Scale {
         app: String,
         instances: u32,
@@ -282,7 +282,7 @@ impl Change {
         }
     }
 
-    /// Fails if the caller lacks the permission.
+    /// Fails if the caller lacks the permission that this change requires.
     pub(crate) fn allowed(&self, context: &Context<'_>) -> Result<(), Refusal> {
         match context.may(self.verb(), &self.object()) {
             true => Ok(()),
@@ -367,7 +367,8 @@ impl Plan {
     /// Describes the settings that `new` changes or removes, compared with `old`.
     fn say_differences(&mut self, old: &Value, new: &Value) {
         let is_changed = |key: &&String| match (&old[*key], &new[*key]) {
-            // The scheduler stores `uris` as `fetch`.
+            // The scheduler stores `uris` under the key `fetch`. So if the new definition has
+            // `uris`, its missing `fetch` does not count as a change.
             (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
             (before, Value::Null) => WITHOUT_DEFAULT.contains(&key.as_str()) && !before.is_null(),
             (Value::Object(_), _) if COMPLETE.contains(&key.as_str()) => true,
@@ -410,7 +411,8 @@ impl Plan {
         replies.iter().try_for_each(|reply| reply.check())?;
         // Ignore parse errors, because the responses to some changes have no body.
         let body: Value = replies[0].parse().unwrap_or_default();
-        // For a pod, the response body is the pod itself.
+        // Look for each key under `tepui` first, and then at the top level, because the response
+        // for a pod is the pod's own definition.
         let text = |key: &str| {
             body["tepui"][key]
                 .as_str()

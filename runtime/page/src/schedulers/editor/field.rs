@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Text,
-    /// A multi-line string.
+    /// The field holds a string that may have several lines.
     Script,
     Number,
     /// One of these strings, or none.
@@ -31,9 +31,10 @@ pub enum Kind {
 pub struct Field {
     pub name: &'static str,
     pub label: &'static str,
-    /// An example, or the default.
+    /// The text that the form shows as a hint for this field: an example value, or the default
+    /// value.
     pub hint: &'static str,
-    /// A JSON pointer.
+    /// The location of this form field's value in the definition, as a JSON pointer.
     pub pointer: &'static str,
     #[serde(skip)]
     pub kind: Kind,
@@ -185,7 +186,8 @@ fn reference(text: &str) -> Option<Value> {
     (value.as_object()?.len() == 1 && value["secret"].is_string()).then_some(value)
 }
 
-/// Builds a list with one object per word. Existing objects keep their other keys.
+/// Builds a JSON list with one object for each word of `text`, with the word as the value of `key`.
+/// If the list `before` has a matching object, that object's other keys are preserved.
 fn items(before: Option<&Value>, key: &str, text: &str) -> Value {
     let before = before
         .and_then(Value::as_array)
@@ -213,8 +215,9 @@ fn items(before: Option<&Value>, key: &str, text: &str) -> Value {
     items.collect()
 }
 
-/// Sets a value, creating its parents. An empty value is removed, along with any object or list
-/// that this leaves empty. The path segment `0` is the first item of a list.
+/// Sets the JSON value at `path`, creating missing parent objects and lists. If `value` is empty,
+/// the entry is removed instead, along with any object or list that this leaves empty. The path
+/// segment `0` is the first item of a list.
 fn set(place: &mut Value, path: &[&str], value: Value) {
     let Some((&step, rest)) = path.split_first() else {
         *place = value;

@@ -16,7 +16,7 @@ use crate::answer::Parameters;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// A field with its displayed value.
+/// A form field of the editor, with the value that is displayed in it.
 #[derive(Clone, Debug, Serialize)]
 pub struct Filled {
     #[serde(flatten)]
@@ -36,7 +36,7 @@ impl Filled {
 #[derive(Clone, Debug, Serialize)]
 pub struct Editor {
     pub fields: Vec<Filled>,
-    /// The JSON as text.
+    /// The definition that is being edited, as JSON text.
     pub text: String,
     /// The parsed definition, or an error if `text` is not a JSON object.
     #[serde(skip)]

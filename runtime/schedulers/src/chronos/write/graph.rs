@@ -6,7 +6,8 @@ use std::iter::once;
 use std::sync::Arc;
 use tepui_jobs::{Activity, JobName, JobStatus};
 
-/// Formats all links from a parent to a child.
+/// For each job, formats the links from its parent jobs to it with `format`, and returns them as
+/// one string.
 fn links(
     jobs: Vec<Arc<JobStatus>>,
     format: fn(&JobName, &JobName) -> String,

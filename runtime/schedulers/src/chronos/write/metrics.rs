@@ -83,7 +83,7 @@ pub fn json(all: &Metrics, jobs: Vec<Arc<JobStatus>>) -> Response {
     list::joined(JSON, pieces)
 }
 
-/// The members of a JSON object, with commas between them.
+/// Formats each job with `of` as members of a JSON object, and puts commas between the jobs.
 fn members(
     jobs: Vec<Arc<JobStatus>>,
     of: fn(&JobStatus) -> String,

@@ -1,4 +1,4 @@
-//! How long the runs of jobs took, in seconds.
+//! Writes the Chronos API's statistics on how long the runs of jobs took, in seconds.
 
 use super::list;
 use axum::response::Response;
@@ -60,7 +60,7 @@ fn task(job: &Job, attempt: &Attempt) -> Value {
     shown
 }
 
-/// `01/31/26 03:04:05`, in UTC.
+/// Formats a time in UTC as in `01/31/26 03:04:05`. Returns `ABSENT` if there is no time.
 fn short(at: Option<Wall>) -> String {
     let text = at.map(format_utc).unwrap_or_default();
     match [5..7, 8..10, 2..4, 11..19].map(|part| text.get(part)) {

@@ -25,7 +25,7 @@ pub fn last_outcome(status: &JobStatus) -> &'static str {
     }
 }
 
-/// Which results of its parents start the job.
+/// Returns the name of the job's setting for which results of its parent jobs start it.
 pub fn on(status: &JobStatus) -> &'static str {
     tepui_formats::chronos::write::after(status.job().after)
 }
@@ -78,7 +78,8 @@ pub fn row(status: &JobStatus, waiting: &[Waiting]) -> Value {
     row
 }
 
-/// The answer of `/status/NAME`, with `next` scheduled times.
+/// Builds the response of `/status/NAME` for a job. `next` is the number of upcoming scheduled
+/// times to include.
 pub fn detail(status: &JobStatus, waiting: &[Waiting], next: usize) -> Value {
     let mut detail = row(status, waiting);
     detail["nextRuns"] = next_runs(status).take(next).collect();

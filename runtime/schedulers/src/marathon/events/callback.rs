@@ -18,7 +18,7 @@ pub(crate) fn address(text: &str) -> Result<(Url, HeaderMap), String> {
     Ok((url, headers))
 }
 
-/// Runs until the mailbox is closed.
+/// Posts each event from `mailbox` to the subscriber's callback `url`, until the mailbox is closed.
 pub async fn deliver(http: Arc<Http>, url: String, mailbox: Arc<Mailbox>) {
     // This does not fail, because the URL was validated when it was stored.
     let Ok((url, headers)) = address(&url) else {

@@ -20,7 +20,7 @@ pub const STREAMS_MAX: usize = 256;
 /// An event type that Marathon lacks, so it is sent only to streams that request it explicitly.
 pub const VOLUME_DELETED: &str = "volume_deleted_event";
 
-/// Which events a stream asked for.
+/// Selects the events that are sent on one client's event stream.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     /// The event types to send. Empty means all types.
@@ -50,7 +50,7 @@ pub enum PlanFormat {
     Light,
 }
 
-/// All subscribers of this instance.
+/// All event streams and callback URLs that subscribe to the events of this scheduler process.
 #[derive(Debug, Default)]
 pub struct Hub {
     state: Mutex<State>,

@@ -22,7 +22,7 @@ use tokio::sync::Mutex;
 /// How many of the scheduler's events may wait to be rendered. One step may change 100,000 tasks.
 const WAITING_MAX: usize = 500_000;
 
-/// The events of one instance.
+/// Delivers the Marathon events of this scheduler process to event streams and HTTP callbacks.
 pub struct Events {
     instance: Instance<Services>,
     hub: Arc<Hub>,

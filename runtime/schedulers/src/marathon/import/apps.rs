@@ -159,7 +159,8 @@ impl<'a> Import<'a> {
             let below = format!("{id}/");
             let first_below = self.source.apps.range(below.clone()..).next();
             let has_apps = first_below.is_some_and(|(app, _)| app.starts_with(&below));
-            // Creating an app also creates its parent groups.
+            // Skip the root group and groups that were not selected. Also skip a group that has
+            // apps but no dependencies, because creating an app also creates its parent groups.
             if id == "/" || !self.is_chosen(id) || (has_apps && !has_dependencies) {
                 continue;
             }

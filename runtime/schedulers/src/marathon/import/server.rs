@@ -1,4 +1,5 @@
-//! Requests to the old and the new schedulers.
+//! The HTTP requests that an import sends to the scheduler it reads from, and to the scheduler it
+//! writes to.
 
 use crate::marathon::events::address;
 use axum::body::Bytes;
@@ -93,7 +94,8 @@ impl Server {
         Err(self.failed(&format!("{}. Check the address.", problems.join("; "))))
     }
 
-    /// Sends a change, and returns the hints in its answer. The outer error means that the import
+    /// Sends a modifying request to the server, and returns the hints in the response. The inner
+    /// error means that the server refused this change. The outer error means that the whole import
     /// cannot continue.
     pub(crate) async fn change(
         &self,

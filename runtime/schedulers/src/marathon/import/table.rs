@@ -5,7 +5,7 @@ use std::fmt::Write;
 /// The maximum width of the name column. Longer names do not widen it.
 const NAME_WIDTH_MAX: usize = 60;
 
-/// What happened to one definition.
+/// The result of importing one definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Created,

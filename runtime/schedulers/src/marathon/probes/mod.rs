@@ -58,7 +58,7 @@ pub fn start(instance: &Instance<Services>) {
     });
 }
 
-/// A probe without its id.
+/// Where a probe connects and what it requests: the fields of a probe, without its id.
 struct Target<'a> {
     protocol: ProbeProtocol,
     host: &'a str,

@@ -38,7 +38,8 @@ impl Embed {
         }
     }
 
-    /// Only clients that request `tepui` or `pods` receive pods among the apps.
+    /// Whether to include `view` in a response that lists apps. A pod is included only if the
+    /// client requested `embed=tepui` or `embed=pods`.
     pub fn shows(self, view: &AppView) -> bool {
         self.tepui || self.pods || view.definition.app.pod.is_none()
     }

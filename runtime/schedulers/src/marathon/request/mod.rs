@@ -1,4 +1,5 @@
-//! The parts of a request other than its body.
+//! Parses the parts of a Marathon API request other than its body: the route, the query parameters
+//! and label selectors.
 
 mod embed;
 mod query;

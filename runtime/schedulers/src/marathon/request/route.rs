@@ -39,7 +39,7 @@ pub enum Route {
     Balancers,
     Info,
     Leader,
-    /// Whether this instance leads.
+    /// The endpoint that reports whether this scheduler instance is the leader.
     Leads,
     Plugins,
     Pods,
@@ -50,7 +50,7 @@ pub enum Route {
     Prometheus,
 }
 
-/// What follows `::` after the id of a pod.
+/// The part of a pod that a URL path addresses, with the text that follows `::` after the pod's id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PodPart {
     Definition,

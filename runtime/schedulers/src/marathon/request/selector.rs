@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// Conditions that must all hold.
+/// A label selector: a list of conditions that an app's labels must all satisfy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selector(Vec<Condition>);
 
-/// The label must exist, and its value must (or must not) be one of `values`.
+/// One condition of a label selector: the label must exist, and its value must be among `values` if
+/// `is_listed` is set, or not among them otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Condition {
     label: String,

@@ -58,8 +58,8 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     };
     let offset = call.query.number("offset", 0)?;
     let limit = call.query.number("limit", usize::MAX)?;
-    // `tepui status` and the overview list apps by status, so such a list also carries hints and
-    // alerts.
+    // If the request filters the root group's apps by status, add hints and alerts to the response.
+    // `tepui status` and the web UI's overview send such requests.
     let caller = call.caller.clone();
     let sees_all = call.caller.sees_all();
     let advises = status.is_some() && group.is_root() && sees_all;

@@ -1,4 +1,4 @@
-//! One request, and the steps that its handlers share.
+//! One request to the Marathon API, with the helper methods that the route handlers share.
 
 use super::Api;
 use super::pending::{PendingChange, PendingRequest};
@@ -232,7 +232,7 @@ impl Call {
         refuse_if_older(self.api.instance.status().has_nodes_before_0_2())
     }
 
-    /// Makes a change, and answers with its deployment.
+    /// Applies `change` to the scheduler's apps, and responds with the resulting deployment.
     pub async fn deploy(&self, change: Change) -> Answer {
         let removes = matches!(change, Change::DeleteApp(_) | Change::DeleteGroup(_));
         let wipes = removes && self.query.flag("wipe", false)? && !self.is_dry_run()?;
@@ -245,8 +245,9 @@ impl Call {
         self.deployed(&changed, None, None)
     }
 
-    /// Builds the response to a change. `created` is the path of the created resource. The default
-    /// `body` identifies the deployment.
+    /// Builds the response to a change. `created` is the path of the resource that the change
+    /// created, if any. `body` writes the response body; if it is `None`, the body identifies the
+    /// change's deployment.
     pub fn deployed(
         &self,
         changed: &Changed,
@@ -270,7 +271,8 @@ impl Call {
                     if changed.is_unchanged {
                         json.put("unchanged", true);
                     }
-                    // A pod's response body has no field for the deployment, so use a header.
+                    // The response for a pod is the pod's definition, which has no field for the
+                    // deployment. So add the deployment's id and version here.
                     if !is_dry_run && changed.apps.iter().any(|one| one.app.pod.is_some()) {
                         deployment::started(json, plan);
                     }
@@ -305,7 +307,8 @@ pub fn existing(kind: &str, id: &str) -> Result<PathId, Error> {
     PathId::parse(id).map_err(|_| Error::unknown(kind, tepui_http::excerpt(id)))
 }
 
-/// The id of an app or a group that may be created.
+/// Parses the id of an app or group that need not exist yet. An invalid id is reported as a
+/// validation error.
 pub fn valid(id: &str) -> Result<PathId, Error> {
     PathId::parse(id).map_err(|error| Error::invalid_at("/id", error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! `/v2/deployments` and `/v2/queue`.
+//! The handlers of the routes `/v2/deployments` and `/v2/queue`.
 
 use super::call::{Answer, Call, aside, existing, json};
 use super::rights::sees;

@@ -90,7 +90,8 @@ pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
     .await
 }
 
-/// Marathon has no such request, but marathon-python's `rollback_group` sends it.
+/// Reverts a group to an earlier version. Marathon has no such endpoint, but marathon-python's
+/// `rollback_group` sends this request.
 pub async fn revert(call: &Call, id: &str, version: &str) -> Answer {
     let (id, version) = versioned(id, version)?;
     call.deploy(Change::RevertGroup(id, version)).await

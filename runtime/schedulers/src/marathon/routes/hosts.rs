@@ -11,7 +11,8 @@ use tepui_node::access::Caller;
 use tepui_services::{Definition, PathId, Services};
 use tepui_workload::TaskSpec;
 
-/// All apps, as they were just before a change.
+/// The definitions of all apps just before a change. They are used to check that the change does
+/// not choose the certificate for a host name that another team's app serves.
 pub struct Hosts(Vec<Arc<Definition>>);
 
 /// The host names in `labels`, each with the secret of its certificate.

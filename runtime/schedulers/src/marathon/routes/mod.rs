@@ -46,7 +46,7 @@ const HEADERS: [(&str, &str); 5] = [
     ("x-xss-protection", "1; mode=block"),
 ];
 
-/// What all requests share.
+/// The state that all request handlers of the Marathon API share.
 struct Api {
     instance: Instance<Services>,
     events: Arc<Events>,

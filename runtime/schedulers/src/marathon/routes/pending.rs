@@ -12,11 +12,12 @@ use tepui_core::time::Now;
 use tepui_formats::marathon::read::AppUpdate;
 use tepui_services::{AppChange, Change, Error, Mode, PathId, Request, Services};
 
-/// A change as the client has described it.
+/// A change that a client has requested: either a complete `Change`, or the app updates from a
+/// `PUT` or `PATCH` request.
 #[derive(Clone)]
 pub enum PendingChange {
     Complete(Change),
-    /// The apps of a `PUT` or `PATCH`.
+    /// The updates from a `PUT` or `PATCH` request, each with the id of the app that it applies to.
     Updates {
         apps: Vec<(PathId, AppUpdate)>,
         mode: Mode,
@@ -58,7 +59,7 @@ pub struct PendingRequest {
     pub change: PendingChange,
     pub force: bool,
     pub dry_run: bool,
-    /// `None` if permissions are not checked.
+    /// Checks the caller's permissions for the change. `None` if permissions are not checked.
     pub guard: Option<Guard>,
 }
 

@@ -1,4 +1,4 @@
-//! `/v2/pods`.
+//! Handles the requests to `/v2/pods`, Marathon's API for pods.
 
 use super::call::{Answer, Call, aside, existing, json, valid};
 use super::rights::sees;

@@ -80,8 +80,8 @@ pub fn need(head: &Parts) -> Option<Need> {
         // A load balancer needs to view all apps. No further permission is required, because it can
         // only delay kills and scale apps within their configured bounds.
         Route::Balancers => Need::Whole(Action::ViewApps),
-        // Require the permission to update apps already here. With the usual check for killing
-        // tasks, a refusal would name a permission that is not enough for these routes.
+        // Check the permission to update apps up front. The usual check is for the permission to
+        // kill tasks, so its error would name a permission that is not enough for these routes.
         Route::Volumes | Route::Volume(_) | Route::SetAside(_) | Route::Attach if !reads => {
             Need::Partly(Action::UpdateApps)
         }

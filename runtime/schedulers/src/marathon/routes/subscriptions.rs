@@ -1,4 +1,4 @@
-//! `/v2/events` and `/v2/eventSubscriptions`.
+//! Handles Marathon's event endpoints, `/v2/events` and `/v2/eventSubscriptions`.
 
 use super::call::{Answer, Call, json};
 use crate::instance::{Hangup, Unavailable};

@@ -138,7 +138,7 @@ async fn kill(call: &Call, tasks: Selection) -> Answer {
     .await
 }
 
-/// `POST /v2/moves`.
+/// Handles `POST /v2/moves`, which starts to move the listed tasks to other agents.
 pub async fn start_moves(call: &Call) -> Answer {
     call.refuse_dry_run()?;
     let moves = call.body(|body| {

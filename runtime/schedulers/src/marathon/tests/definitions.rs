@@ -1,4 +1,5 @@
-//! Old and new field forms, partial updates, and responses that are posted back.
+//! Tests app definitions in the API: old and new forms of fields, partial updates, and responses
+//! that a client sends back as requests.
 
 use super::Api;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Pods, and the fields that apps share with them.
+//! Tests Marathon's API for pods, including the fields that pods and apps have in common.
 
 use super::Api;
 use super::rights::both;

@@ -66,7 +66,7 @@ fn add_task_and_failure(view: &mut AppView) {
     view.tasks = Arc::new([(id, Arc::new(task))].into());
 }
 
-/// Each key of `read` must be in `written`, with a value of the same type.
+/// Asserts that each key of `read` is also in `written`, with a value of the same type.
 fn compare(path: &str, read: &Value, written: &Value) {
     let is_same = discriminant(read) == discriminant(written);
     assert!(

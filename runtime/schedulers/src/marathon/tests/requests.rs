@@ -1,4 +1,4 @@
-//! Lists, deployments, groups and events.
+//! Tests the requests of Marathon's API for lists, deployments, groups and events.
 
 use super::Api;
 use axum::body::Bytes;

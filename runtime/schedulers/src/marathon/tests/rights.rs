@@ -1,4 +1,4 @@
-//! A caller with permissions on one group.
+//! Tests what a caller with permissions on only one group of apps may do.
 
 use super::Api;
 use crate::marathon::{PATHS, Settings, request::Route};

@@ -70,8 +70,8 @@ fn failed_deployment(json: &mut Object<'_>, view: &AppView, last: &FailedDeploym
     json.put_some("secretWarning", view.secret_warning.as_ref());
 }
 
-/// Whether the app's last deployment failed and the app is unchanged since, or a secret that caused
-/// a failure has not been corrected.
+/// Whether the app has an unresolved failure. That is the case if its last deployment failed and
+/// the app has not been changed since, or if a secret caused a failure and has not been corrected.
 pub fn has_failed_deployment(view: &AppView) -> bool {
     let is_open = view.failed_deployment.iter().any(|last| {
         let has_failed = matches!(last.outcome, Outcome::Failed | Outcome::Reverted(_));

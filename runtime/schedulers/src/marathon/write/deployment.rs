@@ -1,4 +1,4 @@
-//! Deployments.
+//! Writes deployments as Marathon's JSON.
 
 use super::{Object, Timestamp, app, pod, task};
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ fn action(json: &mut Object<'_>, plan: &Deployment, action: &Action, as_apps: bo
     }
 }
 
-/// An item of `/v2/deployments`.
+/// Writes a running deployment as an item of the JSON response of `/v2/deployments`.
 pub fn running(json: &mut Object<'_>, view: &DeploymentView, as_apps: bool) {
     let deployment = &*view.deployment;
     json.put("id", deployment.id.as_str());

@@ -1,11 +1,11 @@
-//! Groups.
+//! Writes groups of apps in the JSON format of Marathon's API.
 
 use super::{Object, Timestamp, pod};
 use crate::marathon::request::GroupEmbed;
 use tepui_services::{Definition, Group, PathId};
 
-/// `app` writes the keys of one app. `enforceRole` is left out unless it is set, because
-/// marathon-python would fail on it.
+/// Writes a group as JSON. The callback `app` writes the keys of each of its apps. `enforceRole` is
+/// left out unless it is set, because marathon-python would fail on it.
 pub fn group(
     json: &mut Object<'_>,
     own: &Group,

@@ -20,7 +20,7 @@ pub use tepui_formats::marathon::write::{Number, Object, Timestamp, app, array, 
 use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_core::time::Wall;
 
-/// This host's time.
+/// The current time according to this host's clock.
 pub fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     Timestamp(Wall(since.unwrap_or_default().as_millis() as i64))

@@ -74,7 +74,8 @@ fn instance_status(json: &mut Object<'_>, task: &Task) {
         gpus: app.gpus,
     };
     pod::resources(json, amounts);
-    // Agents report the addresses of several networks in one list.
+    // Name the network only if the pod has exactly one. Agents report the addresses of all networks
+    // in one list, so with several networks it is unknown which address belongs to which.
     let name = match &app.network {
         Network::Named(all) if all.len() == 1 => Some(&all[0].name),
         _ => None,

@@ -1,4 +1,4 @@
-//! The apps that wait for offers.
+//! Writes the JSON of Marathon's launch queue, which lists the apps that wait for offers.
 
 use super::{Number, Object, Timestamp, app, pod};
 use tepui_core::resources::{AttributeValue, Ranges, Role, Value};

@@ -59,7 +59,8 @@ pub fn unknown(view: &AppView) -> impl Iterator<Item = &Arc<Task>> {
     tasks.filter(|task| task.state() == TaskState::Unknown)
 }
 
-/// The scheduler's `own` reason, preceded by a sentence about any tasks in an unknown state.
+/// Explains why an app is waiting: returns `own`, the scheduler's reason, preceded by a sentence
+/// about the app's tasks in an unknown state, if it has any.
 pub fn why(view: &AppView, own: Option<&str>) -> Option<String> {
     let hosts: BTreeSet<&str> = unknown(view).map(|task| &*task.agent.hostname).collect();
     if hosts.is_empty() {

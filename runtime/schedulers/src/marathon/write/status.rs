@@ -1,4 +1,4 @@
-//! Apps with the state of their tasks.
+//! Formats apps as JSON for Marathon's API, including the status of their tasks.
 
 use super::{Number, Object, Timestamp, adaptive, app, pod, silent, task};
 use crate::marathon::request::Embed;
@@ -11,7 +11,7 @@ use tepui_services::{AppView, Failure, LoadView, PathId, RolloutView, Services, 
 /// How long a failure counts as recent. The masters use the same period.
 const LATELY_MILLIS: i64 = 10 * 60 * 1000;
 
-/// The extra data needed to format apps, besides their views.
+/// The data that is needed to write apps as JSON, in addition to each app's `AppView`.
 #[derive(Clone, Debug)]
 pub struct Context {
     embed: Embed,

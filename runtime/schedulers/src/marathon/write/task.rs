@@ -1,4 +1,4 @@
-//! Tasks.
+//! Writes tasks in the JSON format of Marathon's API.
 
 use super::{Object, Timestamp, pod_status};
 use std::fmt::Write;
@@ -84,7 +84,8 @@ pub fn ip_addresses(json: &mut Object<'_>, task: &Task) {
     });
 }
 
-/// `web.marathon-UUID` for the task `web.UUID`, as in Marathon 1.4.
+/// Converts a task id to an instance id in the format of Marathon 1.4: the task `web.UUID` has the
+/// instance id `web.marathon-UUID`.
 pub fn instance_id(task_id: &TaskId) -> String {
     match TaskIdParts::parse(task_id.as_str()) {
         Some(parts) => format!("{}.marathon-{}", parts.flat_app_id, parts.uuid),

@@ -1,4 +1,5 @@
-//! Writes volumes whose app has no definition, pending deletions, and warnings about data.
+//! Writes the JSON for pending deletions, for warnings about data, and for volumes whose app has no
+//! definition.
 
 use super::{Object, Timestamp};
 use tepui_services::{DataWarning, Deletion, StrayView};

@@ -12,7 +12,8 @@ impl Cluster {
         self.hosts.as_ref()
     }
 
-    /// Starts the first master, and then joins and starts each other node.
+    /// Starts a secure cluster. The first master starts alone, and then each other node joins the
+    /// cluster and starts. Certificates are valid for `certificates_last`.
     pub(super) fn start_secure(&mut self, certificates_last: Duration) -> io::Result<()> {
         let lifetime = format!("certificate_lifetime={}secs", certificates_last.as_secs());
         let first = self.address(0).to_owned();

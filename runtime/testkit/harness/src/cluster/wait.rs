@@ -1,4 +1,4 @@
-//! Waiting until a cluster is in some state.
+//! Helpers that wait until a test cluster has reached a given state.
 
 use super::{Cluster, LOOK_PAUSE};
 use std::time::{Duration, Instant};
@@ -15,10 +15,10 @@ impl Cluster {
         None
     }
 
-    /// Waits for a leader.
+    /// Waits until one of the masters is the leader.
     ///
     /// # Errors
-    /// When there is none in time.
+    /// If no master becomes the leader within `timeout`.
     pub async fn wait_for_leader(&self, timeout: Duration) -> Result<(usize, Instant), String> {
         self.wait_for_leader_but(&[], timeout).await
     }

@@ -47,8 +47,8 @@ impl Soak {
         true
     }
 
-    /// An agent cannot be reactivated before its drain has finished. Gives up on an agent that
-    /// stays disconnected.
+    /// Reactivates an agent. Retries for up to 10 seconds, because an agent cannot be reactivated
+    /// before its drain has finished. Gives up on an agent that stays disconnected.
     fn reactivate(&self, agent_id: &str) {
         let end = Instant::now() + Duration::from_secs(10);
         while !self.command(&["reactivate", agent_id]) && Instant::now() < end {

@@ -86,8 +86,8 @@ impl Soak {
     fn give_orders(&mut self, count: usize) {
         let mut given = 0;
         while given < count {
-            // The pause is drawn from the seed too. It gives tasks time to start, and timeouts time
-            // to expire.
+            // Pause for a random time, which is also derived from the seed. The pause lets tasks
+            // start and timeouts expire.
             let longest = if self.rng.chance(1, 20) { 10_000 } else { 800 };
             sleep(Duration::from_millis(self.rng.below(longest)));
             self.observe();

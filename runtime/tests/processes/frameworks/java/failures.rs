@@ -1,4 +1,4 @@
-//! Leader failures, secure clusters, and user errors.
+//! Tests Java frameworks under leader failures, in secure clusters, and with user errors.
 
 use super::puppet::{Java, Puppet};
 use super::{addresses, cluster, count, until_framework};

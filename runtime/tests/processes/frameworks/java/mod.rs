@@ -10,7 +10,8 @@ use puppet::{Java, Puppet};
 use serde_json::Value;
 use std::path::PathBuf;
 
-/// Masters, and an agent that gives its executors the library.
+/// Starts a cluster with `masters` masters and one agent, which provides `libmesos.so` to its
+/// executors.
 fn cluster(masters: usize, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::with_masters(masters, &[]);
     let library = format!("--libmesos={}", library().display());

@@ -1,4 +1,5 @@
-//! Runs `Puppet.java` and `Worker.java` on the library, with the JVM's checks of JNI.
+//! Runs `Puppet.java` and `Worker.java` against Tepui's libmesos, with the JVM's JNI checks
+//! (`-Xcheck:jni`) enabled.
 
 use super::super::{fixture, library, spark_home};
 use crate::support::needs::available;
@@ -80,7 +81,8 @@ impl Java {
         }
     }
 
-    /// A scheduler that has registered, and its framework's id.
+    /// Starts a Java scheduler and waits until it has registered. Returns the scheduler and its
+    /// framework's id.
     pub fn registered(
         &self,
         directory: &Path,
@@ -103,8 +105,8 @@ pub struct Puppet {
     child: Child,
     out: PathBuf,
     log: PathBuf,
-    /// The number of output lines already consumed when looking for callbacks. The next field is
-    /// the same for replies.
+    /// The number of output lines that the search for callbacks has already consumed. `answered`
+    /// counts the lines that the search for replies has consumed.
     callback_lines: usize,
     answered: usize,
 }

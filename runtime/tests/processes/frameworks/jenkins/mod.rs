@@ -43,7 +43,7 @@ fn secure_cluster() -> (SecureCluster, String) {
     (cluster, token)
 }
 
-/// A JVM with the arguments of `Plugin.java`, except the secret.
+/// Builds the `java` command that runs `Plugin.java`, with all its arguments except the secret.
 fn first_generation(spark: &Path, master: &str) -> Command {
     let mut java = Command::new("java");
     java.env("MESOS_NATIVE_JAVA_LIBRARY", library());
@@ -59,7 +59,8 @@ fn check_sessions(java: &mut Command, directory: &Path, get: impl Fn(&str) -> Va
     java.stdout(File::create(directory.join("java.out")).unwrap());
     let mut java = Running::start(java, &directory.join("java.log"));
     assert_eq!(java.wait(), 0);
-    // The warnings of -Xcheck:jni would be in this output too.
+    // Comparing the whole output also proves that `-Xcheck:jni` found no problem, because the JVM
+    // would print its warnings there.
     let session = "short TASK_FINISHED\nidle TASK_RUNNING\nidle TASK_RUNNING\n\
                    REASON_RECONCILIATION\nidle TASK_KILLED\nDRIVER_STOPPED\nDRIVER_STOPPED\n";
     let output = fs::read_to_string(directory.join("java.out")).unwrap();

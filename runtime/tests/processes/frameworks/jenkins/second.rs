@@ -55,7 +55,8 @@ impl<'a> Session<'a> {
         assert_eq!(exchange.status, 200);
         let stream = exchange.header("mesos-stream-id").unwrap().to_owned();
         let events = exchange.events(|stream| record::<Event>(stream, Protobuf));
-        // The plugin requires this event first, and Mesos 1.9 or later.
+        // The Jenkins plugin requires SUBSCRIBED as the first event, and a master version of 1.9 or
+        // later.
         let first = &events.recv_timeout(WAIT_TIMEOUT).unwrap()["subscribed"];
         assert_eq!(first["framework_id"]["value"], id, "{first}");
         let version = first["master_info"]["version"].as_str().unwrap().split('.');

@@ -108,7 +108,8 @@ impl Driver {
         }
     }
 
-    /// Returns the status of the answer.
+    /// Sends the message `name` with this body to the master, and returns the HTTP status of the
+    /// response.
     pub fn send(&mut self, name: &str, body: &[u8]) -> u16 {
         let mut stream = TcpStream::connect(&self.master).unwrap();
         stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
@@ -124,7 +125,8 @@ impl Driver {
         self.send("scheduler.Call", &subscription(info, None))
     }
 
-    /// Waits for the message `answer`, and returns the framework's id.
+    /// Subscribes the framework `info`, waits for the master's reply, whose message name must be
+    /// `answer`, and returns the framework id from that reply.
     pub fn subscribe(&mut self, info: &Value, force: Option<bool>, answer: &str) -> String {
         assert_eq!(self.send("scheduler.Call", &subscription(info, force)), 202);
         let message = self.next::<FrameworkRegistered>(answer);

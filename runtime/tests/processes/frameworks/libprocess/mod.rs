@@ -54,7 +54,8 @@ fn until_status(cluster: &Cluster, text: &str) {
 #[test]
 fn while_it_is_off_the_status_and_the_timeline_name_the_flag_once() {
     let cluster = Cluster::with_masters(1, &[]);
-    // The second call of `status` reads the leader's cached copy.
+    // Run `status` once now, so that later calls read the leader's cached copy of the cluster
+    // state.
     assert!(!cluster.says(0, &["status"]).contains(ON));
     let mut driver = Driver::new(cluster.master());
     for _ in 0..5 {

@@ -1,4 +1,4 @@
-//! The scheduler driver of libmesos 1.11, unchanged.
+//! Tests the master with the real, unmodified scheduler driver of libmesos 1.11.
 
 use super::super::{fixture, tool};
 use super::{ON, until_framework, until_no_framework};
@@ -39,7 +39,8 @@ impl Scheduler {
         writeln!(self.running.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
-    /// The rest of the next line with this beginning.
+    /// Waits for the scheduler's next output line that begins with `start`, and returns the rest of
+    /// that line.
     fn until(&self, start: &str) -> String {
         loop {
             let line = self.lines.recv_timeout(WAIT_TIMEOUT).expect(start);

@@ -1,4 +1,4 @@
-//! libprocess in a secure cluster.
+//! Tests frameworks that connect to a secure cluster through the libprocess protocol.
 
 use super::driver::{Driver, subscription};
 use super::{info, with_id};
@@ -59,7 +59,8 @@ fn a_large_message_needs_a_login() {
     let mut large = info();
     large["labels"] = json!({ "labels": [{ "key": "k", "value": "v".repeat(5_000) }] });
     assert_eq!(driver.try_subscribe(&large), 413);
-    // A message without a login also creates an inbox.
+    // Any message creates an inbox for its sender, even without a login. Having an inbox must not
+    // lift the size limit.
     driver.call("any", "REVIVE", &json!({}));
     assert_eq!(driver.try_subscribe(&large), 413);
     assert!(driver.log_in("ana", "hush"));

@@ -1,4 +1,5 @@
-//! Flink, DPark and Toil, unmodified. They run on demand, as root:
+//! Tests that the unmodified frameworks Flink, DPark and Toil work with Tepui. These tests run only
+//! on demand, as root:
 //!
 //! ```sh
 //! runtime/libmesos/trials/install

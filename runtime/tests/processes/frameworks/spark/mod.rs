@@ -1,5 +1,6 @@
-//! Spark 3.5, unmodified, on our `libmesos.so`. Only Pi runs in CI, because each trial starts
-//! several JVMs. `runtime/docs/contributing.md` has the command for the others.
+//! Tests an unmodified Spark 3.5 with Tepui's `libmesos.so`. CI runs only the Pi example, because
+//! each test starts several JVMs. `runtime/docs/contributing.md` has the command that runs the
+//! other tests.
 
 mod client_mode;
 mod cluster_mode;
@@ -31,7 +32,8 @@ impl Spark {
         Some(Spark { home, directory })
     }
 
-    /// A program of Spark's `bin`, with the words of `arguments`.
+    /// Builds a command that runs `program` from Spark's `bin` directory. `arguments` is split at
+    /// whitespace.
     fn command(&self, program: &str, arguments: &str) -> Command {
         let mut command = Command::new(self.home.join("bin").join(program));
         command.args(arguments.split_whitespace()).env_clear();

@@ -159,7 +159,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
 ];
 
-/// Captures that are not compared, and why.
+/// The captures from Mesos that are not compared with Tepui's output, each with the reason.
 pub const NOT_COMPARED: &[(&str, &str)] = &[
     (
         "mesos-execute.sleep2",

@@ -1,4 +1,4 @@
-//! Where our answers differ from a real Mesos', and why.
+//! Lists where Tepui's responses differ from those of a real Mesos cluster, and why.
 
 pub mod agent;
 pub mod master;
@@ -8,32 +8,33 @@ use std::fmt;
 /// The part of an answer that differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// The status.
+    /// The HTTP status code.
     Status,
     /// The media type.
     ContentType,
     /// The allowed methods, in the header `Allow`.
     Allow,
-    /// The text of an error.
+    /// Tepui's response and Mesos' response differ in the text of an error.
     Reason,
-    /// A key that our answer lacks.
+    /// A key that Mesos' response has, but Tepui's response lacks.
     Missing,
     /// A key that Mesos' answer lacks.
     More,
-    /// A value of another type.
+    /// A value whose type differs between our answer and Mesos' answer.
     Type,
 }
 
-/// One difference. Patterns may end with `*`.
+/// One known difference between Tepui's responses and those of Mesos. The patterns in its fields
+/// may end with the wildcard `*`.
 #[derive(Debug)]
 pub struct Difference {
-    /// The captures that show it.
+    /// Name patterns for the captured Mesos responses in which this difference appears.
     pub captures: &'static [&'static str],
     /// The part of the answer that differs.
     pub kind: Kind,
     /// The places where the response differs, or what our response contains instead.
     pub what: &'static [&'static str],
-    /// The reason.
+    /// Why Tepui's response differs from that of Mesos.
     pub why: &'static str,
 }
 

@@ -32,7 +32,8 @@ fn fetch(proxy: &Proxy, host: &str, certificate: &str) -> Option<String> {
     (output.status.success()).then(|| String::from_utf8(output.stdout).unwrap())
 }
 
-/// The number of keys on disk. All files must be private.
+/// Counts the files with a private key in the proxy's TLS directory. Also asserts that only the
+/// owner can access any file there.
 fn keys(proxy: &Proxy) -> usize {
     let files = fs::read_dir(proxy.output.with_extension("cfg.tls")).unwrap();
     let has_key = |file: &fs::DirEntry| {
@@ -55,7 +56,9 @@ fn put_app(cluster: &SecureCluster, id: &str, labels: &Value) {
     (operator.call(cluster.service(), "PUT", &path, &app)).expect(201);
 }
 
-/// `first_key` does not belong to the certificate `second`.
+/// Sets the secret `shop/tls` to several invalid values in turn, and checks that the proxy logs the
+/// reason and keeps its last good certificate. `first_key` must be a key that does not belong to
+/// the certificate `second`.
 fn set_bad_values(cluster: &SecureCluster, proxy: &Proxy, second: &str, first_key: &str) {
     let (other, other_key) = certificate("other", &["other.example"]);
     for (value, why) in [

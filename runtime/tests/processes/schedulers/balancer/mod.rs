@@ -1,4 +1,5 @@
-//! `tepui haproxy` with TLS, and apps that it scales and wakes.
+//! Tests `tepui haproxy`: its TLS support, and how the traffic that it reports scales apps and
+//! wakes sleeping ones.
 
 mod certificates;
 mod scaling;
@@ -44,12 +45,13 @@ while True:
 "#;
 
 fn has_programs() -> bool {
-    // Debian installs it outside of the `PATH` of ordinary users.
+    // Check `/usr/sbin` too: Debian installs HAProxy there, outside the `PATH` of ordinary users.
     let has_haproxy = Path::new("/usr/sbin/haproxy").exists() || available(&["haproxy"]);
     has_haproxy && available(&["/usr/bin/python3", "openssl", "curl"])
 }
 
-/// An app with these further keys.
+/// Builds the definition of a test web server with this `version`, and adds the keys in `more` to
+/// it.
 fn app(version: &str, more: Value) -> Value {
     let mut app = json!({
         "cpus": 0.1, "mem": 64, "args": ["/usr/bin/python3", "-IS", "-c", SERVER, version],
@@ -159,7 +161,7 @@ impl Load {
         }
     }
 
-    /// Waits for a new response that begins with `start`.
+    /// Waits until one of the clients receives a new response whose body begins with `start`.
     fn until_served_by(&self, start: &str) {
         let before = self.answers.lock().unwrap().len();
         until(&format!("{start} answers"), || {

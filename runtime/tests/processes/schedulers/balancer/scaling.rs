@@ -1,4 +1,5 @@
-//! Apps that are scaled by their load, sleep, and wake.
+//! Tests apps that are autoscaled by their load, including scaling to zero while idle and starting
+//! again on a request.
 
 use super::{Load, Proxy, SERVER, app, has_programs};
 use crate::support::cluster::Cluster;

@@ -10,7 +10,7 @@ use tepui_testkit::node::Node;
 pub const HOSTS: usize = 5;
 pub const MASTERS: usize = 3;
 
-/// A process of a host.
+/// One of the programs that run on each host of the test.
 #[derive(Clone, Copy, Debug)]
 pub enum Program {
     /// The master or the agent.
@@ -58,7 +58,7 @@ impl Hosts {
         }
     }
 
-    /// A program that can lead: `tepui cron`, or a master.
+    /// Returns the process that runs `program` on this host: either a master or `tepui cron`.
     pub fn node(&mut self, host: usize, program: Program) -> &mut Node {
         match program {
             Program::Node => &mut self.cluster.masters[host],

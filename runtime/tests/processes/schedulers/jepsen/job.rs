@@ -7,7 +7,7 @@ use std::ops::Range;
 use tepui_core::time::Wall;
 use tepui_jobs::{format_utc, parse_time};
 
-/// All times are in milliseconds.
+/// A scheduled job of the Jepsen test. All times are in milliseconds.
 pub struct Job {
     pub name: String,
     pub start: i64,
@@ -55,7 +55,7 @@ impl Job {
     pub fn runs(&self, hosts: &Hosts) -> Vec<Run> {
         let text = std::fs::read_to_string(hosts.path().join(&self.name)).unwrap_or_default();
         let mut runs: Vec<Run> = Vec::new();
-        // The last line may be incomplete.
+        // Skip the last line if it is still incomplete.
         for line in text.split_inclusive('\n').filter(|one| one.ends_with('\n')) {
             let words: Vec<&str> = line.split_whitespace().collect();
             let due = words[1].parse().unwrap();

@@ -44,7 +44,7 @@ fn no_run_is_missed_or_doubled_while_leaders_die() {
         start: start + 300 * number,
         period: 2_000,
         count: 6,
-        // The test must also pass on a machine that is overloaded.
+        // Allow each run to start very late, so that the test also passes on an overloaded machine.
         epsilon: 100_000,
         duration: 400 * number,
     };

@@ -131,7 +131,8 @@ fn run(hosts: &mut Hosts) {
     println!("With the hosts {side:?} on one side: {counts:#?}");
 }
 
-/// Counts the scheduled times that must have a result by now.
+/// Checks each scheduled time that must have a result by now, and returns how many had each kind of
+/// result.
 fn judge(hosts: &Hosts, jobs: &[Job], split: &Split) -> BTreeMap<&'static str, usize> {
     let api = hosts.api(0, Program::Cron);
     let read = now();

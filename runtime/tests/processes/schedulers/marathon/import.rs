@@ -1,4 +1,4 @@
-//! `tepui import`.
+//! Tests `tepui import`, which copies definitions from Marathon.
 
 use super::settled;
 use crate::support::cluster::Cluster;
@@ -51,7 +51,8 @@ fn jobs() -> Value {
     ])
 }
 
-/// The exit code, and the rows of the table with single spaces.
+/// Runs `tepui import` with these flags. Returns its exit code and its output lines, with each run
+/// of whitespace reduced to one space.
 fn import(flags: &[&str]) -> (Option<i32>, Vec<String>) {
     let output = tepui().arg("import").args(flags).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

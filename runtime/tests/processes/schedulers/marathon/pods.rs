@@ -1,4 +1,4 @@
-//! Pods, checks, limits and the roles of groups on a real agent.
+//! Tests pods, checks, resource limits and group roles on a real agent.
 
 use super::{settled, tasks, text};
 use crate::support::cluster::Cluster;

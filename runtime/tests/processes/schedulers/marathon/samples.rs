@@ -87,8 +87,8 @@ fn apps_in_docker_are_checked_replaced_and_constrained() {
     });
 }
 
-/// Runs `first`, and then tests a health check and a constraint. `directory` contains the
-/// definitions.
+/// Runs a test of sample apps with a real Docker engine: first the steps in `first`, and then tests
+/// of a health check and a constraint. `directory` contains the definitions of the apps.
 fn with_engine(test: &str, directory: PathBuf, first: fn(&Samples<'_>)) {
     let programs = [
         "dockerd",
@@ -137,7 +137,8 @@ fn with_engine(test: &str, directory: PathBuf, first: fn(&Samples<'_>)) {
 }
 
 impl Samples<'_> {
-    /// `curl -H HEADER -d @FILE -X METHOD http://HOST:PORT/v2/apps/ID`.
+    /// Sends the sample app `name` to the API, like `curl -H HEADER -d @FILE -X METHOD
+    /// http://HOST:PORT/v2/apps/ID`.
     fn send(&self, method: &str, id: &str, name: &str, headers: &[&str]) -> Response {
         let name = format!("marathon-app-{name}.json");
         let mut content = fs::read_to_string(self.directory.join(&name)).unwrap();
@@ -283,7 +284,7 @@ fn assert_pages(app: &Value, expected: &str) {
     }
 }
 
-/// Every key of `documented` is in `reply`, with a value of the same type.
+/// Asserts that every key of `documented` is also in `reply`, with a value of the same type.
 fn assert_same_shape(reply: &Value, documented: &Value, path: &str) {
     let kind = std::mem::discriminant;
     assert_eq!(kind(reply), kind(documented), "{path}");

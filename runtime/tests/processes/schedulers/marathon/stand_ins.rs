@@ -1,5 +1,5 @@
-//! Small programs that respond like those of the sample definitions, and a separate network for
-//! them.
+//! Small stand-ins for the programs that the sample app definitions run, and a separate network in
+//! which these stand-ins run.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -9,7 +9,7 @@ use tepui_testkit::registry::{Builder, Registry, run};
 /// The agent addresses that the sample definitions use.
 pub const HOSTS: [&str; 2] = ["10.23.85.233", "10.23.85.234"];
 
-/// Serves the page until `/cgi-bin/break` is requested.
+/// A script that serves a web page until `/cgi-bin/break` is requested, which deletes the page.
 const BREAKABLE: &str = r"
     echo 2048 > /index.html
     busybox mkdir /cgi-bin
@@ -17,7 +17,7 @@ const BREAKABLE: &str = r"
     busybox chmod +x /cgi-bin/break
     exec httpd -f -p 80 -h /";
 
-/// Images by their names, with what their entry point runs in a shell.
+/// The stand-in images: the name of each image, and the shell script that its entry point runs.
 const IMAGES: [(&str, &str); 3] = [
     ("alexwhen/docker-2048", BREAKABLE),
     (
@@ -62,7 +62,8 @@ pub fn images(registry: &Registry, directory: &Path) -> Vec<(&'static str, Strin
     IMAGES.into_iter().enumerate().map(push).collect()
 }
 
-/// Puts `java` and the archive of Jenkins into `directory`. Returns the archive's path.
+/// Writes a fake `java` program and a fake Jenkins archive into `directory`. Returns the archive's
+/// path.
 pub fn jenkins(directory: &Path) -> String {
     fs::write(directory.join("java"), JAVA).unwrap();
     fs::set_permissions(directory.join("java"), fs::Permissions::from_mode(0o755)).unwrap();

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tepui_harness::framework::{Endpoint, Subscription, amount};
 use tepui_harness::http::JSON;
 
-/// How long all tasks together may take.
+/// The time limit for running all tasks of the measurement.
 const TIMEOUT: Duration = Duration::from_secs(400);
 
 /// What runs the tasks.
@@ -45,7 +45,7 @@ pub struct Plan {
 /// The results of a launch measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// What ran the tasks.
+    /// The mode of the measurement, which determines what ran the tasks.
     pub mode: Mode,
     /// How many tasks finished. This is always all of them, because the measurement fails
     /// otherwise.

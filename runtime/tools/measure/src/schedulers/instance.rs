@@ -15,10 +15,11 @@ use tepui_harness::ports::free_ports;
 use tepui_node::http::client;
 use tokio::time::sleep;
 
-/// The pause between two requests that wait for a change.
+/// The pause between two requests while the benchmark polls the scheduler for a change.
 const POLL: Duration = Duration::from_millis(5);
 
-/// The process is killed when this value is dropped.
+/// A running scheduler process and a client for its API. The process is killed when this value is
+/// dropped.
 pub struct Instance {
     pub api: Api,
     process: Child,
@@ -26,7 +27,7 @@ pub struct Instance {
 
 impl Drop for Instance {
     fn drop(&mut self) {
-        // The process may have ended already.
+        // Ignore errors: the process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -58,7 +59,7 @@ impl Instance {
         Ok(instance)
     }
 
-    /// Returns the time at which the signal was sent.
+    /// Sends `signal` to the scheduler's process, and returns the time at which it was sent.
     pub(crate) fn signal(&self, signal: Signal) -> Result<Instant, String> {
         let pid = self.process.id().cast_signed();
         let at = Instant::now();
@@ -79,12 +80,13 @@ pub async fn take_leader(instances: &mut Vec<Instance>) -> Instance {
     }
 }
 
-/// `host:port` of a REST API.
+/// The address of a scheduler's REST API, as `host:port`.
 #[derive(Clone)]
 pub struct Api(pub String);
 
 impl Api {
-    /// Returns the status and the body of the answer.
+    /// Sends an HTTP request to the scheduler's API, and returns the status and body of the
+    /// response.
     async fn exchange(
         &self,
         method: &str,
@@ -106,7 +108,8 @@ impl Api {
         Ok((head.status, body.to_bytes()))
     }
 
-    /// Fails unless the answer reports success.
+    /// Sends a request with a JSON body, and discards the response body. Fails unless the
+    /// response's status indicates success.
     pub(crate) async fn send(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
         let answer = self.exchange(method, path, body.to_string()).await?;
         successful(path, answer).map(drop)
@@ -116,7 +119,8 @@ impl Api {
         successful(path, self.exchange("GET", path, String::new()).await?)
     }
 
-    /// Repeats a PUT while no leader is available.
+    /// Sends a PUT request, and repeats it as long as the scheduler returns 503 because no leader
+    /// is available.
     pub(crate) async fn put_until_stored(&self, path: &str, body: &Value) -> Result<(), String> {
         loop {
             match self.exchange("PUT", path, body.to_string()).await? {
@@ -126,7 +130,7 @@ impl Api {
         }
     }
 
-    /// Waits until the JSON at `path` satisfies `holds`.
+    /// Polls `path` until the predicate `holds` returns true for the JSON in the response.
     pub(crate) async fn until(
         &self,
         path: &str,

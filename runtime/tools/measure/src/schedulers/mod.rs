@@ -53,7 +53,8 @@ enum Part {
     Burst,
 }
 
-/// The results.
+/// The results of measuring the schedulers: the timings by name, and the error if the measurement
+/// stopped early.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     times: BTreeMap<&'static str, Figures>,
@@ -61,7 +62,7 @@ pub struct Report {
     error: Option<String>,
 }
 
-/// The durations so far, and the current stage of the measurement.
+/// The durations that have been measured so far, by name, and the current stage of the measurement.
 #[derive(Default)]
 struct Times {
     all: BTreeMap<&'static str, Vec<Duration>>,
@@ -74,7 +75,8 @@ impl Times {
     }
 }
 
-/// Runs one part. After a failure, the report has the durations that were measured before it.
+/// Runs the part of the scheduler measurements that `plan.part` selects. If it fails, the report
+/// still contains the durations that were measured before the failure.
 pub async fn measure(plan: Plan) -> Report {
     let mut times = Times {
         stage: "starting",
@@ -146,7 +148,7 @@ impl Simulated {
 
     async fn wait_for_launches(&self, count: usize) {
         let mut launches = self.launches.subscribe();
-        // The channel is open, because `self` has a sender.
+        // Waiting cannot fail, because `self` owns a sender that keeps the channel open.
         let _ = launches.wait_for(|launches| *launches >= count).await;
     }
 }

@@ -27,40 +27,40 @@ pub struct Plan {
     pub tasks: usize,
 }
 
-/// The results.
+/// The results of `tepui measure tasks`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// How many agents.
+    /// The number of simulated agents in the measurement.
     pub agents: usize,
-    /// How many tasks run in the end.
+    /// How many tasks are running when the measurement finishes.
     pub tasks: usize,
     /// The time from the first ACCEPT until the last task ran and its agent had received the
     /// acknowledgement.
     pub seconds: f64,
-    /// The CPU time of each part during this time.
+    /// The CPU time that each part of the benchmark used during the period that `seconds` measures.
     pub cpu: Cpu,
     /// The master's memory with all agents, but without tasks.
     pub bytes_before: u64,
-    /// The most memory that the master ever had.
+    /// The master's peak memory usage, in bytes.
     pub bytes_peak: u64,
-    /// How the number of running tasks grew.
+    /// Samples of the number of running tasks over the course of the measurement.
     pub progress: Vec<Point>,
 }
 
-/// CPU time, in seconds.
+/// The CPU time that each part of the cluster used during the measurement, in seconds.
 #[derive(Clone, Debug, Serialize)]
 pub struct Cpu {
-    /// The master.
+    /// The CPU time that the master used, in seconds.
     pub master: f64,
-    /// The scheduler.
+    /// The CPU time of the scheduler, in seconds.
     pub scheduler: f64,
-    /// All simulated agents together.
+    /// The CPU use of all simulated agents together.
     pub agents: f64,
-    /// Everything else on this host.
+    /// The CPU time of all other processes on this host, in seconds.
     pub others: f64,
 }
 
-/// A moment of the measurement.
+/// One data point of the measurement: how many tasks were running at a given time.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Point {
     /// How many tasks ran.

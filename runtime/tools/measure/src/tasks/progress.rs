@@ -11,7 +11,7 @@ const MARKS: usize = 50;
 /// How long it may take until all tasks run, once the scheduler has sent its last call.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// When the number of running tasks reached `tasks`.
+/// A milestone of the measurement: the time `at` which the number of running tasks reached `tasks`.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     pub tasks: usize,
@@ -38,7 +38,7 @@ impl Progress {
         }
     }
 
-    /// Counts one more task.
+    /// Records that one more task is running, and wakes the waiter once all tasks are.
     pub fn count(&self) {
         let tasks = self.running.fetch_add(1, Ordering::Relaxed) + 1;
         if tasks.is_multiple_of(self.tasks.div_ceil(MARKS)) || tasks == self.tasks {

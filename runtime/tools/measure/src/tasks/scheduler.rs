@@ -14,7 +14,7 @@ use tepui_mesos::v1::offer::{Operation, operation};
 use tepui_mesos::v1::scheduler::{Call, Event, call, event};
 use tepui_mesos::v1::{self, executor_info, framework_info};
 
-/// How long all tasks together may take.
+/// The time limit for launching all tasks of the measurement.
 const TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The maximum number of tasks that have been launched but are not running yet.
@@ -30,7 +30,7 @@ const CONNECTIONS: usize = 64;
 /// fit into the socket's buffer, so that the master never waits for the scheduler to read.
 const CALLS_AT_ONCE: usize = 256;
 
-/// What each task uses.
+/// The resources that each task of the measurement requests.
 const TASK: &str = "cpus:0.01;mem:8";
 
 /// The resources of the executor that all tasks on an agent share.
@@ -148,7 +148,7 @@ fn subscribe() -> Call {
     }
 }
 
-/// A task without ids.
+/// Builds the template for the launched tasks: a task description whose ids are not filled in yet.
 fn template() -> Result<v1::TaskInfo, String> {
     let amounts = |text: &str| {
         let parsed = Resources::parse(text, &Role::any()).map_err(|error| error.to_string())?;

@@ -1,4 +1,5 @@
-//! Runs a drawn case on real processes. The predictions come from the commands of the binary.
+//! Runs a randomly generated test case on a cluster of real processes. The predictions to check are
+//! obtained by running the commands of the `tepui` binary.
 
 mod nodes;
 mod program;
@@ -23,18 +24,19 @@ use tepui_core::time::{Now, Time};
 use tepui_export::{AgentState, Framework};
 use tepui_services::{PathId, Phase};
 
-/// The deadline for a change, which rehearsals use too.
+/// How long a change may take to complete, both on the real cluster and in its rehearsals.
 pub const WITHIN: Duration = Duration::from_secs(90);
 /// The number of runs of each rehearsal.
 pub const RUNS: u64 = 20;
 /// A cluster counts as settled when nothing has changed for this long.
 const SETTLED_AFTER: Duration = Duration::from_secs(8);
 const SAMPLE_EVERY: Duration = Duration::from_millis(100);
-/// The scheduler's state is read once per this many samples.
+/// The scheduler's state is read once every this many samples.
 const SAMPLES_PER_EXPORT: u32 = 15;
 
 impl Results {
-    /// Adds the case of a seed on processes of the binary `tepui`. Their files go to `directory`.
+    /// Generates the test case for `seed`, runs it on real processes of the binary `tepui`, and
+    /// adds its result. The processes write their files to `directory`.
     ///
     /// # Errors
     /// If a process cannot be started, or a file cannot be written.
@@ -73,7 +75,8 @@ impl Results {
     }
 }
 
-/// Replaces the simulated commands and checks in a definition. `parent` is the id of its group.
+/// Replaces the simulated commands and checks in an app or group definition with ones that real
+/// processes can run. `parent` is the id of the enclosing group.
 fn make_real(definition: &mut Value, parent: &str, directory: &Path) {
     let id = match definition["id"].as_str().unwrap_or_default() {
         absolute if absolute.starts_with('/') => absolute.to_owned(),

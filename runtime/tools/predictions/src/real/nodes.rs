@@ -1,4 +1,4 @@
-//! Starts a drawn cluster as real processes, and runs commands on it.
+//! Starts a randomly generated cluster as real processes, and runs commands on it.
 
 use super::program;
 use crate::apps::{ROLE, SECRET};
@@ -18,7 +18,8 @@ use tepui_harness::node::Running;
 use tepui_harness::ports::free_ports;
 use tepui_services::Reclaim;
 
-/// Many clusters share this host, so their tasks get no cgroups.
+/// The flags for every agent. They turn off cgroups for tasks, because many test clusters share
+/// this host.
 const AGENT_FLAGS: [&str; 5] = [
     "--containerizers=mesos",
     "--cgroups_favordynmods=false",
@@ -43,7 +44,8 @@ fn domain(region: &str) -> String {
     format!("--domain={}", json!({ "fault_domain": domain }))
 }
 
-/// In the format of `--resources`. A disk of the kind `MOUNT` is the directory `mount`.
+/// Converts a resource to the JSON format of the agent's `--resources` flag. A disk of the kind
+/// `MOUNT` uses the directory `mount`.
 fn resource(item: &Resource, mount: &Path) -> Value {
     let mut json = match item.value.scalar() {
         Some(amount) => json!({ "type": "SCALAR", "scalar": { "value": amount.to_f64() } }),

@@ -1,5 +1,5 @@
-//! The program of real tasks. It records its own readiness, so that the verdict does not depend on
-//! the scheduler.
+//! The program that tasks run when predictions are tested on a real cluster. It records its own
+//! readiness, so that the test's verdict does not depend on what the scheduler reports.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -37,7 +37,8 @@ pub fn serve(directory: &Path, app: &str) -> io::Result<()> {
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let status = if flag.exists() { 500 } else { 200 };
-                // A checker may close the connection at any time.
+                // Ignore I/O errors, because the health checker may close the connection at any
+                // time.
                 let _ = stream.read(&mut [0; 1024]);
                 let _ = write!(stream, "HTTP/1.1 {status} \r\nContent-Length: 0\r\n\r\n");
             }
@@ -65,7 +66,7 @@ pub struct Process {
     pub serves: Option<PathId>,
 }
 
-/// The processes of the case in `directory`.
+/// Lists the task processes of the test case whose files are in `directory`.
 pub fn processes(directory: &Path) -> Vec<Process> {
     let mut all = Vec::new();
     for entry in fs::read_dir(directory.join("tasks"))

@@ -42,7 +42,7 @@ pub struct Change {
     /// Only set when testing a remedy: the index of a machine to copy, and the number of copies to
     /// add.
     pub added: (usize, usize),
-    /// For testing a remedy: a role whose limit is removed.
+    /// A role whose quota limit is removed in the simulation. Only set when testing a remedy.
     pub unlimited: Option<Role>,
     /// Only set when testing a remedy: ignores the instances that are already waiting, so that they
     /// do not compete for capacity.
@@ -158,13 +158,14 @@ impl Change {
         self.losses.get(self.loss_index(seed)?)
     }
 
-    /// Whether a machine is drained or lost in the run of a seed.
+    /// Whether `machine` is drained or lost in the simulated run with this `seed`.
     pub fn removes(&self, machine: usize, seed: u64) -> bool {
         let mut all = self.lost(seed).into_iter().chain([&self.drain]);
         all.any(|hosts| hosts.machines.binary_search(&machine).is_ok())
     }
 
-    /// When the change begins, and how long after that the drain and the loss happen.
+    /// Returns three durations for the run with this seed: the time at which the change begins, the
+    /// delay from then until the drain, and the delay from then until the loss of machines.
     pub fn times(&self, seed: u64) -> [Duration; 3] {
         let mut random = SplitMix64::new(seed);
         let mut up_to = |most: Duration, is_drawn: bool| {
@@ -193,7 +194,8 @@ impl Change {
         service.is_some_and(|one| one.homes.iter().any(|home| self.removes(*home, seed)))
     }
 
-    /// The unchanged apps that have instances waiting for capacity.
+    /// The ids of the apps that this change does not touch, but that have instances waiting for
+    /// capacity.
     pub fn rivals<'a>(&self, cluster: &'a Cluster) -> Vec<&'a str> {
         let apps = cluster.apps.iter();
         let waiting = apps.filter(|(id, one)| one.waits() && !self.orders.after.contains_key(*id));

@@ -1,5 +1,5 @@
-//! The requests to the schedulers. The snapshot's own scheduler validates and plans them, so a
-//! rehearsal rejects whatever the cluster would reject.
+//! The requests that a change sends to the schedulers. A scheduler restored from the snapshot
+//! validates and plans them, so a rehearsal rejects whatever the cluster would reject.
 
 use super::{absolute, unknown_app};
 use crate::cluster::Cluster;
@@ -40,7 +40,8 @@ pub struct Orders {
     pub new_versions: BTreeSet<String>,
     /// The changed apps that another deployment locks.
     pub locked: BTreeSet<String>,
-    /// The scheduler's limit on open deployments, if that is reached.
+    /// If the change would exceed the scheduler's limit on deployments in progress, this is that
+    /// limit.
     pub exceeds_deployments: Option<usize>,
 }
 
@@ -120,7 +121,7 @@ impl Orders {
         orders
     }
 
-    /// The app's definition, if the change consists of exactly one.
+    /// Returns the app's new definition if the change deploys exactly one app definition.
     pub fn only_definition(&self) -> Option<&Arc<App>> {
         match &self.definitions[..] {
             [Change::Apps { apps, .. }] => match &apps[..] {
@@ -131,7 +132,8 @@ impl Orders {
         }
     }
 
-    /// Edits the [`Orders::only_definition`].
+    /// Applies `edit` to the changed app's definition (see [`Orders::only_definition`]), and to its
+    /// copy in `after`.
     pub fn edit(&mut self, edit: &dyn Fn(&mut App)) {
         for change in &mut self.definitions {
             change.each_app(&mut |app| {

@@ -62,7 +62,8 @@ struct Adoption<'a> {
     hosts: &'a mut Hosts,
 }
 
-/// Adds the scheduler and its tasks to `framework`. Returns the secrets that the apps refer to.
+/// Adds a service scheduler that runs `apps`, and the tasks of those apps, to `framework`. Returns
+/// the secrets that the apps refer to.
 pub(crate) fn apps(
     framework: &mut Framework,
     apps: &[Listed],
@@ -139,7 +140,7 @@ impl Adoption<'_> {
         answer.map_err(|error| tepui_definitions::refusal(&error))
     }
 
-    /// Defines an app, and leaves no deployment open.
+    /// Creates or replaces an app in the scheduler, and cancels the deployment that this starts.
     fn put(&mut self, app: App) -> Result<(), String> {
         let id = app.id.clone();
         let change = Change::Apps {

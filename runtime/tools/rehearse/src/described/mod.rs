@@ -185,7 +185,9 @@ fn listed_apps(
         instance.add_ports(text(&page["resources"]["ports"]));
         Some(())
     };
-    // A task that is being killed still uses resources, but does not count as an instance.
+    // Adopt each task of an app as an instance of that app, and remove it from `tasks`. A task that
+    // is being killed stays in `tasks`, because it still uses resources but no longer counts as an
+    // instance.
     tasks
         .retain(|task| task["state"] == "TASK_KILLING" || adopt(task, text(&task["id"])).is_none());
     executors.retain(|executor| adopt(executor, text(&executor["executor_id"])).is_none());

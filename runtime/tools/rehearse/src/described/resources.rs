@@ -1,4 +1,5 @@
-//! Tracks the resources of an agent from a 0.2.0 snapshot while its tasks are added.
+//! Tracks an agent's resources while its tasks are added one by one, for a snapshot that was saved
+//! by release 0.2.0.
 
 use super::{failure, items, text};
 use serde_json::Value;
@@ -10,7 +11,8 @@ use tepui_core::resources::{
 };
 use tepui_export::{Agent, AgentState};
 
-/// The numbers in an object such as `{"cpus": 4, "ports": "[1-2]"}`.
+/// Returns the name and amount of each numeric entry in an object such as `{"cpus": 4, "ports":
+/// "[1-2]"}`. Other entries are skipped.
 pub(crate) fn amounts(object: &Value) -> Result<Vec<(&str, Scalar)>, String> {
     let mut all = Vec::new();
     for (name, value) in object.as_object().into_iter().flatten() {
@@ -33,7 +35,9 @@ fn scalar(name: &str, amount: Scalar, role: Option<&Role>) -> Resource {
     Resource::new(kind, resources::Value::Scalar(amount))
 }
 
-/// The amounts in Mesos' full form that any task can use, each with whether it is a volume.
+/// Reads a resource list in Mesos' full JSON form. Returns the name and amount of each scalar
+/// resource, and whether it is a volume. Skips revocable resources and disks with a `source`, which
+/// not every task can use.
 fn full_amounts(list: &Value) -> Result<Vec<(&str, Scalar, bool)>, String> {
     let mut all = Vec::new();
     for item in items(list) {
@@ -49,8 +53,8 @@ fn full_amounts(list: &Value) -> Result<Vec<(&str, Scalar, bool)>, String> {
     Ok(all)
 }
 
-/// An agent's resources. A 0.2.0 snapshot does not distinguish dynamic from static reservations, so
-/// all start out static.
+/// An agent's resources. A snapshot from Tepui 0.2.0 does not distinguish dynamic from static
+/// reservations, so all reservations are initially treated as static.
 pub struct Host {
     pub info: AgentInfo,
     /// All resources of the agent, including the reservations and volumes that the scheduler has
@@ -152,7 +156,8 @@ impl Host {
         self.free.include(&unreserved).map_err(failure)
     }
 
-    /// Notes that an instance has a volume of this size.
+    /// Assigns an idle volume of this size to an app instance, by removing the first such volume
+    /// from the host's idle volumes.
     pub fn claim_volume(&mut self, size: Scalar) {
         let mut volumes = self.idle_volumes.iter();
         if let Some(index) = volumes.position(|(_, own)| *own == size) {

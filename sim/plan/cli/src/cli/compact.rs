@@ -173,14 +173,14 @@ pub(super) fn run(arguments: &Compact, session: &Session<'_>) -> Done {
     })
 }
 
-/// The policies that were tried.
+/// The results of the placement policies that were tried.
 struct Tried {
     /// How many machines are needed with each policy that places all tasks.
     needed: Vec<Needed>,
     /// The policies that cannot place all tasks even when all machines are used, each with the
     /// number of unplaced tasks.
     short: Vec<(Policy, usize)>,
-    /// How many tasks there are.
+    /// The total number of tasks that each policy had to place.
     tasks: usize,
     has_gpus: bool,
 }
@@ -240,7 +240,8 @@ fn try_policies<'w>(
     tried
 }
 
-/// The result when no policy can place all tasks, even on all machines.
+/// Builds the command's result for the case that no policy can place all tasks, even if it uses all
+/// machines.
 fn too_few(arguments: &Compact, tried: &Tried, machines: usize) -> (Headline, Vec<Value>) {
     let least = tried.short.iter().min_by_key(|(_, pending)| *pending);
     let (policy, pending) = least.copied().expect("a policy was tried");
@@ -305,7 +306,8 @@ fn headline(arguments: &Compact, compacted: &Compacted<'_>) -> Headline {
     }
 }
 
-/// One sentence that names these applications and their constraints, which are ignored.
+/// A sentence for the user that lists `applications` with their constraints, and says that the
+/// planner ignored these constraints. `None` if `applications` is empty.
 pub(super) fn given_up(
     constraints: &BTreeMap<Arc<str>, Vec<Constraint>>,
     applications: &[Arc<str>],
@@ -321,7 +323,8 @@ pub(super) fn given_up(
     })
 }
 
-/// The flag that ignores these constraints.
+/// Returns the command-line flag, with a leading space, that makes the planner ignore the
+/// constraints that `soft` selects.
 pub(super) fn soft_flag(soft: Soft) -> &'static str {
     match soft {
         Soft::Large => " --soft-constraints",

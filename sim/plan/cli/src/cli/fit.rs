@@ -1,4 +1,4 @@
-//! `tepui plan fit`
+//! The command `tepui plan fit`, which reports how many more tasks fit into a cluster.
 
 use super::outputs::{Outputs, quoted};
 use super::session::{Answer, Done, Session};
@@ -175,7 +175,8 @@ fn class(workload: &Workload, headroom: &Headroom) -> Value {
     class
 }
 
-/// Tries each shape of the workload by itself.
+/// Reports how many more tasks of each shape in the workload fit, considering each shape
+/// separately.
 fn show_all(
     arguments: &Fit,
     session: &Session<'_>,

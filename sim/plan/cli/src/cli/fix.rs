@@ -31,10 +31,11 @@ const MORE_PERCENT: [(usize, usize); 9] = [
 /// needed.
 const REMOVED_MAX: usize = 6;
 
-/// Changes, and the result of their simulation with one seed.
+/// One simulation run: the changes that were simulated, and the result for one seed.
 pub(super) type Run<'a> = (&'a Changes, &'a Answer);
 
-/// Whether the proposed additional machines are enough.
+/// Whether the machines that the planner proposes to add are enough for the cluster to survive the
+/// simulated changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Enough {
     /// With the added machines, the cluster survives in all simulations.
@@ -94,7 +95,8 @@ impl Fix {
         Ok(fix)
     }
 
-    /// Sentences about tasks that no additional machine helps.
+    /// Returns one sentence for each group of tasks that could not run even if machines were added,
+    /// with the reason.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.remedy.left_out.iter().map(|one| {
             let tasks = counted(&one.tasks, "task");
@@ -203,7 +205,8 @@ fn buy<'a>(
     Ok((remedy, enough))
 }
 
-/// Whether a check succeeds for all of these runs before the budget is exhausted.
+/// Whether `is_it` returns true for each of `runs`. Returns false if the search's budget runs out
+/// before all runs are checked.
 fn all(
     simulator: &Simulator<'_>,
     runs: &[Run<'_>],

@@ -1,4 +1,4 @@
-//! `tepui plan generate`
+//! Implements `tepui plan generate`, which generates machines and tasks as input for the planner.
 
 use super::session::Done;
 use crate::generate;

@@ -60,8 +60,8 @@ pub(super) struct Grow {
     pub(super) outputs: Outputs,
 }
 
-/// The default budget, as (steps per machine, minimum machines, maximum machines). The number of
-/// machines is clamped to that range.
+/// The default search budget is a number of steps per machine. The tuple holds that number, and the
+/// minimum and maximum to which the machine count is clamped before the two are multiplied.
 const STEPS: (u64, u64, u64) = (160_000, 900, 5_000);
 
 pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
@@ -208,8 +208,9 @@ impl Grow {
             exchange: None,
         };
         match rank {
-            // Look for no moves or exchanges if the plan failed, or if the user gave `--order`:
-            // each task must then stay where the policy puts it.
+            // Skip the search for cheaper plans that move tasks or exchange machines if the plan
+            // failed. Also skip it if the user gave `--order`, because each task must then stay
+            // where the policy puts it.
             _ if self.input.has_order() || grown.failed.is_some() => {}
             (0, price) => {
                 if price > 0 && should_continue() {
@@ -222,7 +223,7 @@ impl Grow {
         (grown, better.flatten().filter(|one| one.rank() < rank))
     }
 
-    /// The command that was typed, with another policy.
+    /// Returns a suggestion to run the user's command again with the policy of the `better` plan.
     fn other_policy(&self, better: &Best) -> Step {
         let filling = Filling {
             policy: Some(better.policy),

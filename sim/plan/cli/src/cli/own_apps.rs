@@ -18,21 +18,22 @@ const STEPS_MAX: u64 = 4 * STEPS_DEFAULT;
 /// The maximum number of apps to name in the first line of the answer.
 const NAMED_MAX: usize = 3;
 
-/// What the losses do to the apps.
+/// The effect of the simulated machine losses on the apps of Tepui's own scheduler.
 struct OwnApps {
-    /// The loss that leaves the most instances waiting.
+    /// The name of the simulated loss that leaves the most instances without capacity, and the apps
+    /// that then lack instances.
     worst: Option<(String, Vec<Shortfall>)>,
     failed: usize,
     /// The first loss for which no verdict could be reached, and the reason.
     uncertainty: Option<(String, Uncertainty)>,
-    /// The name of the losses, such as `any one host`.
+    /// A description of the machine losses that were tried, such as `any one host`.
     name: String,
     /// Whether this verdict alone decides the outcome. That is the case if no other framework has
     /// tasks, because the simulation then adds no information.
     decides: bool,
 }
 
-/// `--lose-any` and `--times`.
+/// The values of the flags `--lose-any` and `--times`.
 #[derive(Clone, Copy)]
 pub(super) struct Any<'a> {
     pub(super) field: Option<&'a str>,
@@ -77,7 +78,9 @@ impl Outcome {
         Ok(outcome)
     }
 
-    /// See [`Evidence::status`].
+    /// Returns the command's exit code. A definite verdict gives `usual`. Otherwise the code is
+    /// `EXIT_CANNOT_TELL` if the outcome is marked as uncertain, or else the result of
+    /// [`Evidence::status`].
     pub(super) fn status(&self, evidence: &Evidence<'_>, usual: ExitCode) -> ExitCode {
         match self.verdict {
             Verdict::CannotTell if self.is_uncertain => ExitCode::from(EXIT_CANNOT_TELL),
@@ -189,7 +192,8 @@ impl OwnApps {
         verdict
     }
 
-    /// Whether a loss has no verdict, for any reason other than a sample that the user requested.
+    /// Whether it is unknown if the apps survive some loss of machines. A check that is too large
+    /// to be complete does not count if the user asked for only a sample (`wants_sample`).
     fn is_uncertain(&self, wants_sample: bool) -> bool {
         match &self.uncertainty {
             Some((_, Uncertainty::TooLarge)) => !wants_sample,
@@ -222,7 +226,8 @@ impl OwnApps {
     }
 }
 
-/// Each value of a field, as in `rack=r1`, with its machines.
+/// Groups the machines by their value of `field`. Returns each group's name, such as `rack=r1`,
+/// with the indices of its machines.
 fn domains(machines: &[Machine], field: &str) -> Vec<(String, Vec<usize>)> {
     let mut by_value: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for (index, machine) in machines.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! `tepui plan replay`
+//! The command `tepui plan replay`.
 
 use super::outputs::Outputs;
 use super::session::{Answer, Done, Session};

@@ -44,7 +44,8 @@ impl FromStr for Limit {
     }
 }
 
-/// The result of a command. Only the formats that the flags request are generated.
+/// The result of a command. Each output format is a closure, so that only the formats requested on
+/// the command line are generated.
 pub(super) struct Answer<'a> {
     pub(super) headline: Headline,
     /// Whether all requested tasks fit.
@@ -57,7 +58,8 @@ pub(super) struct Answer<'a> {
     pub(super) details: &'a dyn Fn(),
 }
 
-/// One run of a command.
+/// The state of one invocation of a planner command: its work budget, its output options and its
+/// progress thread.
 pub(super) struct Session<'a> {
     pub(super) ask: Ask<'a>,
     pub(super) budget: Budget,

@@ -82,12 +82,12 @@ pub(super) struct Source {
     states: Vec<PathBuf>,
 }
 
-/// Which information about a cluster a command requires.
+/// What a command needs to know about a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
     /// Only the free resources of each machine, not the individual tasks.
     Room,
-    /// The tasks that run or wait.
+    /// The command needs the individual tasks that are running or waiting.
     Tasks,
     /// The tasks that run or wait, and also those that have ended.
     History,
@@ -102,18 +102,18 @@ pub(super) struct Read {
     pub(super) workload: Workload,
     pub(super) measure: Measure,
     pub(super) daemons: Daemons,
-    /// How the input was interpreted.
+    /// Notes that tell the user how the input was interpreted.
     pub(super) notes: Vec<String>,
-    /// Warnings about what may make a result wrong.
+    /// Warnings about anything in the input that could lead to a wrong result.
     pub(super) warnings: Vec<String>,
 }
 
-/// A cluster after its arrivals were placed.
+/// A cluster after the planner has placed the newly arriving tasks on its machines.
 pub(super) struct Filled {
     pub(super) snapshot: Snapshot,
-    /// The tasks without a place.
+    /// The arriving tasks that could not be placed on any machine.
     pub(super) pending: Vec<Task>,
-    /// The policy that placed the other arrivals.
+    /// The policy that placed the arriving tasks, apart from those in `pending`.
     pub(super) policy: Policy,
     /// Whether tasks were rearranged, because the policy alone could not place all of them.
     pub(super) together: bool,
@@ -194,7 +194,7 @@ impl Source {
         text
     }
 
-    /// The masters of a live cluster.
+    /// The addresses of the masters, if the input is a live cluster instead of a file.
     pub(super) fn masters(&self) -> Option<&str> {
         self.from.as_deref().filter(|from| from.contains(':'))
     }
@@ -307,7 +307,8 @@ impl Source {
         })
     }
 
-    /// The tasks that arrive, up to the load in `filling`, in order.
+    /// The tasks to add to the cluster, in order of arrival. The list stops when the cluster's GPU
+    /// load reaches the level that `filling` specifies.
     pub(super) fn coming(&self, given: &Given, filling: &Filling) -> Result<Vec<Task>, PlanError> {
         let arrivals = given.arrivals();
         let order = self.order(&arrivals, filling.seed)?;
@@ -326,7 +327,8 @@ impl Source {
         self.order.is_some()
     }
 
-    /// Reads the input with empty machines: all tasks are arrivals.
+    /// Reads the input as a workload in which all machines start empty, and every task has yet to
+    /// be placed.
     pub(super) fn read(&self, ask: Ask<'_>) -> Result<Read, PlanError> {
         Source::workload(self.given_for(Needs::History, ask, None)?)
     }
@@ -375,7 +377,8 @@ impl Source {
         inputs
     }
 
-    /// The orders of arrivals and machines in the user's file, or random ones.
+    /// Returns the order in which tasks arrive and the order of the machines. Both are read from
+    /// the user's order file if there is one, and are otherwise shuffled with `seed`.
     pub(super) fn order(&self, workload: &Workload, seed: u64) -> Result<Order, PlanError> {
         match &self.order {
             Some(path) => input::read_order(path, workload),

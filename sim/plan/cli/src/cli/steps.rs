@@ -1,4 +1,4 @@
-//! Next steps that several commands suggest.
+//! The suggestions for what to run next that several commands print.
 
 use super::outputs::quoted;
 use super::source::{Filling, Source};

@@ -1,4 +1,5 @@
-//! Decides whether a cluster survives, for all commands that simulate losses.
+//! Decides whether a cluster survives the loss of machines. All commands that simulate such losses
+//! share this verdict.
 
 use crate::report::words::{count, first_of};
 use serde::Serialize;
@@ -21,11 +22,13 @@ pub(super) enum Verdict {
     CannotTell,
 }
 
-/// The evidence for a verdict.
+/// The simulation results and options from which the planner decides whether the cluster survives a
+/// loss of machines.
 pub(super) struct Evidence<'a> {
     /// Whether the cluster survived in every simulation.
     pub(super) survived: bool,
-    /// `None` if the user named the machines to lose.
+    /// The machine losses that the planner chose to try; `None` if the user named the machines to
+    /// lose.
     pub(super) losses: Option<&'a Losses>,
     pub(super) unmodelled: &'a Unmodelled,
     /// Whether the user explicitly asked for a sample of the losses, with `--draws`.

@@ -36,11 +36,12 @@ const SHOWN_MAX: usize = 40;
 /// with one.
 const SEEDS: u64 = 5;
 
-/// How many futures are simulated with [`SEEDS`] seeds, if the user gives none.
+/// How many of the worst futures (sets of changes to simulate) are run with [`SEEDS`] seeds, if the
+/// user gives no seeds.
 const SEEDED_MAX: usize = 8;
 
-/// The default budget per machine (or per ten tasks). It is multiplied by the number of seeds that
-/// the user gives.
+/// The default budget of computation steps for each machine (or for every ten tasks). It is
+/// multiplied by the number of seeds that the user gives.
 const STEPS_EACH: u64 = 250_000;
 
 /// Smaller clusters get the budget of one with this many machines.

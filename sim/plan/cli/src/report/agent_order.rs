@@ -29,12 +29,14 @@ const VALUES: [(&str, Value); 7] = [
     ("spread of shares %", |outcome| outcome.mean.spread_pct),
 ];
 
-/// Simulations with several orders, to compare the orders.
+/// The results of simulations that offer agents in different orders, for a report that compares
+/// these orders.
 #[derive(Clone, Debug)]
 pub struct Compared<'a> {
-    /// How many machines there are.
+    /// The number of machines in the cluster.
     pub machines: usize,
-    /// All runs.
+    /// The options and the outcome of each simulation run, for all orders of agents that are
+    /// compared.
     pub runs: &'a [Run],
 }
 
@@ -117,7 +119,8 @@ impl Compared<'_> {
         Some((load, extremes(all)?))
     }
 
-    /// One sentence that compares the best and the worst order at the highest load.
+    /// One sentence that compares the best and the worst agent order by the measure `value`, at the
+    /// highest load. Empty if there are fewer than two orders.
     fn reading(&self, (what, value): (&str, Value)) -> String {
         match self.extremes(value) {
             Some((load, [(best, least), (worst, most)])) if self.orders().len() > 1 => format!(
@@ -150,7 +153,8 @@ impl Compared<'_> {
         )
     }
 
-    /// A sentence to append if the budget ended runs early.
+    /// Returns a sentence for the report if the search budget ran out before a simulation had
+    /// covered the whole measured period. Otherwise returns an empty string.
     fn cut_short(&self) -> String {
         let each = self.runs.iter();
         match each.map(|(of, run)| (run.counted_s, 4 * of.mean_s)).min() {
@@ -197,7 +201,7 @@ impl Compared<'_> {
         lines(orders.map(|order| (order.to_string(), points(order))))
     }
 
-    /// The report.
+    /// Builds the report that compares the orders in which agents can be offered.
     #[must_use]
     pub fn report(&self) -> Report {
         Report {

@@ -1,8 +1,9 @@
-//! Builds a table column by column, so that each header stands beside its values.
+//! Builds a table column by column, so that the code defines each column's header next to its
+//! values.
 
 use tepui_render::{Cell, Table};
 
-/// A table with a row for each item.
+/// Builds a table column by column. The table has one row for each item of type `T`.
 pub(crate) struct Columns<T> {
     headers: Vec<String>,
     rows: Vec<(T, Vec<Cell>)>,

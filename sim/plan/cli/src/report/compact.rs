@@ -10,7 +10,7 @@ use tepui_render::{Cell, Shape, Spread, Spreading, Table};
 /// How many machines one policy needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Needed {
-    /// The policy.
+    /// The placement policy that these results are for.
     pub policy: Policy,
     /// How many tasks of the workload were placed.
     pub tasks: usize,
@@ -54,7 +54,7 @@ impl Compacted<'_> {
         100.0 - percent(machines as f64, self.machines as f64)
     }
 
-    /// The policy that needs the fewest machines at the 90th percentile.
+    /// The result of the placement policy that needs the fewest machines at the 90th percentile.
     #[must_use]
     pub fn best(&self) -> Option<&Needed> {
         self.needed.iter().min_by_key(|needed| needed.p90)
@@ -107,7 +107,7 @@ impl Compacted<'_> {
             .table()
     }
 
-    /// The report.
+    /// Builds the report on how many machines are needed.
     #[must_use]
     pub fn report(&self) -> Report {
         let mut report = Report {

@@ -1,8 +1,8 @@
-//! The pictures of reports.
+//! The charts that reports contain.
 
 use tepui_render::{Curve, Curves, Groups, Plot, Row, Shape, Stacks, Tone};
 
-/// A picture.
+/// A plot in a report, with its file name and a one-sentence explanation.
 #[derive(Clone, Debug)]
 pub struct Figure {
     /// The name of the picture's file, without the extension.
@@ -14,7 +14,8 @@ pub struct Figure {
 }
 
 impl Figure {
-    /// `labels` are the title, and the labels of the horizontal and the vertical axis.
+    /// Creates a figure. `labels` contains the title, the label of the horizontal axis, and the
+    /// label of the vertical axis.
     pub(super) fn new(name: &str, reading: String, labels: [&str; 3], shape: Shape) -> Figure {
         let [title, x, y] = labels.map(str::to_owned);
         Figure {

@@ -16,7 +16,7 @@ const LISTED_MAX: usize = 40;
 /// How many tasks of one shape fit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fitted {
-    /// The shape as text.
+    /// The resources that each such task requests, formatted as text.
     pub shape: String,
     /// How many tasks of the workload have this shape; `None` if there is no workload.
     pub in_workload: Option<usize>,
@@ -26,8 +26,8 @@ pub struct Fitted {
     pub fit_more: i64,
     /// How many more tasks of this shape would fit if all free resources were on one machine.
     pub by_totals: i64,
-    /// For each reason why no more such tasks fit, the number of machines to which it applies. A
-    /// reason is a resource that runs out, or constraints and limits.
+    /// Counts the machines by what prevents them from taking another task of this shape. Each key
+    /// either names a resource that runs out, or says that constraints and limits forbid the task.
     pub runs_out: BTreeMap<String, usize>,
 }
 
@@ -43,7 +43,7 @@ pub struct Headroom<'a> {
 }
 
 impl Headroom<'_> {
-    /// The report.
+    /// Builds the report on how many more tasks of each shape fit, and which resources run out.
     #[must_use]
     pub fn report(&self) -> Report {
         Report {

@@ -14,7 +14,7 @@ pub struct Headline {
     pub baseline: String,
     /// What may make the answer wrong, such as parts of the input that were not understood.
     pub notes: Vec<String>,
-    /// What to do next.
+    /// Commands that the report suggests the user run next.
     pub next: Vec<Step>,
 }
 
@@ -38,7 +38,7 @@ impl Step {
     }
 }
 
-/// A cluster before anything changes.
+/// A summary of the cluster as it is before any planned change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Baseline {
     /// How many machines the cluster has.
@@ -54,7 +54,7 @@ pub struct Baseline {
 /// How the planner placed the tasks for which the input names no machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// The number of these tasks.
+    /// The number of tasks that the planner placed, because the input names no machine for them.
     pub tasks: usize,
     /// The policy that placed these tasks.
     pub policy: Policy,

@@ -15,20 +15,21 @@ const NAMES_MAX: usize = 8;
 /// The maximum number of different counts of unplaced tasks to list in one sentence.
 const NUMBERS_MAX: usize = 6;
 
-/// The most applications to name.
+/// The maximum number of applications that the report lists by name.
 const APPLICATIONS_MAX: usize = 4;
 
 /// What happens after one loss, or after a change without a loss.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome<'a> {
-    /// What is lost: `rack=r1`.
+    /// The machines that are lost, such as `rack=r1`.
     pub(super) lost: String,
     /// Whether the simulated cluster survives with every seed.
     pub(super) survives: bool,
-    /// How many more tasks wait than before the loss: the median and the maximum over the simulated
-    /// seeds.
+    /// The increase in the number of waiting tasks that the loss causes: its median and its maximum
+    /// over the simulated seeds.
     pub(super) waits: (usize, usize),
-    /// The fewest tasks that must wait; `None` if that is unknown.
+    /// The number of tasks that would wait even with the best possible placement; `None` if that is
+    /// unknown.
     pub(super) best: Option<&'a BestCase>,
 }
 
@@ -41,7 +42,7 @@ enum Reason {
     Moves(usize),
     /// All tasks would fit if they were placed in another order.
     Order,
-    /// Something else, such as a quota.
+    /// The tasks wait for some other reason, such as a quota, or the reason is unknown.
     Other,
 }
 
@@ -68,7 +69,8 @@ impl Outcome<'_> {
         }
     }
 
-    /// How many tasks wait in the best case; in the median simulation if that is unknown.
+    /// The number of tasks that are left waiting after the loss if tasks are placed in the best way
+    /// found. If that is unknown, the number in the median simulation.
     pub(super) fn fewest(&self) -> usize {
         self.best.map_or(self.waits.0, |best| best.most)
     }
@@ -258,7 +260,7 @@ fn common_field<'a>(outcomes: &[&'a Outcome<'_>]) -> Option<&'a str> {
         .then_some(first)
 }
 
-/// The names of these losses: `rack=r1, r2 or r3`.
+/// Lists the lost machines of these outcomes as text, for example `rack=r1, r2 or r3`.
 fn names(outcomes: &[&Outcome<'_>]) -> String {
     let field = common_field(outcomes);
     let mut shown: Vec<String> = outcomes

@@ -34,15 +34,15 @@ use tepui_render::{Page, Table};
 pub struct Part {
     /// The heading of the section.
     pub heading: String,
-    /// Paragraphs.
+    /// The section's text, with one string for each paragraph.
     pub text: Vec<String>,
-    /// Pictures.
+    /// The pictures in this section of the report.
     pub figures: Vec<Figure>,
-    /// Tables.
+    /// The tables in this section of the report.
     pub tables: Vec<Table>,
 }
 
-/// A report.
+/// A report of the planner, with its title, its answer and its sections.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The title of the page.
@@ -95,7 +95,8 @@ impl Report {
                 page.table(table);
             }
         }
-        // The suggested commands are long, and must not push the answer off a small screen.
+        // Put the suggested commands after the results, because they are long and would push the
+        // answer off a small screen.
         if !headline.next.is_empty() {
             page.heading("What to do next");
         }

@@ -15,7 +15,8 @@ use tepui_render::{Cell, Table};
 /// counts to show for each violation.
 const NAMED_MAX: (usize, usize) = (3, 8);
 
-/// Names violations: `web is 3/3/0 under zone:GROUP_BY:3`.
+/// Describes constraint violations for the user, as in `web is 3/3/0 under zone:GROUP_BY:3`, where
+/// the numbers are the instances in each zone.
 #[must_use]
 pub fn violated(all: &[Violation]) -> String {
     let named = all.iter().map(|one| {
@@ -62,7 +63,8 @@ pub fn spread_verdict(before: &[Violation], moves: usize, after: &[Violation]) -
     }
 }
 
-/// Says how many waiting tasks have a place, with and without moves.
+/// Returns a sentence that says how many of the waiting tasks fit after the proposed moves, and how
+/// many fit without any move.
 #[must_use]
 pub fn room_verdict(made: &RoomMade) -> String {
     let placed = made.places.iter().flatten().count();
@@ -85,20 +87,22 @@ pub fn room_verdict(made: &RoomMade) -> String {
 /// Moves that free GPUs, whole machines, or capacity for more tasks.
 #[derive(Clone, Copy, Debug)]
 pub struct Moved<'a> {
-    /// The cluster.
+    /// The snapshot of the cluster for which the moves were planned.
     pub snapshot: &'a Snapshot,
-    /// The moves.
+    /// The moves of tasks that the defragmentation search found.
     pub found: &'a Defragmented,
     /// The measure of fragmentation.
     pub measure: &'a Measure,
     /// The goal of the moves.
     pub goal: Goal,
-    /// What [`Moved::in_units`] counts.
+    /// The name of the unit that [`Moved::in_units`] converts a benefit to: GPUs, machines or
+    /// tasks.
     pub unit: &'static str,
 }
 
 impl Moved<'_> {
-    /// Converts a benefit to GPUs, machines or tasks.
+    /// Converts the benefit of moves from the search's internal scale to the unit that the report
+    /// shows: GPUs, machines or tasks, depending on the goal.
     #[must_use]
     pub fn in_units(&self, benefit: i64) -> f64 {
         benefit as f64 / self.goal.unit(self.measure) as f64
@@ -198,7 +202,7 @@ impl Moved<'_> {
         Figure::new("benefit", reading, [title, x, &y], shape)
     }
 
-    /// The report.
+    /// Builds the report on the moves that free the most capacity.
     #[must_use]
     pub fn report(&self) -> Report {
         let figures = self.figures();

@@ -10,10 +10,10 @@ use tepui_plan::compact::drain::{Drainable, Drained};
 use tepui_plan::compact::moves::Move;
 use tepui_render::{Cell, Table, Tone};
 
-/// The machines that could be switched off.
+/// The report on which machines could be drained and switched off.
 #[derive(Clone, Copy, Debug)]
 pub struct Emptied<'a> {
-    /// The cluster.
+    /// The cluster whose machines were considered for draining.
     pub snapshot: &'a Snapshot,
     /// Which machines can be drained, and the moves for that.
     pub drained: &'a Drained,
@@ -24,20 +24,22 @@ pub struct Emptied<'a> {
 /// The headers for [`cells`]. The shape is in the last column, because a narrow screen may hide it.
 pub(super) const MOVE: [&str; 4] = ["task", "from", "to", "shape"];
 
-/// The cells of a move in a table.
+/// The table cells that describe a move: the task's name, its old and new machine, and its
+/// resources.
 pub(super) fn cells(snapshot: &Snapshot, step: &Move) -> [Cell; 4] {
     let task = &snapshot.running[step.task].task;
     let [from, to] = [step.from, step.to].map(|machine| snapshot.machines[machine].name.clone());
     [task.name.clone(), from, to, shape_in_words(&task.shape)].map(Cell::from)
 }
 
-/// The most applications that are named as the reason why machines must stay on.
+/// The maximum number of applications that the report names as the reason why machines must stay
+/// on.
 const BLOCKING_MAX: usize = 4;
 
-/// The most machines that the verdict names.
+/// The maximum number of machines that the verdict lists by name.
 const NAMED_MAX: usize = 8;
 
-/// The most characters in a line of names.
+/// The maximum length, in characters, of a line that lists names.
 const LINE_MAX: usize = 96;
 
 /// Machines, each with the result of whether it can be drained.
@@ -58,7 +60,8 @@ impl Emptied<'_> {
         format!("{} {}", self.saving(), self.spare())
     }
 
-    /// The part of the verdict that counts the machines and the moves.
+    /// Returns the part of the verdict that says how many machines can be switched off, and how
+    /// many task moves that takes.
     #[must_use]
     pub fn saving(&self) -> String {
         let idle = Some(self.idle())
@@ -251,8 +254,8 @@ impl Emptied<'_> {
             .any(|task| constraints.contains_key(&task.application))
     }
 
-    /// One sentence for each of the applications that keep the most machines on, with its
-    /// constraints.
+    /// Returns one sentence for each of the applications that prevent the most machines from being
+    /// switched off. The sentence names the application's constraints.
     fn blocked(&self) -> Vec<String> {
         let mut machines: BTreeMap<&str, usize> = BTreeMap::new();
         for task in self.blocking() {
@@ -333,7 +336,7 @@ impl Emptied<'_> {
         Figure::new("agents", reading, labels, shape)
     }
 
-    /// The report.
+    /// Builds the report on which machines could be switched off, and where their tasks would move.
     #[must_use]
     pub fn report(&self) -> Report {
         let agents = self.agents();

@@ -10,15 +10,16 @@ use tepui_render::{Cell, Curve, Curves, Shape, Table};
 /// The loads that tables show, in percent of all GPUs, if enough tasks arrive to reach them.
 const SHOWN: [u32; 4] = [80, 90, 100, 130];
 
-/// The load at which sentences compare policies, in percent of all GPUs. If it is not reached, the
-/// highest load in the tables is used.
+/// The load at which the report's text compares the policies, in percent of all GPUs. If the replay
+/// does not reach this load, the highest load in the tables is used.
 const COMPARED: u32 = 100;
 
 /// The tolerance, in percentage points: all tasks count as placed at a given load if the allocated
 /// share of the GPUs is at most this far below that load.
 const LAGS: f64 = 0.5;
 
-/// The label of the axis of loads.
+/// The label of the chart axis that shows the load, which is the share of all GPUs that the tasks
+/// request.
 const LOAD: &str = "asked for by the tasks that came, % of all GPUs";
 
 /// The replays to compare.
@@ -57,7 +58,8 @@ impl Compared<'_> {
             .map_or(0, |policy| self.of(*policy).count())
     }
 
-    /// One value of a policy at each load, over all seeds.
+    /// For each load, the mean, minimum and maximum of the metric `of` over all seeds that ran with
+    /// `policy`.
     fn by_load(&self, policy: ReplayPolicy, of: fn(&AtLoad) -> f64) -> BTreeMap<u32, Seen> {
         let mut values: BTreeMap<u32, Vec<f64>> = BTreeMap::new();
         for run in self.of(policy) {
@@ -74,8 +76,8 @@ impl Compared<'_> {
         seen.collect()
     }
 
-    /// The mean of a value at a load. If no task arrived exactly at this load, the mean at the last
-    /// load below it.
+    /// The policy's mean of the metric `of` at `load`. If no task arrived at exactly this load,
+    /// returns the mean at the nearest lower load.
     fn at(&self, policy: ReplayPolicy, of: fn(&AtLoad) -> f64, load: u32) -> Option<f64> {
         Some(self.by_load(policy, of).range(..=load).next_back()?.1.mean)
     }
@@ -93,7 +95,8 @@ impl Compared<'_> {
         mean(&Vec::from_iter(runs.map(|run| run.failed as f64)))
     }
 
-    /// The loads that tables show.
+    /// The load levels for which the report's tables show results: those of `SHOWN` that some run
+    /// reached, or else the highest level reached.
     fn shown(&self) -> Vec<u32> {
         let loads = self.runs.iter().flat_map(|(_, run)| run.loads.keys());
         let Some(last) = loads.max().copied() else {
@@ -106,7 +109,8 @@ impl Compared<'_> {
         shown
     }
 
-    /// The load at which the text compares policies.
+    /// The cluster load at which the report's text compares the policies: `COMPARED` if that load
+    /// is shown, and otherwise the last load shown.
     fn compared_at(&self) -> Option<u32> {
         let shown = self.shown();
         let usual = shown.contains(&COMPARED).then_some(COMPARED);
@@ -131,7 +135,7 @@ impl Compared<'_> {
         columns.table()
     }
 
-    /// The report.
+    /// Builds the report that compares the results of the replays.
     #[must_use]
     pub fn report(&self) -> Report {
         let mut parts = Vec::new();

@@ -5,7 +5,7 @@ use super::words::joined;
 use tepui_render::{Cell, Table};
 use tepui_what_if::{Answer, RoleState, State};
 
-/// The tables for one simulation.
+/// The report's tables for the result of one what-if simulation.
 #[must_use]
 pub fn tables(answer: &Answer) -> Vec<Table> {
     let stages = Columns::of(&answer.stages)

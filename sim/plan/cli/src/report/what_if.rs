@@ -11,10 +11,12 @@ use tepui_what_if::{Answer, BestCase, Losses, Waiting};
 
 pub use super::states::tables;
 
-/// The most lost racks, hosts and the like that are named one by one.
+/// The maximum number of lost racks, hosts or other failure domains that the report names
+/// individually.
 const NAMED_MAX: usize = 3;
 
-/// The most losses in a picture. The worst ones are shown.
+/// The maximum number of machine losses that a chart shows. If there are more, it shows the worst
+/// ones.
 const BARS_MAX: usize = 24;
 
 /// The most kinds of waiting tasks for which the reason is given. The kinds with the most tasks are
@@ -130,7 +132,7 @@ impl<'a> Futures<'a> {
         worst.map(|(_, case)| case)
     }
 
-    /// The result that stands for the worst loss.
+    /// Returns the representative simulation result of the worst loss of machines.
     #[must_use]
     pub fn worst(&self) -> Option<&'a Answer> {
         self.worst_case().map(|case| case.typical())
@@ -210,7 +212,7 @@ impl<'a> Futures<'a> {
         )
     }
 
-    /// Whether there are several losses.
+    /// Whether the report covers more than one simulated loss of machines.
     #[must_use]
     pub fn are_many(&self) -> bool {
         self.cases().len() > 1
@@ -251,7 +253,7 @@ impl<'a> Futures<'a> {
         data
     }
 
-    /// A table for programs, with the result of each simulation.
+    /// Builds a machine-readable table with the result of each simulation.
     fn simulations(&self) -> Table {
         Columns::of(self.answers)
             .with("lost", |one| one.lost.clone())
@@ -262,7 +264,7 @@ impl<'a> Futures<'a> {
             .table()
     }
 
-    /// The report.
+    /// Builds the report on the what-if simulation.
     #[must_use]
     pub fn report(&self) -> Report {
         let mut parts = Vec::new();

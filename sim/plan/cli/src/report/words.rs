@@ -9,7 +9,7 @@ pub(super) fn number(value: f64, decimals: usize) -> String {
     Cell::number(value, decimals).shown()
 }
 
-/// A count with separators of thousands.
+/// Formats a count with thousands separators.
 pub(crate) fn count(count: impl Into<Cell>) -> String {
     count.into().shown()
 }
@@ -24,7 +24,7 @@ pub(crate) fn joined(items: impl IntoIterator<Item = impl ToString>, separator: 
     Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(separator)
 }
 
-/// A list whose last two names have `word` between them: `a, b and c`.
+/// Joins `names` with `comma`, but puts `word` between the last two, as in `a, b and c`.
 pub(super) fn listed(names: &[String], comma: &str, word: &str) -> String {
     match names.split_last() {
         Some((last, others)) if !others.is_empty() => {
@@ -58,7 +58,7 @@ pub(crate) fn percent(part: f64, whole: f64) -> f64 {
     }
 }
 
-/// The mean; 0 without values.
+/// Returns the mean of `values`, or 0 if the slice is empty.
 pub(crate) fn mean(values: &[f64]) -> f64 {
     values.iter().sum::<f64>() / values.len().max(1) as f64
 }

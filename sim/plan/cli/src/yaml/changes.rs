@@ -5,7 +5,8 @@ use std::str::FromStr;
 use tepui_plan::PlanError;
 use tepui_what_if::Changes;
 
-/// The format of a file with changes. Each list has the values of one flag.
+/// The contents of a YAML file that lists changes to a cluster. Each field holds the values of the
+/// command-line flag of the same name.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Written {

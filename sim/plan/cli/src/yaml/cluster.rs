@@ -42,7 +42,7 @@ use tepui_plan::input::files::{self, on_machines};
 use tepui_plan::input::{Given, Wanted, texts};
 use tepui_plan::place::Placer;
 
-/// The most machines or instances of one entry.
+/// The maximum number of machines or instances that one entry of the cluster file may describe.
 const COUNT_MAX: u32 = 1_000_000;
 
 #[derive(Debug, Deserialize)]
@@ -119,7 +119,8 @@ fn one() -> u32 {
     1
 }
 
-/// Parses a release: `applications`, a list of entries as under `running`.
+/// Parses a release file. Its key `applications` lists the wanted applications, in the same format
+/// as the entries under `running` in a cluster file.
 pub(super) fn parse_release(file: &str, text: &str) -> Result<Vec<Wanted>, PlanError> {
     let release: Release = parse_file(file, text)?;
     let wanted = |entry: &Spanned<Application>| entry.value.wanted(line(entry));

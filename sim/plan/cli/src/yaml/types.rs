@@ -14,26 +14,26 @@ use tepui_plan::input::size::{is_doubtful, parse_cpus, parse_mib};
 use tepui_plan::input::texts;
 use tepui_plan_readers::{Document, read_prices};
 
-/// The largest amount of a resource that a type can have.
+/// The largest amount of a resource that a machine type can have.
 const AMOUNT_MAX: f64 = texts::AMOUNT_MAX as f64;
 
 /// The highest price of one machine.
 const PRICE_MAX: f64 = 1e9;
 
-/// The most types. One region of a cloud has about a thousand.
+/// The maximum number of machine types. One region of a cloud provider has about a thousand.
 const TYPES_MAX: usize = 2000;
 
 /// The largest factor by which a workload can grow.
 const FACTOR_MAX: f64 = 1000.0;
 
-/// A file of types.
+/// A YAML file that lists the types of machines that can be bought.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TypesFile {
     types: Vec<TypeEntry>,
 }
 
-/// One type in the file.
+/// One machine type, as it is written in the YAML file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TypeEntry {

@@ -114,7 +114,8 @@ fn a_run_is_a_function_of_its_options() {
         assert_eq!(one, again);
         assert_ne!(one, other);
         assert!(one.arrived > 100 && one.checks > 1 && one.offers > 0);
-        // The allocated part of the GPUs is close to the load, minus the part of the failed tasks.
+        // The percentage of allocated GPUs should be close to the requested load, less the share
+        // that the failed tasks requested.
         assert!(
             (40.0..75.0).contains(&one.mean.alloc_pct),
             "{}",

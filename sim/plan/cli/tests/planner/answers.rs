@@ -69,8 +69,8 @@ fn nothing_is_bought_where_another_policy_needs_nothing() {
         0,
         &["Buy 20 small for 2,000 at 100%.", "No mix costs less."],
     );
-    // The other subcommands also find a placement for all tasks: `fit` first places the listed
-    // tasks, and `compact` names the policy that cannot place all of them.
+    // The other subcommands must also find a placement for all tasks. `fit` has to place the tasks
+    // from `--tasks` before it answers, and `compact` reports which policy fails to place them all.
     let placed = "60 machines with 400 tasks, placed by";
     let page = says(
         "policy-fit",
@@ -205,7 +205,8 @@ running:
     ];
     let page = says("usual-mix", &files, "fit --cluster c.yaml", 0, &texts);
     assert!(!page.contains("<td>agent"), "{page}");
-    // On a small screen, a long command would hide the answer.
+    // The page must show the figure before the suggested commands, because on a small screen a long
+    // command would push the answer out of view.
     let at = |text: &str| page.find(text).expect(text);
     assert!(at("<figure>") < at("What to do next"));
     assert!(at("What to do next") < at("<code>"));

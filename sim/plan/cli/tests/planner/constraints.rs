@@ -1,5 +1,5 @@
-//! Tests Marathon's constraints: small exact cases for each, and a comparison with a slow and
-//! simple checker.
+//! Tests Marathon's placement constraints in the planner. Each constraint is tested on small
+//! hand-written cases, and the results are also compared with a slow but simple reference checker.
 
 use proptest::prelude::*;
 use tepui_plan::cluster::{Condition, Constraint, Machine, Operator, Spread};
@@ -118,7 +118,7 @@ fn plain(constraint: &Constraint, machines: &[Machine], instances: &[usize], at:
             let rarest = values.iter().map(|value| of(*value)).min().unwrap_or(0);
             of(Some(here)) == 0 || of(Some(here)) == rarest && values.len() >= *least as usize
         }
-        // The test draws no other pattern than `z[12]`.
+        // `z[12]` is the only pattern that this test generates, so its matches can be listed here.
         Condition::Like(_) => ["z1", "z2"].contains(&here),
         Condition::Unlike(_) => !["z1", "z2"].contains(&here),
         Condition::AtMost(most) => of(Some(here)) < *most as usize,

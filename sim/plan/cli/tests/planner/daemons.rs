@@ -79,7 +79,8 @@ fn a_daemon_does_not_wait_after_its_host_was_lost() {
          task waits.",
     ];
     says("lose-full", FULL, lose, 2, &texts);
-    // Two tasks are lost. Beside an exporter, a machine of this size fits only one of them.
+    // Two tasks lose their hosts. Each added machine also runs the per-host exporter, which leaves
+    // enough resources for only one of the two tasks.
     let two = "what-if --cluster c.yaml --lose host=a-1 --lose host=a-2 --add";
     says("add", FULL, &format!("{two} cpus=15,mem=16384*1"), 2, &[]);
     says(

@@ -56,8 +56,8 @@ fn machines_of_several_models_add_up() {
         models: Models(model),
         ..shape(100, 0, 1, 1000)
     };
-    // Three GPUs of any model are found on two machines. But one GPU of the first model and three
-    // of the second need three machines.
+    // Three GPUs of any model fit on two machines. But one GPU of the first model and three of the
+    // second need three machines.
     assert_eq!(least(&[needs(0); 3], &machines, 0), Some(2));
     assert_eq!(
         least(&[needs(1), needs(2), needs(2), needs(2)], &machines, 0),
@@ -151,7 +151,8 @@ fn the_cheapest_mix_of_two_types() {
         mix(&[machine(0, 4000, 0, 0)], 16, none()),
         (vec![3, 0], 3000)
     );
-    // A fifth of 20 cpus remains free.
+    // With a headroom of 20%, the 16 cpus of the tasks need machines with 20 cpus, so that a fifth
+    // remains free.
     let fifth = Headroom {
         percent: 20,
         ..none()
@@ -416,8 +417,8 @@ proptest! {
         }
     }
 
-    /// Compaction never returns fewer machines than the bound for all tasks except those that may
-    /// remain without a machine.
+    /// The number of machines that compaction returns is never below the lower bound. That bound
+    /// allows for the tasks that compaction may leave without a machine.
     #[test]
     fn compaction_never_claims_fewer(
         cluster in a_cluster(),
@@ -434,9 +435,9 @@ proptest! {
         }
     }
 
-    /// All tasks fit on the mix that the search found, if they are placed again from scratch. The
-    /// lower bound is not above the price of the cheapest mix, and this price is not above that of
-    /// the mix found.
+    /// Checks the mix of machines that the search found: all tasks fit on it when they are placed
+    /// again from scratch, and lower bound <= price of the cheapest possible mix <= price of the
+    /// mix found.
     #[test]
     fn no_mix_is_cheaper_than_the_bound(
         types in some_types(),

@@ -105,7 +105,8 @@ fn wrong_lists_name_the_line() {
     }
 }
 
-/// Lists that were written by other tools have other names and units of columns.
+/// Checks that lists written by other tools are read, although their columns have different names
+/// and units.
 #[test]
 fn columns_with_other_names_and_units_are_read() {
     let nodes = file(
@@ -235,7 +236,7 @@ fn wrong_clusters_name_the_line() {
     assert!(unknown.ends_with("did you mean 'price'?"), "{unknown}");
     starts(
         said("cpus:4;mem:8192", "cpus:4;memory:8192"),
-        "c.yaml, line 4: 'memory' is not",
+        "c.yaml, line 4: the resource 'memory' is not",
     );
     starts(
         said("shop: cpus:1 ", "shop: cpus:5 "),
@@ -418,7 +419,7 @@ fn tasks_are_read_from_a_state() {
         (&*running[1].task.application, &*running[1].task.role),
         ("m/web", "*")
     );
-    // The role has a volume, so its tasks are pinned.
+    // Role `r` has a volume, so its task is pinned to its machine. The other task is not.
     assert_eq!((running[0].pinned, running[1].pinned), (true, false));
     // Whole GPUs are assigned to tasks first, then parts of GPUs.
     assert_eq!((running[1].devices.0, running[0].devices.0), (1, 2));

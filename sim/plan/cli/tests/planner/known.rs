@@ -28,7 +28,7 @@ fn tasks_arrive_in_the_order_of_a_file() {
         let order = read_order(&file("order.json", text), &workload).unwrap();
         replay(&workload, &order, &workload.measure(), Policy::FirstFit, 1).failed
     };
-    // If the two small tasks share a machine, one large task has no place.
+    // If the two small tasks share a machine, one large task cannot be placed.
     assert_eq!(
         failed(r#"{ "arrivals": [0, 1, 2, 3], "nodes": [1, 0] }"#),
         1

@@ -67,8 +67,9 @@ fn every_policy_replays_to_the_expected_figures() {
         ];
         let mut line = format!("{} {}:", row["policy"], row["seed"]);
         for (ours, name) in integers {
-            // FGD breaks ties by the last bits of a sigmoid, for which there are several ways to
-            // compute it: the fragments may differ by 0.02 points of all GPUs.
+            // The FGD policy breaks ties by the last bits of a sigmoid, and these bits depend on
+            // how the sigmoid is computed. So our fragmentation may differ from the reference
+            // result by up to 0.02 % of all GPU capacity.
             let off = |ours: &str, theirs: &str| {
                 let [ours, theirs] = [ours, theirs].map(|text| text.parse::<f64>().unwrap());
                 (ours - theirs).abs() / (measure.count as f64 * workload.gpu_milli() as f64)
@@ -194,7 +195,8 @@ fn other_traces_replay_to_the_expected_figures() {
     assert!(wrong.is_empty(), "{}:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// Published means of ten seeds: the allocated part of all GPUs in percent, by load.
+/// The published results for random placement, as means over ten seeds. Each pair is a load, and
+/// the percentage of all GPUs that is allocated at that load.
 const PUBLISHED_RANDOM: [(u32, f64); 5] = [
     (80, 78.66),
     (90, 85.02),

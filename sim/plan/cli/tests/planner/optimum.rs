@@ -14,11 +14,12 @@ use tepui_plan::compact::drain::{Drained, drain};
 use tepui_plan::compact::moves::{CostBy, Exempt, Terms, carry_out};
 use tepui_plan::fit::stranded::{COUNT, of_cluster};
 
-/// Cpus and GiB, of machines and of tasks.
+/// The size of a machine or a task: its number of cpus and its memory in GiB.
 type Size = (i64, i64);
 
-/// A cluster with these machines and running tasks. Tasks for which the last value is set may not
-/// share a host with each other.
+/// Builds a cluster with these machines and running tasks. Each task is given as its size, the
+/// index of its machine, and whether it belongs to the application `alone`, whose tasks may not
+/// share a host.
 fn snapshot(machines: &[Size], tasks: &[(Size, usize, bool)]) -> Snapshot {
     let running = tasks
         .iter()
@@ -122,7 +123,8 @@ fn a_small_cluster() -> impl Strategy<Value = (Vec<Size>, Vec<(Size, usize, bool
     })
 }
 
-/// How much of each resource a mix of tasks can use at most.
+/// Tries every mix of tasks of these `kinds` that fits in `free`, and stores in `most` the largest
+/// amount of each resource that any mix uses. `used` is what the tasks chosen so far use.
 fn usable(free: &Free, kinds: &[Shape], used: [i64; COUNT], most: &mut [i64; COUNT]) {
     for resource in 0..COUNT {
         most[resource] = most[resource].max(used[resource]);

@@ -19,7 +19,8 @@ fn says(name: &str, cluster: &str, command: &str, status: u8, texts: &[&str]) ->
     page
 }
 
-/// All machines are full, and hardly any other placement fits all tasks.
+/// The description of a test cluster whose machines are all full. Hardly any other placement would
+/// fit all of its tasks.
 const FULL: &str = "
 machines: [ { name: m, count: 5, resources: 'cpus:10;mem:8192' } ]
 running:

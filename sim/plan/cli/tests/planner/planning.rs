@@ -51,7 +51,8 @@ fn the_trace_is_the_one_that_its_seed_draws() {
     is_kept("tasks.csv", &generate::tasks(SEED, TASKS).csv());
 }
 
-/// The random order of a seed, the same as on the command line.
+/// The random order of tasks and machines for `seed`. It is the same order that the command-line
+/// tool uses for that seed.
 fn order(workload: &Workload, seed: u64) -> Order {
     let mut random = SplitMix64::new(seed);
     Order {

@@ -47,8 +47,9 @@ fn bought(snapshot: &Snapshot, pending: &[Task], types: &[MachineType]) -> Point
     plan.points.into_iter().next().unwrap()
 }
 
-/// Nine tasks with a GPU need three machines with four GPUs. These fit only some of the other
-/// tasks. The same types in four racks must not lower the bound.
+/// The nine GPU tasks need three machines with four GPUs each, and only some of the other tasks fit
+/// on those machines. Offering the same machine types in four racks must not reduce the lower bound
+/// on the price.
 #[test]
 fn types_that_differ_only_in_their_rack_do_not_weaken_the_bound() {
     let sizes = [

@@ -113,7 +113,7 @@ arrivals: [ { name: db, shape: 'cpus=4,mem=512', constraints: ['rack:GROUP_BY:3'
         page.contains("small would help with a new rack: "),
         "{page}"
     );
-    // A machine of a type with a rack cannot be put into another one.
+    // If a machine type already specifies a rack, its machines cannot be placed in another rack.
     let elsewhere = cheap[1]
         .1
         .replace("price: 9", "price: 9, attributes: { rack: r1 }");
@@ -165,7 +165,8 @@ running:
     assert!(page.contains("others may be cheaper"), "{page}");
 }
 
-/// Each small machine runs one instance of `web`, and the daemon.
+/// The cluster starts with small machines, each of which runs one instance of `web` and a per-host
+/// daemon. The planned exchange of machines must result in the cheapest possible fleet.
 #[test]
 fn an_exchange_costs_the_least_of_all_fleets() {
     for (hosts, cpus, price) in [

@@ -163,7 +163,8 @@ running:{kinds}"
     says("kinds", &cluster, lose, 2, &["1 more task waits, of etl."]);
 }
 
-/// Reads two lists. Returns the error, or the warnings.
+/// Parses a CSV list of machines and a CSV list of tasks. Returns the warnings on success, or else
+/// the error message.
 fn read(name: &str, machines: &str, tasks: &str) -> Result<String, String> {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("reasons-{name}"));
     fs::create_dir_all(&directory).unwrap();

@@ -7,7 +7,8 @@ use tepui_plan::compact::drain::drain;
 use tepui_plan::compact::moves::{CostBy, Exempt, Terms, carry_out};
 use tepui_plan_cli::yaml::parse_cluster;
 
-/// Two instances run in each of four racks. The first rack has the most room.
+/// A cluster in which two instances run in each of four racks. The first rack has the most
+/// capacity.
 const SPREAD: &str = "
 machines:
   - { name: a, count: 4, resources: 'cpus:16;mem:16384', attributes: { rack: r1 } }

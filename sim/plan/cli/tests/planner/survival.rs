@@ -1,4 +1,5 @@
-//! Tests `what-if --lose-any` on more losses than an answer shows, and `compact --survive`.
+//! Tests `compact --survive`, and tests `what-if --lose-any` when there are more possible losses
+//! than its output lists.
 
 use crate::pages::ask;
 use std::collections::BTreeSet;

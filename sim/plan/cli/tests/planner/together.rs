@@ -52,7 +52,7 @@ fn tasks(cpus: &[i64]) -> Vec<Task> {
         .collect()
 }
 
-/// What to buy now, with and without moves.
+/// Plans which machines to buy now, both with and without moving running tasks.
 fn bought(snapshot: &Snapshot, pending: &[Task], types: &[MachineType]) -> (Best, Vec<AfterMoves>) {
     let question = Question {
         snapshot,
@@ -126,7 +126,8 @@ fn a_move_saves_a_purchase() {
     assert_eq!(moved, []);
 }
 
-/// Whether there is any placement of tasks with these cpus.
+/// Whether all tasks fit on the machines in some arrangement. `tasks` has the CPUs that each task
+/// needs, and `free` the free CPUs of each machine.
 fn fits(free: &mut [i64], tasks: &[i64]) -> bool {
     let Some((first, rest)) = tasks.split_first() else {
         return true;

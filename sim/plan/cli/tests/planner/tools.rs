@@ -74,8 +74,8 @@ fn machines_are_bought_from_a_price_list() {
     check("prices", &files, command, 0, &["1 l.1", "0.300"]);
 }
 
-/// kubectl's output for a node of the control plane without pods, and a worker. One pod runs on the
-/// worker, and `spec` belongs to one that is pending.
+/// Builds kubectl's output for a cluster with two nodes: a control plane node without pods, and a
+/// worker that runs one pod. A second pod is pending, and has the given `spec`.
 fn kubernetes(spec: &serde_json::Value) -> String {
     use serde_json::json;
     let node = |name: &str, labels| {

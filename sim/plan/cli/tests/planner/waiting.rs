@@ -81,7 +81,8 @@ running: [ { name: web, role: web, instances: 4, shape: 'cpus=1,mem=64' } ]";
     }
 }
 
-/// Which tasks still fit depends on which machines are offered first.
+/// In this cluster, which of the lost tasks fit again depends on the random order in which machines
+/// are offered. The answer must say how much the seed affects the result.
 #[test]
 fn the_answer_says_how_much_the_seed_matters() {
     let cluster = "
@@ -104,7 +105,8 @@ running:
     assert!(!page.contains("the median is"), "{page}");
 }
 
-/// Only the loss of the last host leaves a task without a place.
+/// Even with the smallest search budget, the planner must not report that the cluster survives. Of
+/// the four hosts, only the loss of the last one, `z`, leaves a task that fits nowhere.
 #[test]
 fn no_budget_is_so_small_that_a_cluster_survives_by_it() {
     let cluster = "

@@ -158,8 +158,9 @@ fn add_node(node: &Object, nodes: &mut Nodes, inventory: &mut Inventory) -> Resu
     Ok(())
 }
 
-/// Completes a cluster of Kubernetes after all inputs were read. Tasks of other inputs become pods
-/// that tolerate no taint. `pods` has the applications that kubectl listed.
+/// Finishes the description of a Kubernetes cluster after all inputs were read. Tasks that came
+/// from other inputs are treated as pods that tolerate no taint. `pods` has the names of the
+/// applications that kubectl listed.
 pub(crate) fn complete(given: &mut Given, pods: &BTreeSet<Arc<str>>) {
     let snapshot = &mut given.snapshot;
     let usual = snapshot.constraints.get("").cloned().unwrap_or_default();

@@ -44,7 +44,8 @@ pub(super) struct Nodes {
     pub(super) machines: Vec<Machine>,
     /// For each value of the attribute [`TAINTS`], the taints that it stands for.
     taints: BTreeMap<String, Vec<Taint>>,
-    /// The name of each node by its label `kubernetes.io/hostname`, which may differ.
+    /// Maps the value of each node's label `kubernetes.io/hostname` to the node's name. The two may
+    /// differ.
     names: BTreeMap<String, String>,
     /// The names of the resources that count as GPUs.
     pub(super) gpus: BTreeSet<String>,
@@ -58,7 +59,8 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    /// Adds a node. Returns whether it has more GPUs than a machine can have.
+    /// Adds a Kubernetes node. Returns whether the node has more GPUs than the planner supports for
+    /// one machine.
     pub(super) fn add(&mut self, node: &Object, models: &mut ModelNames) -> Result<bool, String> {
         let name = &node.metadata.name;
         let labels = &node.metadata.labels;
@@ -210,11 +212,13 @@ impl Nodes {
         vec![format!("{}:IS:yes", self.marks[&key])]
     }
 
-    /// The constraints for a persistent volume, and whether its data are on one node.
+    /// Returns the constraints that select the nodes from which a persistent volume can be reached,
+    /// and whether the volume's data is local to one node.
     pub(super) fn reaching(&mut self, volume: &Object, application: &str) -> (Vec<String>, bool) {
         let terms = &volume.spec.node_affinity.required.node_selector_terms;
         let mut all = self.selecting(terms, application);
-        // Older volumes name their zones only in a label.
+        // If the volume has no node affinity, use its zone label. Older volumes name their zones
+        // only there.
         let mut labels = volume.metadata.labels.iter().filter(|_| terms.is_empty());
         if let Some((label, zones)) = labels.find(|(label, _)| attribute(label) == "zone") {
             let zones = Vec::from_iter(zones.split("__").map(str::to_owned));

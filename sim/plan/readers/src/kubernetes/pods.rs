@@ -106,7 +106,7 @@ fn qualified(namespace: &str, name: &str) -> String {
     }
 }
 
-/// Translates the pods of a cluster.
+/// Translates the pods of a Kubernetes cluster into tasks in the planner's inventory.
 struct Translator<'a> {
     nodes: &'a mut Nodes,
     inventory: &'a mut Inventory,
@@ -117,11 +117,11 @@ struct Translator<'a> {
     volumes: BTreeMap<(&'a str, &'a str), &'a Object>,
     /// For each host port, how many owners use it.
     host_ports: BTreeMap<u16, usize>,
-    /// The owners of pods with a claim whose volume is not in the input.
+    /// The owners of pods that claim a persistent volume which is missing from the input.
     assumed: BTreeSet<&'a str>,
 }
 
-/// Adds pods that run or wait to the inventory.
+/// Adds the running and the waiting pods to the inventory.
 pub(super) fn add(
     pods: &[Object],
     volumes: &[Object],
@@ -249,11 +249,12 @@ impl<'a> Translator<'a> {
         let mut bare = Vec::new();
         for node in (self.nodes.machines.iter_mut()).filter(|one| one.is_control_plane()) {
             all.push(node.name.clone());
-            // Add no task to an input without pods, so that it still gets the note about missing
-            // pods.
+            // If the input has no pods at all, add no placeholder task for the control plane. Such
+            // a task would suppress the note which tells the user that pods are missing.
             if !kept.contains(&*node.name) && !self.owners.is_empty() {
                 Platform::Kubernetes.equip(node);
-                // This task is not a pod, so it must not count towards the node's pod limit.
+                // The task that was just added to the node is not a pod, so it must not count
+                // towards the node's pod limit. That limit is modelled as ports, so add one.
                 node.capacity.ports += 1;
                 bare.push(node.name.clone());
             }
@@ -283,7 +284,8 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
-    /// Parses constraints. Those that admit all machines are left out: they only slow searches.
+    /// Parses constraints, and leaves out duplicates and those that every machine always satisfies,
+    /// because they would only slow down searches.
     fn compile(
         &mut self,
         texts: impl IntoIterator<Item = String>,
@@ -304,7 +306,8 @@ impl<'a> Translator<'a> {
         counts.insert(owner.name.clone(), owner.pods.len());
     }
 
-    /// The constraints for the selectors of an owner, and for resources that not all nodes have.
+    /// Returns the constraints that restrict the pods of `owner` to certain nodes: those from the
+    /// pods' node selectors, and those for resources that only some nodes have.
     fn selected(&mut self, owner: &Owner<'_>) -> Vec<String> {
         let pod = &owner.newest.spec;
         let labels = pod
@@ -337,8 +340,9 @@ impl<'a> Translator<'a> {
         all
     }
 
-    /// Whether a selector matches the owner's pods, and whether it matches pods of other owners in
-    /// the namespaces that `counts` accepts.
+    /// Returns two flags: whether `selector` matches the pods of `owner`, and whether it matches
+    /// the pods of any other owner. Only pods in namespaces for which `counts` returns true can
+    /// match.
     fn matches(
         &self,
         owner: &Owner<'_>,

@@ -1,4 +1,5 @@
-//! What a pod requests of its node, as the scheduler counts it.
+//! Computes the resources that a pod requests from its node, in the same way as the Kubernetes
+//! scheduler.
 
 use super::objects::{Container, ContainerStatus, Object, Requirements, Status};
 use super::{MIB, is_gpu};
@@ -94,7 +95,8 @@ fn raise<'a>(most: &mut Requests<'a>, other: Requests<'a>) {
     }
 }
 
-/// The requests in the planner's units, rounded up. The inventory limits the number of GPUs.
+/// Converts Kubernetes resource requests to a task shape in the planner's units, rounding up. The
+/// number of GPUs is limited later, by the inventory.
 pub(super) fn shape(requests: &Requests<'_>) -> Shape {
     let up = |milli: i64, unit: i64| (milli / unit + i64::from(milli % unit > 0)).min(AMOUNT_MAX);
     let amount = |name: &str, unit| requests.get(name).map_or(0, |milli| up(*milli, unit));

@@ -47,7 +47,7 @@ fn column(name: &str) -> Option<Column> {
     })
 }
 
-/// The numbered lines that are not empty.
+/// The non-blank lines of `text`, each with its line number, counted from 1.
 fn lines(text: &str) -> impl Iterator<Item = (&str, usize)> {
     let all = text.lines().zip(1..);
     all.filter(|(line, _)| !line.trim().is_empty())
@@ -71,8 +71,9 @@ fn lacks_resources(document: &Document) -> bool {
         || header.first() == Some(&"Name:") && document.head().contains("\nAnnotations:")
 }
 
-/// The columns, if all are known and memory is in Kubernetes' notation. Any other table is an
-/// ordinary list, in which a plain number does not mean bytes.
+/// Returns the table's columns if it is a Kubernetes table: all columns are known, and memory is in
+/// Kubernetes' notation. Otherwise returns `None`, and the table is read as an ordinary list, in
+/// which a memory value without a unit does not mean bytes.
 fn columns(document: &Document) -> Option<Vec<Column>> {
     let columns: Vec<Column> = header(document)
         .into_iter()
@@ -89,7 +90,7 @@ pub(super) fn recognises(document: &Document) -> bool {
     lacks_resources(document) || columns(document).is_some()
 }
 
-/// The nodes or the pods of a table.
+/// Parses a table printed by `kubectl` into the nodes or pods that it lists.
 pub(super) fn objects(document: &Document) -> Result<Vec<Object>, PlanError> {
     let Some(mut columns) = columns(document) else {
         let problem = "what is allocatable or requested cannot be read from this output of kubectl";
@@ -157,7 +158,8 @@ fn row(columns: &[Column], line: &str, is_pod: bool) -> Result<Object, String> {
         container.resources.requests = amounts;
         object.spec.containers.push(container);
         if owner.name.is_empty() && !owner.kind.is_empty() {
-            // A controller names its pods after itself.
+            // The owner's name is missing, so derive it from the pod's name: a controller names its
+            // pods with its own name plus a suffix.
             let name = &object.metadata.name;
             owner.name = name
                 .rsplit_once('-')

@@ -28,7 +28,7 @@ pub(crate) fn recognises(document: &Document) -> bool {
     document.is_json() && keys.any(|key| document.has_key(key))
 }
 
-/// The objects of all documents, each once.
+/// The Nomad nodes, allocations and jobs from all input documents, without duplicates.
 #[derive(Default)]
 struct Answers {
     nodes: BTreeMap<String, Object>,
@@ -38,7 +38,8 @@ struct Answers {
     jobs: BTreeMap<String, (Object, bool)>,
 }
 
-/// A task group.
+/// A task group of a Nomad job, with its allocations. The planner treats each task group as one
+/// application.
 #[derive(Default)]
 struct Application<'a> {
     definition: Option<(&'a Object, &'a Group)>,
@@ -161,10 +162,10 @@ impl Answers {
     }
 }
 
-/// Converts nodes, and then task groups.
+/// Converts Nomad's nodes, and then its task groups, and adds them to the planner's inventory.
 struct Reader<'a> {
     inventory: &'a mut Inventory,
-    /// The mean speed of a core.
+    /// The mean clock speed of the nodes' CPU cores, in MHz.
     core_mhz: i64,
     /// Whether all nodes come with their attributes and `meta`.
     has_details: bool,
@@ -345,8 +346,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Compiles the constraints of a group. Those that cannot be checked are added to what is not
-    /// modelled.
+    /// Compiles the constraints of a Nomad task group. Constraints that the planner cannot check
+    /// are recorded as not modelled.
     fn constraints(&mut self, needs: &mut Needs, is_system: bool) -> Vec<Constraint> {
         let machines = &self.inventory.given.snapshot.machines;
         let mut all = Vec::new();
@@ -383,7 +384,8 @@ impl<'a> Reader<'a> {
         all
     }
 
-    /// Drops the attributes that are of no use, and adds the notes.
+    /// Completes the inventory: drops the node attributes that the planner does not need, and adds
+    /// the notes for the user.
     fn finish(self, answers: &Answers) {
         let given = &mut self.inventory.given;
         let used: BTreeSet<&str> = self

@@ -11,13 +11,14 @@ const DEFAULTS: (u32, u32, u32) = (100, 300, 300);
 /// The default MHz and MiB of a sidecar proxy of Consul's service mesh. A job can override them.
 const PROXY: (u32, u32) = (250, 128);
 
-/// The needs of one instance.
+/// The resources and constraints of one instance of a Nomad task group.
 #[derive(Default)]
 pub(super) struct Needs {
     pub(super) amounts: Amounts,
-    /// The resources needed before, while and after the main tasks run.
+    /// The resources that are needed in each of three phases: before, during and after the main
+    /// tasks.
     phases: [Amounts; 3],
-    /// The model of its GPUs; empty for any.
+    /// The required GPU model. Empty if any model is acceptable.
     pub(super) model: String,
     /// The constraints, in the planner's syntax.
     pub(super) constraints: BTreeSet<String>,
@@ -26,7 +27,7 @@ pub(super) struct Needs {
 }
 
 impl Needs {
-    /// What an allocation holds.
+    /// The resources that are assigned to a Nomad allocation.
     pub(super) fn held(allocated: &Allocated) -> Needs {
         let mut needs = Needs::default();
         for (name, task) in allocated.tasks.iter() {
@@ -49,7 +50,8 @@ impl Needs {
         )
     }
 
-    /// What a group of a job requests. A reserved core counts as `core_mhz`.
+    /// The resources that a task group of a Nomad job requests. Each CPU core that the group
+    /// reserves counts as `core_mhz` MHz.
     pub(super) fn requested(job: &Object, group: &Group, core_mhz: i64) -> Needs {
         let mut needs = Needs::default();
         for task in group.tasks.iter() {

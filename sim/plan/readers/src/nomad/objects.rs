@@ -192,7 +192,8 @@ pub(super) struct Scaling {
     pub(super) min: Option<u32>,
 }
 
-/// A service, or its `Connect`.
+/// A service of a Nomad job, or the `Connect` object inside a service. This one type is used to
+/// parse both.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Service {

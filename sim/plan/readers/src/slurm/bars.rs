@@ -16,8 +16,9 @@ const FREE_TEXTS: [&str; 9] = [
     "WorkDir",
 ];
 
-/// The table with quotes where a cell needs them; `None` if it is not a table with bars.
-/// `is_header` recognises the names of the columns.
+/// Rewrites a table whose cells are separated by `|`, and quotes the cells that need it. Returns
+/// `None` if `text` is not such a table. `is_header` tells whether the cells of a line are the
+/// names of the columns.
 pub(super) fn quoted(text: &str, is_header: impl Fn(&[&str]) -> bool) -> Option<String> {
     let mut header: Option<Vec<&str>> = None;
     let mut table = String::with_capacity(text.len());
@@ -70,7 +71,8 @@ fn around<'a>(line: &'a str, free: usize, names: &[&str]) -> Vec<&'a str> {
 }
 
 fn quote(cell: &str) -> String {
-    // A user or a spreadsheet may have quoted it already.
+    // Strip any surrounding quotes first, because a user or a spreadsheet may have quoted the cell
+    // already.
     let inner = cell.strip_prefix('"').and_then(|end| end.strip_suffix('"'));
     format!("\"{}\"", inner.unwrap_or(cell).replace('"', "\"\""))
 }

@@ -21,7 +21,8 @@ const WAITING: &str = "PENDING PD REQUEUE_HOLD RH REQUEUE_FED RF RESV_DEL_HOLD R
 const ENDED: &str = "COMPLETED CD CANCELLED CA FAILED F TIMEOUT TO NODE_FAIL NF PREEMPTED PR \
     BOOT_FAIL BF DEADLINE DL OUT_OF_MEMORY OOM REVOKED RV REQUEUED RQ RESIZING RS";
 
-/// Columns whose rules are not modelled.
+/// The columns with scheduling rules that the planner does not model. Each entry has the column's
+/// possible headers and a readable name for the rule.
 const RULES: [(&str, &str); 6] = [
     ("Constraints FEATURES", "features"),
     ("Licenses LICENSES", "licenses"),
@@ -47,7 +48,8 @@ pub(super) struct Job {
     pub(super) unmodelled: Vec<String>,
 }
 
-/// Whether an id is that of a step. The dots in `7_[1,4,2...]` only mark a list that is cut off.
+/// Whether an id names a job step, which Slurm marks with a dot. The dots in `7_[1,4,2...]` do not
+/// count: they only show that a list was truncated.
 pub(super) fn is_step(id: &str) -> bool {
     id.split('[').next().is_some_and(|job| job.contains('.'))
 }
@@ -57,7 +59,8 @@ fn state_of(cell: &str) -> &str {
     cell.split([' ', ',']).next().unwrap_or_default()
 }
 
-/// Whether a state, which may be cut off, is one of `states`.
+/// Whether `state` is in the space-separated list `states`. A state that ends with `+` was
+/// truncated, and matches any state that starts with the same letters.
 fn is_in(state: &str, states: &str) -> bool {
     match state.strip_suffix('+') {
         Some(start) => states.split(' ').any(|one| one.starts_with(start)),
@@ -65,7 +68,7 @@ fn is_in(state: &str, states: &str) -> bool {
     }
 }
 
-/// Whether a cell has a known state.
+/// Whether a table cell contains a known Slurm job state.
 pub(super) fn is_state(cell: &str) -> bool {
     let all = [HOLDING, WAITING, ENDED];
     all.iter().any(|states| is_in(state_of(cell), states))
@@ -184,7 +187,8 @@ impl Job {
                 self.unmodelled.push(rule.to_owned());
                 mib(each)?.saturating_mul(nodes)
             }
-            // The cluster does not allocate memory.
+            // The job lists its resources but no memory, so the cluster does not allocate memory.
+            // Use zero.
             _ if !all.is_empty() => 0,
             _ => return Err("it does not have the memory of each job".to_owned()),
         };

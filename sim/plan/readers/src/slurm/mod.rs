@@ -50,7 +50,8 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
                 if before / 4096 != tasks / 4096 {
                     check_count(tasks, "tasks").map_err(|error| error.to_string())?;
                 }
-                // `sacct` and `squeue` may both list a job.
+                // Insert the job by key to remove duplicates, because `sacct` and `squeue` may both
+                // list it.
                 jobs.insert((job.nodes, job.id.clone(), job.copies), job);
             }
             Ok(())
@@ -114,7 +115,7 @@ fn add_machine(name: &str, node: &Node, inventory: &mut Inventory) -> Result<(),
 /// Converts jobs to tasks.
 struct Reader<'a> {
     nodes: &'a BTreeMap<String, Node>,
-    /// What the jobs so far take of each host.
+    /// The resources that the jobs converted so far use on each host.
     used: BTreeMap<&'a str, Amounts>,
     /// A cache of the constraint for each list of partitions. `None` if all machines satisfy it.
     partitions: BTreeMap<&'a str, Option<Constraint>>,
@@ -193,8 +194,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// What a job takes of each node. Slurm prints only the sum, so it is divided as evenly as the
-    /// nodes' own figures allow.
+    /// Returns the resources that a job uses on each of its nodes. Slurm prints only the job's
+    /// total, so this divides the total as evenly as each node's remaining resources allow.
     fn shares(&self, job: &Job) -> Vec<Amounts> {
         let mut shares = vec![Amounts::default(); job.nodes];
         for (resource, unit) in UNITS {

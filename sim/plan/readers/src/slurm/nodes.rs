@@ -10,8 +10,8 @@ use tepui_plan::input::files::check_count;
 pub(super) const COMMAND: &str = "`sinfo -N -O 'NodeList:|,Partition:|,StateLong:|,CPUsState:|,\
     Memory:|,AllocMem:|,Gres:|,GresUsed:'`";
 
-/// The beginnings of the states and flags with which a node accepts jobs. Slurm starts a node that
-/// is powered down when a job needs it.
+/// The prefixes of the Slurm states and flags in which a node accepts jobs. They include the
+/// powered-down states, because Slurm starts such a node when a job needs it.
 const OPEN: &str = "idle mix alloc comp plan plnd cloud dynamic pow";
 
 pub(super) const STATE: &str = "STATECOMPLETE STATE";
@@ -22,7 +22,7 @@ pub(super) struct Node {
     /// The allocated amount of each resource. Resources for which the output has no such figure are
     /// absent.
     pub(super) allocated: BTreeMap<Dimension, i64>,
-    /// Whether its state shows that jobs run on it.
+    /// Whether the node's Slurm state shows that jobs are running on it.
     pub(super) is_busy: bool,
     pub(super) is_closed: bool,
     pub(super) models: Vec<String>,
@@ -32,7 +32,7 @@ pub(super) struct Node {
 
 /// Adds the nodes of a record. `sinfo` lists a node once for each of its partitions.
 pub(super) fn add(record: &Record<'_>, nodes: &mut BTreeMap<String, Node>) -> Result<(), String> {
-    // A partition may be empty.
+    // Skip a record without nodes: it describes an empty Slurm partition.
     let Some(hosts) = record.get("NODELIST HOSTNAMES") else {
         return Ok(());
     };
@@ -66,7 +66,8 @@ impl Node {
                 .flat_map(|all: &str| all.split(sign));
             parts.map(count).collect::<Result<Vec<i64>, String>>()
         };
-        // Allocated, idle, other and total, as sums over the nodes of a line.
+        // This column has the numbers of allocated, idle, other and total CPUs. Each number is a
+        // sum over all nodes on the line, so the column is used only if the line has one node.
         let by_state = split("CPUS(A/I/O/T)", '/')?;
         let by_state = Some(by_state).filter(|all| all.len() == 4 && hosts == 1);
         let layout = split("S:C:T", ':')?.into_iter().reduce(i64::saturating_mul);

@@ -19,7 +19,8 @@ const OF_JOBS: &str = "AllocTRES ReqTRES AllocCPUS ReqCPUS NCPUS ReqMem NNodes E
 /// The possible names of the job ID column.
 pub(super) const JOB_ID: &str = "JobID JOBID JobIDRaw";
 
-/// A node, a group of nodes or a job: the name of each column, and its cell.
+/// One record of Slurm's output, which describes a node, a group of nodes or a job. It holds pairs
+/// of a column name and that column's value.
 pub(super) struct Record<'a>(Vec<(&'a str, &'a str)>);
 
 impl Record<'_> {
@@ -43,7 +44,7 @@ impl Record<'_> {
 /// Returns the number of columns if `names` is the header of a Slurm table, and 0 otherwise.
 fn score(names: &[&str]) -> usize {
     let has_any = |wanted: &str| wanted.split(' ').any(|name| names.contains(&name));
-    // A name is cut off at the width of its column.
+    // Match by prefix, because Slurm truncates a column's name to the width of the column.
     let is_known = |name: &&str| SINFO.split(' ').any(|known| known.starts_with(name));
     let of_nodes = has_any("NODELIST HOSTNAMES") && names.iter().all(is_known);
     let of_jobs = has_any(JOB_ID) && has_any(OF_JOBS);

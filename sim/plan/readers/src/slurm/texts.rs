@@ -61,7 +61,7 @@ pub(super) fn hosts(text: &str) -> Result<Vec<String>, String> {
     Ok(all)
 }
 
-/// Ends a list of indexes that Slurm has cut off.
+/// The marker that Slurm puts at the end of a list of array indexes that it has truncated.
 pub(super) const CUT: &str = "...";
 
 /// The number of jobs in an array such as `1-15:2,20%4`. If Slurm has truncated the list, this is a
@@ -100,13 +100,13 @@ pub(super) fn mib(text: &str) -> Result<i64, String> {
     Ok(mib.ok_or_else(|| cut_off(text))?.round() as i64)
 }
 
-/// The value of one resource in `cpu=8,mem=32G`.
+/// Returns the value of the resource `name` in a Slurm resource list such as `cpu=8,mem=32G`.
 pub(super) fn tres<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let mut parts = text.split(',');
     parts.find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Generic resources.
+/// A parsed Slurm GRES (generic resources) field: the GPUs, their models, and the other resources.
 #[derive(Default)]
 pub(super) struct Gres {
     pub(super) gpus: i64,
@@ -126,7 +126,8 @@ pub(super) fn gres(text: &str) -> Result<Gres, String> {
     let is_tres = tres(text, "cpu").is_some();
     for part in parts(text).filter(|part| !part.is_empty()) {
         let own = part.strip_prefix("gres/").or(part.strip_prefix("gres:"));
-        // Jobs also wait for licenses and burst buffers.
+        // In a TRES list (Slurm's trackable resources), keep only generic resources, licenses and
+        // burst buffers. The last two matter because a job also has to wait for them.
         if is_tres && own.is_none() && !part.starts_with("license/") && !part.starts_with("bb/") {
             continue;
         }

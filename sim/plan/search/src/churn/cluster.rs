@@ -1,4 +1,5 @@
-//! The machines, the allocator that offers them, and the frameworks that use them.
+//! The simulated cluster in which tasks arrive and finish: its machines, the allocator that offers
+//! their resources, and the frameworks that launch tasks on them.
 
 use super::load::Arrival;
 use super::options::{CYCLE, Options};
@@ -119,8 +120,9 @@ impl<'a> Cluster<'a> {
         self.shapes[arrival.shape].gpus > 1
     }
 
-    /// Runs one cycle: ends tasks whose time is over, gives up tasks that waited too long, and lets
-    /// the allocator make offers, which frameworks use or decline immediately. Returns its steps.
+    /// Runs one cycle: removes tasks whose run time is over, drops tasks that have waited too long,
+    /// and lets the allocator make offers, which frameworks use or decline immediately. Returns the
+    /// number of budget steps that the cycle used.
     pub(super) fn cycle(&mut self, second: u64, timeout_s: u64, done: &mut Outcome) -> u64 {
         self.steps = 0;
         self.end_tasks(second);
@@ -196,7 +198,8 @@ impl<'a> Cluster<'a> {
         idle.memory_mib >= shape.memory_mib && idle.runs(shape)
     }
 
-    /// Launches the oldest tasks that fit on an offer, and leaves the rest of the offer.
+    /// Launches the framework's waiting tasks that fit on `offer`, oldest first. Afterwards,
+    /// `offer` contains only the resources that are left.
     fn launch(&mut self, number: usize, offer: &mut Allocation, second: u64, done: &mut Outcome) {
         let machine = offer.agent.slot() as usize;
         let mut room = Room::new(&offer.resources);
@@ -227,7 +230,7 @@ impl<'a> Cluster<'a> {
         offer.resources = room.left().clone();
     }
 
-    /// The state of the cluster after a cycle.
+    /// Measures the state of the cluster after an allocation cycle, and returns it as a data point.
     pub(super) fn look(&mut self, second: u64, measure: &Measure) -> Point {
         let mut fragments = 0;
         let mut idle = 0;

@@ -1,4 +1,4 @@
-//! Draws which tasks arrive, when, and how long they run.
+//! Randomly generates the workload: which tasks arrive, when, and how long they run.
 
 use super::options::Options;
 use crate::PlanError;
@@ -9,7 +9,7 @@ use tepui_core::rng::SplitMix64;
 /// Times are integers in microseconds, so that results do not depend on how a processor rounds.
 const MICROS: u64 = 1_000_000;
 
-/// A task that arrives.
+/// A task in the simulated workload, with its arrival time and duration.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Arrival {
     /// The index of the task's shape.
@@ -22,7 +22,7 @@ pub(super) struct Arrival {
     pub(super) lasts_s: u64,
 }
 
-/// Generates all arrivals.
+/// Generates the random arrivals of tasks for one simulated run.
 #[derive(Debug)]
 pub(super) struct Load<'a> {
     shape_of: &'a [usize],
@@ -51,8 +51,8 @@ impl<'a> Load<'a> {
             let text = "orders are compared by GPUs: the lists need tasks and machines with some";
             return Err(PlanError::Mismatch(text.to_owned()));
         }
-        // To keep this many GPUs in use, tasks with as many GPUs must arrive during the mean run
-        // time of a task (Little's law).
+        // Compute the mean time between arrivals by Little's law: to keep N GPUs in use, tasks that
+        // request N GPUs in total must arrive within each mean run time of a task.
         let tasks = workload.shape_of.len() as u64;
         let busy = gpus * u64::from(options.load_percent) * tasks;
         let gap = (options.mean_s * MICROS).saturating_mul(100 * wanted) / busy;
@@ -66,7 +66,7 @@ impl<'a> Load<'a> {
         })
     }
 
-    /// The tasks that arrive before the end of a second.
+    /// Generates the next tasks that arrive, up to the end of the given `second`.
     pub(super) fn until(&mut self, second: u64) -> Vec<Arrival> {
         let mut arrivals = Vec::new();
         while self.next < (second + 1) * MICROS {

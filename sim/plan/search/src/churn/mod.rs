@@ -31,13 +31,13 @@ use tepui_core::placement::{Measure, Models, Shape, WHOLE_GPU_MILLI, typical};
 
 /// The number of cycles between two checks of the allocator's invariants.
 const CHECK_EVERY: u64 = 120;
-/// The number of points of a run that are kept for the curves.
+/// How many samples of the state of the cluster are stored during a run, to plot them as curves.
 const POINTS: u64 = 60;
 
 /// All runs advance by this many simulated seconds per round. The budget is checked between rounds,
 /// so that it stops all runs at the same simulated time.
 const ROUND_S: u64 = 30;
-/// How many runs are in memory together.
+/// The maximum number of simulation runs that are in memory at the same time.
 const TOGETHER_MAX: usize = 32;
 
 /// The options and the outcome of a run.
@@ -98,7 +98,7 @@ pub fn run_all(
     Ok(done)
 }
 
-/// Simulates one second, and returns its steps.
+/// Simulates one second, and returns how many budget steps that cost.
 fn advance(
     (load, cluster, outcome): &mut (Load<'_>, Cluster<'_>, Outcome),
     options: &Options,
@@ -137,7 +137,8 @@ fn whole(shape: &Shape) -> Shape {
     }
 }
 
-/// The measure of fragmentation for the shapes with which the list's tasks are launched.
+/// Builds the fragmentation measure for the workload's tasks, using the `shapes` with which they
+/// are launched.
 fn measure(workload: &Workload, shapes: &[Shape]) -> Measure {
     let all = workload.shape_of.iter().map(|shape| &shapes[*shape]);
     let classes = typical(all, |models: Models| workload.models_text(models));

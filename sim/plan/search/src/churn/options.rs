@@ -1,20 +1,21 @@
-//! The options of a run.
+//! The options of a churn simulation.
 
 use crate::PlanError;
 use std::time::Duration;
 use tepui_core::allocator::AgentOrder;
 
-/// The time between two cycles.
+/// The time between two allocation cycles.
 pub(super) const CYCLE: Duration = Duration::from_secs(1);
 
-/// The options of one run.
+/// The options for one simulation of tasks that keep arriving and finishing.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Options {
     /// The order in which the allocator offers agents.
     pub order: AgentOrder,
     /// How many frameworks share the cluster; each has a role of its own.
     pub frameworks: usize,
-    /// The load, in percent of all GPUs, if every task fitted.
+    /// The offered load: the percentage of the cluster's GPUs that tasks would use if every task
+    /// could be placed.
     pub load_percent: u32,
     /// The mean run time of tasks, in seconds. The longest run time is twice that.
     pub mean_s: u64,
@@ -31,7 +32,8 @@ impl Options {
         2 * self.mean_s
     }
 
-    /// The length of the whole run: three times the warm-up.
+    /// The length of the whole simulation in seconds, which is three times the length of the
+    /// warm-up.
     pub(super) fn end_s(&self) -> u64 {
         6 * self.mean_s
     }

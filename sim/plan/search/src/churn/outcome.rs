@@ -1,9 +1,9 @@
-//! The results of a run.
+//! The results of a churn simulation, in which tasks keep arriving and finishing.
 
 /// The state of the cluster at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Point {
-    /// Seconds since the beginning.
+    /// The time of this sample, in seconds since the start of the simulation.
     pub at_s: u64,
     /// The used part of all GPUs, in percent.
     pub alloc_pct: f64,
@@ -11,7 +11,7 @@ pub struct Point {
     pub frag_pct: f64,
     /// The part of the idle GPUs that is useless for typical tasks, in percent.
     pub frag_idle_pct: f64,
-    /// How many tasks wait.
+    /// How many tasks are waiting to be placed at this point of the simulation.
     pub waiting: usize,
     /// The difference between the largest and the smallest dominant share of frameworks with
     /// waiting tasks, in percent of the cluster.
@@ -36,11 +36,12 @@ pub struct Outcome {
     pub waited_s: u64,
     /// How many offers were made.
     pub offers: u64,
-    /// Means over all cycles.
+    /// The mean of each figure in `Point` over all allocation cycles.
     pub mean: Point,
     /// The state at regular intervals, including the warm-up.
     pub points: Vec<Point>,
-    /// How often all invariants of the allocator were checked. A violation panics.
+    /// How many times the allocator's invariants were checked during the run. A violation causes a
+    /// panic.
     pub checks: u64,
 }
 
@@ -49,13 +50,13 @@ fn percent(part: u64, whole: u64) -> f64 {
 }
 
 impl Outcome {
-    /// The failed part of all tasks, in percent.
+    /// The percentage of all arrived tasks that failed.
     #[must_use]
     pub fn failed_pct(&self) -> f64 {
         percent(self.failed, self.arrived)
     }
 
-    /// The failed part of the tasks that request more than one GPU, in percent.
+    /// The percentage of failed tasks among those that request more than one GPU.
     #[must_use]
     pub fn failed_large_pct(&self) -> f64 {
         percent(self.failed_large, self.arrived_large)

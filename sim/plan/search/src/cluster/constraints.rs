@@ -31,7 +31,7 @@ pub struct Constraint {
     pub field: Arc<str>,
     /// The operator as it was written.
     pub operator: Operator,
-    /// What the operator and its value require.
+    /// The placement condition that the constraint's operator and value express together.
     pub condition: Condition,
     /// For `GROUP_BY`: how many more instances one value may have than another. At least 1.
     pub skew: u32,
@@ -307,9 +307,9 @@ impl Spread {
         self.forbids_move(machine, None)
     }
 
-    /// Like [`Spread::forbids`], if an instance leaves `from` once the new one runs. `GROUP_BY`
-    /// then requires that the groups are even both before and after the old instance has left.
-    /// Otherwise each move could make them less even.
+    /// Like [`Spread::forbids`], but for a move: the old instance on `from` stops once the new one
+    /// runs on `machine`. `GROUP_BY` then requires that the groups are even both before and after
+    /// the old instance stops. Otherwise each move could make the groups less even.
     pub(super) fn forbids_move(&self, machine: usize, from: Option<usize>) -> Option<&Constraint> {
         let mut all = self.constraints.iter();
         let found = all.find(|one| !one.allows(machine, from));
@@ -386,8 +386,8 @@ impl Counted {
         }
     }
 
-    /// Whether `GROUP_BY` allows one more instance on the attribute value `group`, once an instance
-    /// has left `from`.
+    /// Whether `GROUP_BY` allows one more instance on the machines with the attribute value
+    /// `group`, assuming that one instance has first left the machine `from`.
     fn stays_even(&self, group: usize, from: usize, least: u32) -> bool {
         let left = self.column.group_of[from] as usize;
         let here = self.instances[group];
@@ -400,7 +400,8 @@ impl Counted {
             1 => values -= 1,
             there => smallest = there - 1,
         }
-        // A value that loses its only instance is no longer in use.
+        // Leave out an attribute value whose only instance is moving away, because that value will
+        // no longer be in use.
         let is_emptied = |size: u32, count: u32| (size, count, self.instances[left]) == (1, 1, 1);
         let mut sizes = self.sizes.iter();
         let first = sizes.find(|(size, count)| !is_emptied(**size, **count));

@@ -22,7 +22,7 @@ const HOSTS_PERCENT: usize = 90;
 /// replicas.
 const HOSTS_MIN: usize = 6;
 
-/// One daemon.
+/// A per-host daemon: an application that runs one task on each of its hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Daemon {
     /// What each instance requests.
@@ -162,7 +162,8 @@ impl Daemons {
 }
 
 impl Daemon {
-    /// The application as a daemon; `None` if it is not a daemon.
+    /// Decides from an application's tasks and constraints whether it is a per-host daemon. Returns
+    /// the daemon if it is, and `None` otherwise.
     fn find(
         snapshot: &Snapshot,
         running: &[&Running],

@@ -6,7 +6,8 @@ use tepui_core::placement::Models;
 /// The maximum number of GPU models: each has a bit of its own.
 const MODELS_MAX: usize = 64;
 
-/// The names of models, in order of first appearance. The index of a name is its bit.
+/// The names of GPU models, in order of first appearance. A name's index is the position of that
+/// model's bit in a `Models` set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ModelNames(pub Vec<String>);
 
@@ -32,7 +33,8 @@ impl ModelNames {
         Ok(Models(1 << bit))
     }
 
-    /// The bits of several models, such as `A|B`. No bits, if `names` is empty, mean any model.
+    /// Converts a list of GPU models, such as `A|B`, to a bit set. An empty `names` gives the empty
+    /// set, which stands for any model.
     ///
     /// # Errors
     /// If there are too many models.

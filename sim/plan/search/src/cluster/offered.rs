@@ -16,10 +16,11 @@ use tepui_core::resources::{
     Range, Ranges, Reservation, Resource, ResourceKind, Resources, Role, Scalar, Value,
 };
 
-/// The name of the ranges that show how much of each GPU is free.
+/// The name of the range resource that represents how much of each GPU is free.
 pub const SLOTS: &str = "gpu_slots";
 
-/// How many numbers the ranges contain for each GPU: one for each thousandth of it.
+/// How many numbers represent one GPU in the `gpu_slots` ranges. Each number stands for a
+/// thousandth of that GPU.
 const GPU: u64 = WHOLE_GPU_MILLI as u64;
 
 /// The resources that are scalars. Only these count in shares and in quota.
@@ -51,7 +52,8 @@ pub fn scalar_milli(resource: Dimension, amount: i64) -> i64 {
     }
 }
 
-/// The reverse of [`scalar_milli`].
+/// Converts thousandths of a Mesos scalar to the planner's unit for `resource`. The inverse of
+/// [`scalar_milli`].
 #[must_use]
 pub fn amount(resource: Dimension, scalar_milli: i64) -> i64 {
     match resource {

@@ -1,4 +1,5 @@
-//! The free resources of a machine with reservations, for each role.
+//! Tracks how much of a machine's resources is free for each role, when the machine has
+//! reservations.
 
 use super::machine::Machine;
 use super::roles::covers;
@@ -15,7 +16,7 @@ pub(super) struct Room {
     open: Amounts,
     /// The resources used by roles without a reservation on this machine.
     taken: Amounts,
-    /// The free part of `open`.
+    /// The machine's unreserved resources (`open`) that are still free.
     left: Amounts,
 }
 
@@ -35,8 +36,8 @@ struct Part {
 }
 
 impl Room {
-    /// The reservations of a machine without tasks. `names` are all roles with a reservation on any
-    /// machine, sorted.
+    /// Creates the record of reserved and unreserved resources for a machine that runs no tasks
+    /// yet. `names` is the sorted list of all roles that have a reservation on any machine.
     pub(super) fn new(machine: &Machine, names: &[Arc<str>]) -> Room {
         let mut parts: Vec<Part> = Vec::new();
         let mut open = Amounts::of_capacity(&machine.capacity);
@@ -81,7 +82,8 @@ impl Room {
         self.settle();
     }
 
-    /// Subtracts what a task used; see [`Room::add`].
+    /// Subtracts the resources of a removed task from the resources in use. This reverses
+    /// [`Room::add`].
     pub(super) fn remove(&mut self, chain: &[u32], amounts: &Amounts) {
         *self.user(chain) -= *amounts;
         self.settle();

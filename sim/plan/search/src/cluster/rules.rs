@@ -45,7 +45,8 @@ impl From<Shape> for Demand {
 }
 
 impl Demand {
-    /// The demand of a task.
+    /// Returns what a task demands of a machine, which is given by its shape, its role and its
+    /// application.
     #[must_use]
     pub fn of(task: &Task) -> Demand {
         Demand {
@@ -114,8 +115,8 @@ impl Tenant {
         self.spread.is_some()
     }
 
-    /// Whether the task has no constraints, no limit, and no reservations that it may use. Then its
-    /// shape alone decides where it fits.
+    /// Whether the task has no constraints, is not subject to a role's limit, and has no
+    /// reservations that it may use. The shape of such a task alone decides where it fits.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.chain.is_empty() && !self.is_bound_elsewhere()
@@ -149,7 +150,8 @@ struct Limit {
     used: Amounts,
 }
 
-/// The rules, and what all running tasks use.
+/// The placement rules of a cluster (reservations, role limits and constraints), together with what
+/// the running tasks already use under each rule.
 #[derive(Clone, Debug)]
 pub struct Rules {
     closed: Vec<bool>,
@@ -209,7 +211,7 @@ impl Rules {
         }
     }
 
-    /// Whether there are no rules except for closed machines.
+    /// Whether no placement rules apply, other than that closed machines accept no tasks.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.reserving.is_empty() && self.limits.is_empty() && self.spreads.is_empty()
@@ -230,7 +232,8 @@ impl Rules {
         self.closed[machine]
     }
 
-    /// Resolves the role and the application of a demand.
+    /// Converts a demand to a `Tenant`, by resolving the names of its role and application to the
+    /// indices that the rules use.
     #[must_use]
     pub fn tenant(&self, demand: &Demand) -> Tenant {
         let role = named(&demand.role);
@@ -308,7 +311,8 @@ impl Rules {
         self.is_reserved(machine) || !self.limits.is_empty()
     }
 
-    /// All reasons why one more task may not run on a machine; empty if it may.
+    /// All reasons why one more task of `tenant` may not run on `machine`. Empty if it may run
+    /// there.
     #[must_use]
     pub fn obstacles(&self, machine: usize, free: &Free, tenant: &Tenant) -> Vec<Obstacle> {
         if self.closed[machine] {
@@ -331,7 +335,8 @@ impl Rules {
         all
     }
 
-    /// The tenant's constraints, with the instances that run.
+    /// The placement constraints of the tenant's application, with its counts of running instances.
+    /// `None` if it has no constraints.
     #[must_use]
     pub fn spread(&self, tenant: &Tenant) -> Option<&Spread> {
         Some(&self.spreads[tenant.spread?])
@@ -403,7 +408,7 @@ impl Rules {
         }
     }
 
-    /// Counts a task that was removed from a machine.
+    /// Updates the counts after a task of `tenant` was removed from `machine`.
     pub fn remove(&mut self, machine: usize, tenant: &Tenant) {
         if let Some(spread) = tenant.spread {
             Arc::make_mut(&mut self.spreads[spread]).remove(machine);

@@ -17,7 +17,7 @@ use tepui_core::placement::{Devices, Free};
 /// A task on its machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Running {
-    /// The task.
+    /// The task that runs on the machine.
     pub task: Task,
     /// The machine's index in [`Snapshot::machines`].
     pub machine: usize,
@@ -29,7 +29,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// A task that can be moved.
+    /// Creates a running task that the planner may move to another machine.
     pub(crate) fn new(task: Task, machine: usize, devices: Devices) -> Running {
         Running {
             task,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use tepui_core::placement::Shape;
 
-/// One task.
+/// A task that the planner places on a machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Task {
     /// The task's name.

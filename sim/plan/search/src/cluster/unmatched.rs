@@ -5,7 +5,7 @@ use super::machine::{Machine, attribute_names};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The most names in a sentence.
+/// The maximum number of names that are listed in one sentence.
 const NAMED_MAX: usize = 4;
 
 /// One sentence for each attribute that constraints name, but no machine has.
@@ -36,7 +36,7 @@ pub fn unmatched(
     applications.into_iter().map(sentence).collect()
 }
 
-/// The first few names, and how many more there are.
+/// Formats a list of names for a message: the first few, followed by the number of those left out.
 #[must_use]
 pub fn some_of(names: &[&str]) -> String {
     let shown = names[..names.len().min(NAMED_MAX)].join(", ");

@@ -5,10 +5,12 @@ use tepui_core::placement::{Amounts, Dimension, Shape};
 /// From this many MiB on, an amount is written in GiB.
 const GIB: i64 = 1024;
 
-/// Amounts from here on are rounded to a tenth of a GiB.
+/// Sizes of at least this many MiB are always written in GiB. They are rounded to a tenth of a GiB,
+/// unless they are a multiple of 128 MiB.
 const ROUNDED_FROM: i64 = 10 * GIB;
 
-/// Memory or disk: `64 GiB`, `1.5 GiB`, `500 MiB`.
+/// Formats an amount of memory or disk space, given in MiB, as text such as `64 GiB`, `1.5 GiB` or
+/// `500 MiB`.
 #[must_use]
 pub fn size_in_words(mib: i64) -> String {
     if mib < GIB || mib < ROUNDED_FROM && mib % 128 != 0 {

@@ -24,8 +24,8 @@ pub struct Workload {
     /// The distinct shapes of the tasks. A shape appears several times if its tasks have different
     /// roles or applications that restrict where they may run.
     pub shapes: Vec<Shape>,
-    /// The demand behind each of `shapes`. Roles and applications are only set where they restrict
-    /// where a task may run.
+    /// For each entry of `shapes`, the full demand: the shape with its role and application. The
+    /// role and the application are set only if they restrict where a task may run.
     pub demands: Vec<Demand>,
     /// The shape of each task, as an index into `shapes`.
     pub shape_of: Vec<usize>,
@@ -158,9 +158,10 @@ impl Workload {
 /// [`Workload::tasks`] and [`Workload::machines`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
-    /// The tasks, one for each arrival; a task that is listed twice arrives as two tasks.
+    /// The indices of the tasks, in the order of their arrival. A task that is listed twice arrives
+    /// as two separate tasks.
     pub arrivals: Vec<usize>,
-    /// The machines.
+    /// The indices of the machines, in this order.
     pub machines: Vec<usize>,
 }
 
@@ -212,7 +213,8 @@ pub fn arrivals_up_to_load<'a>(
         .iter()
         .copied()
         .scan(there, move |arrived, task| {
-            // The task that reaches the load is included.
+            // Check the bound before adding this task, so that the task with which the target load
+            // is reached is still included.
             let should_continue = bound == 0 || 100 * *arrived < bound;
             let shape = workload.shape_of[task];
             *arrived += workload.shapes[shape].gpu_milli_total();

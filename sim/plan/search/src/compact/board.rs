@@ -34,7 +34,8 @@ pub(super) struct Board<'a> {
     /// For each move, the GPUs that its task used on the old machine, so that the move can be
     /// undone.
     used: Vec<Devices>,
-    /// The work that is not charged to a budget yet.
+    /// The number of search steps that were performed, but not yet deducted from the search's
+    /// budget.
     pub(super) steps: u64,
     /// The machines in tie-breaking order: among equal scores, the first one wins. `rank` is the
     /// inverse permutation.
@@ -131,7 +132,7 @@ impl<'a> Board<'a> {
         self.changes.push(self.rank[at.place]);
     }
 
-    /// Adds a lifted task to a machine without checking the rules.
+    /// Places a task that is currently on no machine at `at`, without checking the placement rules.
     pub(super) fn put(&mut self, task: usize, at: Placement) {
         let tenant = &self.tenants[self.kind_of[task]];
         self.free[at.place].take(tenant.shape(), at.devices);
@@ -162,14 +163,14 @@ impl<'a> Board<'a> {
         moves
     }
 
-    /// Places a task on the machine `place` with the default choice of GPUs. The task must fit
-    /// there. The board does not change.
+    /// Returns the placement that a task would get on the machine `place` with the default choice
+    /// of GPUs, without changing the board. The task must fit on that machine.
     pub(super) fn usual(&self, task: usize, place: usize) -> Placement {
         let devices = self.free[place].usual_devices(self.shape(task));
         Placement { place, devices }
     }
 
-    /// Whether a task may go to a machine now.
+    /// Whether `task` may be moved to `machine`, given that machine's current free resources.
     pub(super) fn allows(&self, task: usize, machine: usize) -> bool {
         self.would_allow(task, machine, &self.free[machine])
     }
@@ -184,7 +185,8 @@ impl<'a> Board<'a> {
             && from != machine
     }
 
-    /// The first machine to which a task may go.
+    /// Returns a placement on the first machine, in the board's order, on which the task fits and
+    /// is allowed to run.
     pub(super) fn first(&mut self, task: usize) -> Option<Placement> {
         let shape = self.shape(task);
         let mut all = self.order.iter();

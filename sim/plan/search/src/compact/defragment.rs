@@ -22,17 +22,17 @@ use tepui_core::placement::{
     Amounts, Devices, Free, Measure, Shape, WHOLE_GPU_MILLI, best_devices, on_machine,
 };
 
-/// The most tasks that leave a machine together.
+/// The maximum number of tasks that are moved off one machine as a group.
 const GROUP_MAX: usize = 64;
 
 /// What the moves should achieve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// Fewer fragments, by the measure of Weng et al.
+    /// Less GPU fragmentation, as measured by the method of Weng et al.
     Fragments,
-    /// Machines without tasks.
+    /// As many machines without tasks as possible.
     Machines,
-    /// Capacity for more tasks of a shape.
+    /// Free capacity for more tasks of this shape (the resources that one task needs).
     Headroom(Shape),
 }
 
@@ -51,9 +51,10 @@ impl Goal {
 /// The conditions under which the search stops.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Limits {
-    /// The most moves.
+    /// The maximum number of task moves that the search may propose.
     pub moves: usize,
-    /// The smallest benefit of a group for each unit of its cost, in GPUs, machines or tasks.
+    /// The minimum benefit that a group of moves must have per unit of its cost. The benefit is
+    /// measured in GPUs, machines or tasks.
     pub min_benefit: f64,
 }
 
@@ -76,7 +77,8 @@ impl Group {
     }
 }
 
-/// Key figures of a cluster.
+/// Summary figures by which a cluster's placement is rated: its GPU fragmentation, idle GPUs, empty
+/// machines and headroom.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     /// The fragmentation, in thousandths of a GPU times [`Measure::count`].
@@ -90,8 +92,9 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// The figures of a cluster. `terms` are those from before any move: moves may spread an
-    /// application over all machines, but that does not make it a per-host daemon.
+    /// Computes the figures of the cluster in `snapshot`. Pass the `terms` that were computed
+    /// before any move. Otherwise, an application that the moves have spread over all machines
+    /// would be mistaken for a per-host daemon.
     #[must_use]
     pub fn of(snapshot: &Snapshot, terms: &Terms, measure: &Measure, goal: &Goal) -> Figures {
         let free = snapshot.free();
@@ -114,10 +117,11 @@ impl Figures {
     }
 }
 
-/// The result of the search.
+/// The task moves that the defragmentation found, and figures for the cluster before and after
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Defragmented {
-    /// The groups, in the order in which they are carried out.
+    /// The groups of moves, in the order in which they are carried out.
     pub groups: Vec<Group>,
     /// The cluster before the moves.
     pub before: Figures,
@@ -165,8 +169,8 @@ impl Defragmented {
     }
 }
 
-/// Searches for moves. After the budget is exhausted, tasks are moved only from machines that were
-/// already evaluated.
+/// Searches for task moves that bring the cluster closer to `goal`. Once `budget` is exhausted, the
+/// search moves tasks only from machines that it has already evaluated.
 #[must_use]
 pub fn defragment(
     snapshot: &Snapshot,
@@ -199,7 +203,7 @@ pub fn defragment(
     while groups.len() != before && board.moves.len() < limits.moves {
         before = groups.len();
         // For each machine, the best group of moves found for it, and how many groups had been
-        // carried out at that time. The count shows whether the entry is outdated.
+        // applied when it was found. That number shows whether the entry is outdated.
         let mut seen: Vec<Option<(Group, usize)>> = vec![None; order.len()];
         for (rank, machine) in order.iter().enumerate().rev() {
             budget.tell(format!("{} moves found", board.moves.len()));
@@ -217,9 +221,9 @@ pub fn defragment(
                 false => search.group(&mut board, order[rank]),
             };
             let Some(group) = now else { continue };
-            // Carry out the group if it was evaluated on the current board. Once the budget is
-            // exhausted, carry out any group that is good enough, without comparing it with the
-            // others again.
+            // Apply the group's moves if their benefit was computed for the current placement of
+            // tasks. Once the search budget is exhausted, apply any group whose benefit is high
+            // enough, without comparing it with the other groups again.
             if age == groups.len() || !should_continue && enough(&group) {
                 for step in &group.moves {
                     let place = step.to;
@@ -276,7 +280,8 @@ impl Search<'_> {
         )
     }
 
-    /// How much a task changes the value of a machine on which it fits, and the GPUs to use.
+    /// Returns how much a machine's value would change if `task` were placed on it, and which of
+    /// the machine's GPUs the task should use. The task must fit on the machine.
     fn gain(&self, board: &mut Board<'_>, machine: usize, task: usize) -> (i64, Devices) {
         let before = self.worth_now(board, machine);
         let kind = board.kind_of[task];
@@ -347,9 +352,10 @@ impl Search<'_> {
         best.map(|(task, to, [benefit, _])| (task, to, benefit))
     }
 
-    /// How close a machine is to fitting one more task of the goal's shape, in thousandths: the
-    /// free fraction of such a task's scarcest resource, after all whole tasks are counted. This
-    /// breaks ties between moves that have no benefit by themselves.
+    /// How close a machine is to fitting one more task of the goal's shape, in thousandths. After
+    /// as many whole tasks as fit are subtracted, this is the fraction of one more task that the
+    /// scarcest resource still covers. It breaks ties between moves that have no benefit by
+    /// themselves.
     fn nearness(&self, free: &Free) -> i64 {
         let Goal::Headroom(wanted) = &self.goal else {
             return 0;

@@ -22,7 +22,8 @@ use std::sync::Arc;
 use tepui_core::placement::{Devices, Free, Measure, Policy};
 use tepui_core::rng::SplitMix64;
 
-/// How many tasks per thousand may remain unplaced while a set of machines still counts as enough.
+/// A set of machines counts as enough if at most this many tasks per thousand remain unplaced on
+/// it.
 const PENDING_PER_MILLE: usize = 2;
 
 /// The default budget of a search for moves: about 1 s up to 500 machines, and 10 s from 2,500 on.
@@ -31,14 +32,14 @@ pub fn usual_steps(snapshot: &Snapshot) -> u64 {
     200_000 * snapshot.machines.len().clamp(500, 2500) as u64
 }
 
-/// Which constraints are ignored, so that a few applications do not decide how many machines are
-/// needed.
+/// Which placement constraints compaction ignores, so that a few applications do not determine how
+/// many machines are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Soft {
     /// The constraints of applications that have more instances than half of the machines. Borg
     /// uses this rule.
     Large,
-    /// All constraints.
+    /// The constraints of all applications are ignored, except those of per-host daemons.
     All,
 }
 
@@ -70,7 +71,7 @@ pub fn soften(workload: &Workload, soft: Soft, daemons: &Daemons) -> (Workload, 
     (softer, ignored)
 }
 
-/// A workload for which the number of machines is to be found.
+/// A workload, with the settings for finding out how many machines it needs.
 #[derive(Debug)]
 pub struct Compaction<'a> {
     workload: &'a Workload,
@@ -80,11 +81,13 @@ pub struct Compaction<'a> {
     present: Vec<Present>,
 }
 
-/// The shape, the machine and the GPUs of a task that runs already.
+/// A task that is already running: the index of its shape, the index of its machine, and the GPUs
+/// that it uses.
 type Present = (usize, usize, Devices);
 
 impl<'a> Compaction<'a> {
-    /// A compaction of the arrivals up to a load.
+    /// Prepares a compaction of the tasks that arrive, in `order`, until the cluster's load reaches
+    /// `load`.
     #[must_use]
     pub fn new(
         workload: &'a Workload,
@@ -118,7 +121,7 @@ impl<'a> Compaction<'a> {
         self
     }
 
-    /// How many tasks there are.
+    /// The number of tasks that the compaction has to place.
     #[must_use]
     pub fn tasks(&self) -> usize {
         self.shapes.len()
@@ -168,11 +171,12 @@ impl<'a> Compaction<'a> {
         Some(self.machines_within(&[seed], &Budget::default()).ok()?[0])
     }
 
-    /// Like [`Compaction::machines`] for each seed, by bisection. If the budget is exhausted, fewer
-    /// machines may be enough.
+    /// Like [`Compaction::machines`], but returns a number of machines for each seed, found by
+    /// bisection. If the budget runs out, a result may be higher than necessary.
     ///
     /// # Errors
-    /// The number of unplaced tasks on all machines, if there are too many.
+    /// If too many tasks stay unplaced even when all machines are used. The error is the number of
+    /// those tasks.
     pub fn machines_within(&self, seeds: &[u64], budget: &Budget) -> Result<Vec<usize>, usize> {
         let all: Vec<usize> = (0..self.workload.machines.len()).collect();
         let (is_enough, mut steps) = self.is_enough(all.clone());
@@ -200,7 +204,8 @@ impl<'a> Compaction<'a> {
         Ok(ranges.into_iter().map(|(_, _, enough)| enough).collect())
     }
 
-    /// Whether these machines are enough, and the steps that it took to find that out.
+    /// Returns whether the machines in `kept` can hold the tasks with no more than the allowed
+    /// number left pending, and how many search steps this check took.
     fn is_enough(&self, mut kept: Vec<usize>) -> (bool, u64) {
         kept.sort_unstable();
         let most = self.allowed_pending();

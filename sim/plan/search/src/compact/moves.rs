@@ -93,13 +93,14 @@ pub fn carry_out(snapshot: &Snapshot, moves: &[Move]) -> Result<Snapshot, Blocke
 /// How the cost of moving a task is determined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CostBy {
-    /// Each task costs 1.
+    /// Moving any task costs 1, so the total cost is the number of moves.
     #[default]
     Tasks,
     /// A task costs as much as it has MiB of memory, because the new instance must fill its memory
     /// again.
     Memory,
-    /// The input has a cost for each task. Tasks without one cost 1.
+    /// The cost of moving each task is taken from the input. Tasks for which the input gives no
+    /// cost have a cost of 1.
     Given,
 }
 
@@ -131,7 +132,7 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// The terms for all running tasks.
+    /// Computes for each running task whether it may be moved, and what moving it costs.
     ///
     /// # Errors
     /// If an exempt application, role or machine does not exist: its name may be misspelt.
@@ -193,7 +194,7 @@ impl Terms {
         })
     }
 
-    /// What these moves cost together.
+    /// The total cost of these moves: the sum of the costs of the tasks that they move.
     #[must_use]
     pub fn cost_of(&self, moves: &[Move]) -> i64 {
         moves.iter().map(|step| self.cost[step.task]).sum()

@@ -23,23 +23,28 @@ const EXTRA: [usize; 5] = [0, 1, 2, 4, 8];
 /// How many moves are tried to free capacity for one task on one machine.
 const TRIES: usize = 100;
 
-/// How often other tasks may be displaced to make one such move possible.
+/// How many times other tasks may be displaced to make a single move possible, when freeing
+/// capacity for a waiting task.
 const EFFORT: usize = 8;
 
-/// Moves, and the places that waiting tasks have after them.
+/// The result of freeing capacity for waiting tasks: the moves of running tasks, and where the
+/// waiting tasks are placed afterwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoomMade {
     /// The moves, in order. All of them are made before the waiting tasks start.
     pub moves: Vec<Move>,
-    /// The place of each waiting task, with an index into [`Snapshot::machines`].
+    /// Where each waiting task is placed, or `None` if it could not be placed. A placement
+    /// identifies its machine by an index into [`Snapshot::machines`].
     pub places: Vec<Option<Placement>>,
     /// How many tasks got a place without moves.
     pub at_once: usize,
-    /// A lower bound for the number of moves needed for the placed tasks.
+    /// A lower bound for the number of moves that any plan would need to place the same waiting
+    /// tasks.
     pub least: usize,
 }
 
-/// Places waiting tasks, after at most `most` moves. Their constraints must be in the snapshot.
+/// Finds places for the `waiting` tasks by moving at most `most` running tasks. The constraints of
+/// the waiting tasks must already be in `snapshot`.
 #[must_use]
 pub fn make_room(
     snapshot: &Snapshot,
@@ -124,7 +129,8 @@ fn able<'a>(snapshot: &'a Snapshot, demand: &'a Demand) -> impl Iterator<Item = 
     open.filter(move |one| can_run(&snapshot.machines[*one], &demand.shape, constraints))
 }
 
-/// How many hosts could run an instance and have none. `None` if a host may have several.
+/// The number of hosts that could run an instance of the application, but run none. `None` unless
+/// the application is limited to one instance per host.
 #[must_use]
 pub fn hosts_without(snapshot: &Snapshot, demand: &Demand) -> Option<usize> {
     let host = |machine: usize| snapshot.machines[machine].host();
@@ -137,8 +143,9 @@ pub fn hosts_without(snapshot: &Snapshot, demand: &Demand) -> Option<usize> {
     is_alone(snapshot, &demand.application).then_some(hosts.len())
 }
 
-/// A lower bound for the moves that free capacity for `count` tasks like this one. Each move leaves
-/// one machine, so the moves of different machines add up.
+/// Returns a lower bound for the number of moves that are needed to free capacity for `count` tasks
+/// of this `kind`. A move frees capacity on only one machine, so the bounds of the individual
+/// machines can be added.
 fn least_moves(snapshot: &Snapshot, crowd: &Crowd, kind: (&Demand, usize), count: usize) -> usize {
     let (demand, task) = kind;
     let alone = is_alone(snapshot, &demand.application);
@@ -161,8 +168,8 @@ fn least_moves(snapshot: &Snapshot, crowd: &Crowd, kind: (&Demand, usize), count
     each.iter().take(if alone { count } else { 1 }).sum()
 }
 
-/// The tasks that may leave a machine, the smallest first, because they are the easiest to place
-/// elsewhere.
+/// The tasks that may be moved off a machine. The smallest come first, because they are the easiest
+/// to place elsewhere.
 fn loose_on(crowd: &Crowd, machine: usize) -> Vec<usize> {
     let mut tasks = crowd.tasks_on(machine).to_vec();
     tasks.retain(|task| crowd.loose[*task]);
@@ -253,8 +260,8 @@ impl<'a> Mover<'a> {
         ways
     }
 
-    /// Frees capacity for the waiting tasks of a kind. Returns how many more are placed. `rules`
-    /// count the instances of their application.
+    /// Frees capacity for waiting `tasks`, which are all of one kind. Returns how many more of them
+    /// are placed. `rules` keeps count of the instances of their application.
     fn seat_all(
         &mut self,
         tasks: &[usize],
@@ -312,7 +319,8 @@ impl<'a> Mover<'a> {
         true
     }
 
-    /// Moves at most `count` of `tasks` away from a machine, until the task can go there.
+    /// Tries to place `task` on `machine` by moving at most `count` of `tasks` off that machine.
+    /// Returns whether it succeeded.
     fn clear(
         &mut self,
         task: usize,

@@ -13,13 +13,13 @@ use std::sync::Arc;
 /// A constraint that running instances violate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The application whose instances violate it.
+    /// The application whose instances violate the constraint.
     pub application: Arc<str>,
-    /// A `GROUP_BY`, `UNIQUE` or `MAX_PER`.
+    /// The violated constraint. Its operator is `GROUP_BY`, `UNIQUE` or `MAX_PER`.
     pub constraint: Constraint,
-    /// The number of instances on each attribute value, the largest first. Values without instances
-    /// are included as 0 if `GROUP_BY` expects more values than are in use, and an open machine has
-    /// such a value.
+    /// For each value of the constraint's attribute, the number of instances on machines with that
+    /// value, in descending order. A value without instances is listed as 0 only if `GROUP_BY`
+    /// expects more values than are in use, and a machine that accepts tasks has that value.
     pub counts: Vec<usize>,
     /// The minimum number of instances that must move to repair the violation.
     pub misplaced: usize,
@@ -35,7 +35,7 @@ fn instances(snapshot: &Snapshot) -> BTreeMap<&Arc<str>, Vec<usize>> {
     all
 }
 
-/// All violations, sorted by application.
+/// Finds all constraint violations of the running tasks in `snapshot`, sorted by application.
 #[must_use]
 pub fn violations(snapshot: &Snapshot) -> Vec<Violation> {
     let each = instances(snapshot).into_iter().map(|(application, tasks)| {
@@ -99,8 +99,8 @@ fn uneven(counts: &[usize], skew: usize) -> usize {
     moves.min().unwrap_or(0)
 }
 
-/// At most `most` moves, in order, after which fewer instances violate their constraints. Other
-/// tasks are moved too where that is needed.
+/// Returns an ordered list of at most `most` moves that reduce the number of instances violating
+/// their constraints. The list also moves other tasks where that is necessary.
 #[must_use]
 pub fn spread(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget) -> Vec<Move> {
     let mut mover = Mover::new(snapshot, terms, &[], most, budget);

@@ -42,9 +42,10 @@ pub(super) fn allowed(spread: Option<&Spread>, each: &mut [i64]) -> Option<i64> 
                 .map(|(now, more)| now + more)
                 .filter(|count| *count > 0);
             let smallest = full.clone().min().unwrap_or(0);
-            // An unused value, such as an empty rack, limits the other values only once it has its
-            // first instance, unless the constraint requires that many values. So if further values
-            // can come into use, the result depends on the order of starts.
+            // An attribute value without instances, such as an empty rack, limits the instance
+            // counts of the other values only once it has its first instance, unless the constraint
+            // requires that many values. So if further values can come into use, the result depends
+            // on the order in which instances start, and this returns `None`.
             let in_use = running.clone().filter(|now| *now > 0).count();
             if full.clone().count() > in_use.max(least as usize) {
                 return None;

@@ -63,7 +63,8 @@ fn name(found: &FitResult) -> String {
     }
 }
 
-/// How many tasks fit, and how many would fit if all free resources were on one machine.
+/// Formats a one-line summary: how many of the wanted tasks fit, and how many would fit if all free
+/// resources were on one machine.
 #[must_use]
 pub fn headline(found: &FitResult) -> String {
     let wanted = &found.wanted;
@@ -140,7 +141,7 @@ pub fn in_the_way(found: &FitResult) -> Vec<(String, usize)> {
     named.collect()
 }
 
-/// An obstacle in a few words.
+/// Describes an obstacle in a few words.
 #[must_use]
 pub fn obstacle_in_words(obstacle: &Obstacle) -> String {
     match obstacle {

@@ -17,7 +17,8 @@ use tepui_core::placement::{Amounts, Shape};
 /// How many more tasks of one shape fit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Headroom {
-    /// The shape, with its role and its application where these restrict where a task may run.
+    /// The resources that each task requests. Also contains the task's role and application if they
+    /// restrict where it may run.
     pub demand: Demand,
     /// How many tasks of this shape the workload has.
     pub count: usize,
@@ -25,8 +26,8 @@ pub struct Headroom {
     pub fit_more: i64,
     /// How many more tasks of this shape would fit if all free resources were on one machine.
     pub by_totals: i64,
-    /// For each reason why no more such tasks fit, the number of machines to which it applies. A
-    /// reason is a resource that runs out, or constraints and limits.
+    /// Counts the machines by the reason why no further task of this shape fits on them. The reason
+    /// is either an exhausted resource, or the task's constraints and limits.
     pub causes: BTreeMap<Cause, usize>,
 }
 
@@ -53,7 +54,8 @@ pub fn headroom(snapshot: &Snapshot, workload: &Workload) -> Vec<Headroom> {
         .collect();
     demands.sort_unstable();
     let mut all = Vec::new();
-    // Applications with the same shape and role differ only by their constraints.
+    // Group the applications by shape and role. Within a group only the constraints differ, so
+    // compute once per group how many tasks fit by resources.
     for alike in demands.chunk_by(|(a, _), (b, _)| (a.shape, &a.role) == (b.shape, &b.role)) {
         let first = occupied.tenant(alike[0].0);
         let fits = occupied.fits(&first);

@@ -9,13 +9,14 @@ use tepui_core::placement::{Amounts, Dimension, Free, Lacks, Shape, on_machine, 
 /// Why a machine takes no more tasks of one kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
-    /// This resource is used up.
+    /// The machine has too little of this resource left for another task.
     Lacks(Lacks),
-    /// A constraint or the limit of a role allows no more.
+    /// A placement constraint or a role's quota limit forbids more such tasks on the machine.
     Forbidden,
 }
 
-/// How many more tasks of one kind fit on a machine, and why no more do.
+/// How many more tasks of one kind fit on a machine, and what prevents the machine from taking more
+/// than that.
 pub(super) type Fits = (i64, Cause);
 
 /// Like [`on_machine`], but skips the divisions if too few cpus are free, which is the common case.
@@ -42,9 +43,10 @@ pub struct Shortfall {
     pub machines: usize,
     /// On how many of these machines this resource is the only obstacle for the task.
     pub alone: usize,
-    /// The smallest amount of the resource that a machine lacks.
+    /// The smallest shortfall among the machines that have too little of this resource.
     pub least: i64,
-    /// The median of the amounts that machines lack; the lower one of the two middle amounts.
+    /// The median amount of the resource that these machines lack. With an even number of machines,
+    /// it is the lower of the two middle amounts.
     pub median: i64,
 }
 
@@ -64,7 +66,7 @@ pub struct WhyNot {
 }
 
 impl Occupied {
-    /// The state of a snapshot.
+    /// Takes the free resources and the placement rules from a snapshot of the cluster.
     #[must_use]
     pub fn of(snapshot: &Snapshot) -> Occupied {
         Occupied {
@@ -105,7 +107,7 @@ impl Occupied {
         all.map(|machine| self.fits_on(machine, tenant)).collect()
     }
 
-    /// How many more tasks fit.
+    /// How many more tasks with the resources and constraints of `tenant` fit in the cluster.
     #[must_use]
     pub fn fit_more(&self, tenant: &Tenant) -> i64 {
         self.more(tenant, &mut self.fits(tenant))
@@ -261,8 +263,9 @@ impl Occupied {
                 .collect();
             total
         });
-        // Do not lower `fits` for a `CLUSTER` constraint without instances. The first task could go
-        // to any machine, and the others would follow it, so every machine could be filled.
+        // Lower each machine's count in `fits` to what the constraints allow. Skip this for a
+        // `CLUSTER` constraint that has no instances yet: the first task could go to any machine
+        // and the others would follow it, so any machine could be filled.
         if !spread.is_some_and(Spread::clusters) {
             for (fits, most) in fits.iter_mut().zip(each) {
                 if most.min(total) < fits.0 {

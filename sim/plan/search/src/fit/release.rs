@@ -12,27 +12,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::placement::{Amounts, Dimension};
 
-/// The most orders to try.
+/// The maximum number of orders in which the tasks are placed on trial.
 const ORDERS_MAX: usize = 24;
 
 /// How many tasks of one entry of the user's list fit, and why no more fit.
 #[derive(Clone, Debug)]
 pub struct FitResult {
-    /// The requested tasks.
+    /// The entry of the user's list that this result is for: the tasks that the user asked to fit.
     pub wanted: Wanted,
     /// The role of the tasks.
     pub role: Arc<str>,
     /// Whether reservations, limits or constraints restrict on which machines these tasks fit.
     pub has_rules: bool,
-    /// How many of the wanted tasks fit. Entries with a count are placed together. Each entry
-    /// without a count is then tried by itself, beside those with a count.
+    /// How many of this entry's tasks fit. All entries of the release that specify a count are
+    /// placed together first. Each entry without a count is then tried separately, on the capacity
+    /// that remains.
     pub fit: i64,
     /// How many of the wanted tasks would fit if all free resources were on one machine.
     pub by_totals: i64,
-    /// For each reason why no more such tasks fit, the number of machines to which it applies. A
-    /// reason is a resource that runs out, or constraints and limits.
+    /// Counts the machines by the reason why no further wanted task fits on them. The reason is
+    /// either that a resource is exhausted, or that constraints or limits forbid the task.
     pub causes: BTreeMap<Cause, usize>,
-    /// Why no further task of this entry fits after these were placed.
+    /// Why one more task of the requested shape does not fit, once all those that fit have been
+    /// placed.
     pub why: WhyNot,
     /// How many orders of the entries were tried without success. Only set if another order
     /// might still fit all tasks; `None` if all tasks fit, or if no order can work.
@@ -40,7 +42,7 @@ pub struct FitResult {
 }
 
 impl FitResult {
-    /// Whether all wanted tasks fit, or at least one if there is no count.
+    /// Whether the requested number of tasks fits. If the user gave no number, one task is enough.
     #[must_use]
     pub fn fits(&self) -> bool {
         self.fit >= self.wanted.count.unwrap_or(1)
@@ -128,15 +130,15 @@ pub fn place_all(
 struct Placed {
     /// For each entry, how many of its tasks were placed; `None` if the entry has no count.
     counts: Vec<Option<i64>>,
-    /// The cluster after these tasks were placed.
+    /// The state of the cluster after the tasks counted in `counts` were placed.
     full: Occupied,
     /// How many requested tasks could not be placed.
     missing: i64,
 }
 
-/// Places the entries with a count, in one order after another, until all their tasks fit. Entries
-/// for which there were too few places come first in the next order. Also returns how many orders
-/// were tried.
+/// Places the tasks of all entries in `wanted` that specify a count. Tries different orders of the
+/// entries until all tasks fit: entries that did not fit are moved to the front for the next try.
+/// Returns the placement, and the number of orders that were tried.
 fn place_counted(
     empty: &Occupied,
     free: &Amounts,
@@ -175,7 +177,8 @@ fn place_counted(
     (best.expect("the first order is tried"), tried.len())
 }
 
-/// Places the entries in this order. Also returns the entries for which there were too few places.
+/// Places the tasks of the `wanted` entries, taking the entries in the given `order`. Returns the
+/// placement, and the indices of the entries whose tasks did not all fit.
 fn place_in(
     empty: &Occupied,
     tenants: &[Tenant],

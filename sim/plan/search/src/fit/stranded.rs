@@ -1,13 +1,14 @@
-//! Finds idle resources that no mix of tasks can use, for each machine and resource, and why.
+//! Finds the idle resources on each machine that no mix of tasks can use, and the reason for that.
 //!
 //! The measure of fragmentation covers only GPUs, and averages over all typical tasks. This module
-//! answers a simpler question for every resource: how much of the idle amount is left if the
-//! machine is filled with the tasks that together use the most of it? Tasks of all kinds that run
-//! or are to come may be mixed, in any number. What is left then is stranded. Rare kinds count as
-//! much as frequent ones: few tasks may be all that a cluster has its GPUs for. Constraints, limits
-//! and reservations count: a task that may not run on a machine cannot use what is idle there. The
-//! reason that is reported is the resource that runs out first when the machine is filled like
-//! this.
+//! answers a simpler question for every resource: how much stays idle if the machine is filled with
+//! the mix of tasks that uses the most of this resource? That remainder is called stranded.
+//!
+//! The mix may contain any number of tasks of each kind that is running or has yet to arrive. Rare
+//! kinds count as much as frequent ones, because a cluster may have its GPUs for just a few tasks.
+//! Constraints, limits and reservations apply: a task that may not run on a machine cannot use its
+//! idle resources. The reported reason is the resource that runs out first when the machine is
+//! filled with this mix.
 
 use super::asks_for_nothing;
 use super::occupied::{Cause, Fits, Occupied, on_full_machine};
@@ -27,7 +28,7 @@ pub const RESOURCES: [&str; 5] = ["cpus", "mem", "disk", "ports", "gpus"];
 /// The index of GPUs in all lists of amounts.
 pub const GPUS: usize = 4;
 
-/// How many resources there are.
+/// The number of resource types.
 pub const COUNT: usize = RESOURCES.len();
 
 /// The step limit of the search for the best mix of tasks on one machine is `STEPS` divided by the
@@ -35,8 +36,8 @@ pub const COUNT: usize = RESOURCES.len();
 const STEPS: usize = 20_000_000;
 const STEPS_EACH: (usize, usize) = (1000, 100_000);
 
-/// The most kinds of tasks that are mixed on one machine. If more kinds fit there, some are left
-/// out, so that large, medium and small ones remain.
+/// The maximum number of task kinds that are combined on one machine. If more kinds fit there, some
+/// are left out in such a way that large, medium and small kinds all remain.
 const MIXED_MAX: usize = 200;
 
 /// Machines are searched in parallel, in groups of this size. Each group needs its own copy of the
@@ -63,7 +64,7 @@ pub struct Kind {
     pub shape: Shape,
     /// The applications to which tasks of this kind belong.
     pub applications: BTreeSet<Arc<str>>,
-    /// How many tasks of this kind run or are to come.
+    /// How many tasks of this kind are running or are expected to arrive.
     pub tasks: usize,
     /// On how many machines one more task of this kind fits.
     pub machines: usize,
@@ -72,7 +73,7 @@ pub struct Kind {
 /// The stranded resources of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OfCluster {
-    /// One entry for each machine.
+    /// The stranded resources of each machine.
     pub machines: Vec<Stranded>,
     /// The kinds of tasks that could use idle resources, the most frequent kind first.
     pub kinds: Vec<Kind>,
@@ -108,14 +109,15 @@ struct Alike {
 struct Mixed<'a> {
     occupied: &'a Occupied,
     items: Vec<Alike>,
-    /// For each resource, the items that request it, each with the requested amount, the largest
-    /// first.
+    /// For each resource, the entries of `items` that request it, as pairs of index and requested
+    /// amount. The largest request comes first.
     useful: [Vec<(usize, i64)>; COUNT],
     /// For each machine: a hash of how many tasks of each kind the rules allow there.
     allowed: Vec<u64>,
 }
 
-/// The kinds of a workload's tasks, in the order of their demands.
+/// Groups a workload's tasks into one kind for each distinct demand, in the order of
+/// `workload.demands`.
 fn kinds(workload: &Workload) -> Vec<(&Demand, Kind)> {
     let kind = |demand: &Demand| Kind {
         shape: demand.shape,
@@ -135,7 +137,8 @@ fn kinds(workload: &Workload) -> Vec<(&Demand, Kind)> {
 }
 
 impl<'a> Mixed<'a> {
-    /// Prepares the mix, and counts the machines on which each kind fits.
+    /// Prepares the search that packs tasks of several `kinds` together, and counts for each kind
+    /// the machines on which it fits.
     fn new(occupied: &'a Occupied, kinds: &mut [(&Demand, Kind)]) -> Mixed<'a> {
         let shapes = tally(kinds.iter().map(|one| &*one.0.application));
         let mut items = Vec::new();
@@ -268,8 +271,8 @@ impl<'a> Mixed<'a> {
 }
 
 impl Alike {
-    /// For each kind, returns its number of tasks, and how many of them may start on `machine`.
-    /// `fit` is the number that the machine's free resources allow.
+    /// For each kind of task, returns the number of tasks of that kind, and how many such tasks may
+    /// start on `machine`. `fit` is the number of tasks that the machine's free resources allow.
     fn each(&self, machine: usize, fit: i64) -> impl Iterator<Item = (usize, i64)> {
         let allowed = move |each: &[u32]| each.get(machine).map_or(fit, |one| i64::from(*one));
         (self.kinds.iter()).map(move |(tasks, each)| (*tasks, allowed(each)))

@@ -8,7 +8,7 @@ use crate::cluster::{Constraint, Snapshot, per_host};
 use std::collections::BTreeMap;
 use tepui_core::placement::{Free, Shape};
 
-/// How many tasks of each shape need a place, by application.
+/// For each application, the number of tasks of each shape that must be placed on machines.
 pub(super) type Counts<'a> = BTreeMap<&'a str, BTreeMap<Shape, usize>>;
 
 /// How many instances of an application may run on a host, and how many run on each machine.
@@ -26,7 +26,8 @@ impl Limit {
     }
 }
 
-/// The limits of those applications that have one.
+/// Returns the maximum number of tasks per host for each application in `wanted` whose constraints
+/// set such a limit.
 pub(super) fn limits<'a>(snapshot: &Snapshot, wanted: &Counts<'a>) -> BTreeMap<&'a str, Limit> {
     // Cache the results of `per_host`, because it looks at every machine, and most applications
     // have the same constraint.

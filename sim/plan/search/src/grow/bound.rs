@@ -18,14 +18,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use tepui_core::placement::{Dimension, Free, Shape};
 
-/// The most linear programs to solve.
+/// The maximum number of linear programs that are solved to compute the lower bound.
 const PROGRAMS_MAX: usize = 120;
 
-/// The number 1 in the fixed-point format of the proofs.
+/// The number 1 in the fixed-point format that is used to prove lower bounds.
 const ONE: i128 = 1 << 24;
 
-/// A condition for a mix: the sum of `each` times the number of machines of that type must be at
-/// least `least`.
+/// A linear condition that the mix of machines to buy must meet. `each` has one weight for each
+/// machine type. The sum of weight times machine count, over all types, must be at least `least`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Condition {
     pub(super) each: Vec<i64>,
@@ -68,16 +68,16 @@ impl Condition {
     }
 }
 
-/// Why a mix must meet a condition.
+/// The requirement from which a condition on the mix of purchased machines is derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Because {
-    /// All tasks must fit.
+    /// The condition follows from the requirement that all tasks fit on the machines.
     Tasks(Scale),
     /// The requested headroom of this resource must remain free after all tasks are placed.
     Headroom(Dimension),
     /// A constraint allows only a few instances of an application on each host.
     Apart,
-    /// Only certain tasks fit on a machine together.
+    /// Only certain combinations of tasks fit on one machine.
     Together,
 }
 
@@ -118,15 +118,17 @@ struct Branch {
     to: Vec<Option<i64>>,
 }
 
-/// A branch that was not divided further, the lower bound for the price of its mixes, and its
-/// cheapest mix, which may have fractions of machines.
+/// A leaf of the branch-and-bound search, that is, a branch that was not divided further. `least`
+/// is the lower bound for the price of its mixes of machines. `fractions` is its cheapest mix,
+/// which may contain fractions of machines.
 struct Leaf {
     branch: Branch,
     least: i64,
     fractions: Vec<f64>,
 }
 
-/// Computes the lower bound. `None` if not even all machines that can be bought are enough.
+/// Computes a lower bound for the price of a mix of machines that meets `conditions`. Returns
+/// `None` if even buying all available machines would not be enough.
 pub(super) fn lower_bound(
     conditions: &[Condition],
     offers: &[Offer],
@@ -171,7 +173,8 @@ fn alike(conditions: &[Condition], offers: &[Offer]) -> Vec<Vec<usize>> {
     alike
 }
 
-/// Computes the lower bound. No two types may be alike; see [`alike`].
+/// Computes a lower bound on the price of any mix of machines that meets `conditions`. `offers`
+/// must not contain two machine types that [`alike`] groups together.
 fn least_price(conditions: &[Condition], offers: &[Offer], budget: &Budget) -> Option<LowerBound> {
     let conditions = strongest(conditions);
     let root = Branch {
@@ -202,7 +205,8 @@ fn least_price(conditions: &[Condition], offers: &[Offer], budget: &Budget) -> O
             .iter()
             .enumerate()
             .min_by_key(|(_, leaf)| leaf.least)?;
-        // The bound is valid after every split, so the budget may end the search here.
+        // Each split of a branch costs this many steps of the budget. The loop may stop whenever
+        // the budget runs out, because the lower bound is valid after every split.
         let steps = (6 * offers.len() * (conditions.len() + 8)) as u64;
         let Some(split) = fraction_of(&leaves[index]) else {
             break;
@@ -216,8 +220,8 @@ fn least_price(conditions: &[Condition], offers: &[Offer], budget: &Budget) -> O
         let mut more = leaf.branch;
         fewer.to[split] = Some(floor);
         more.from[split] = floor + 1;
-        // What holds for a branch also holds for its parts, so no part gets a lower bound than its
-        // branch.
+        // The lower bound of a branch also holds for both of its halves, so raise the bound of each
+        // half to at least that value.
         for branch in [fewer, more] {
             leaves.extend(solve(branch).map(|part| Leaf {
                 least: part.least.max(leaf.least),
@@ -254,7 +258,8 @@ fn fraction_of(leaf: &Leaf) -> Option<usize> {
         .map(|(index, _)| index)
 }
 
-/// Leaves out conditions that every mix meets, and conditions that follow from an earlier one.
+/// Returns `conditions` without the redundant ones: those that any mix of machines meets, and those
+/// that an earlier condition implies.
 pub(super) fn strongest(conditions: &[Condition]) -> Vec<Condition> {
     let mut kept: Vec<Condition> = Vec::new();
     for condition in conditions.iter().filter(|condition| condition.least > 0) {
@@ -313,9 +318,9 @@ fn solve(conditions: &[Condition], offers: &[Offer], branch: &Branch) -> Option<
     ))
 }
 
-/// The result for a branch whose linear program is unbounded. This means that no mix meets the
-/// conditions, but rounding errors could also be the cause. So `None` is only returned if integers
-/// prove it.
+/// Returns the result for a branch whose linear program is unbounded. An unbounded program normally
+/// means that no mix of machines meets the conditions, but it can also result from rounding errors.
+/// So this returns `None` (no solution) only if exact integer arithmetic confirms it.
 fn unsolved(
     conditions: &[Condition],
     offers: &[Offer],
@@ -372,8 +377,8 @@ fn proven(
             });
         parts.sum::<i128>()
     };
-    // For a type without a limit, this sum must not be larger than the price: otherwise the weights
-    // prove nothing.
+    // For each machine type that can be bought in any number, the weighted sum from `counts` must
+    // not exceed the type's price. Otherwise the weights prove no lower bound, so scale them down.
     for (kind, offer) in offers.iter().enumerate() {
         let price = i128::from(offer.price_milli) * ONE;
         if branch.to[kind].is_some() {
@@ -382,8 +387,8 @@ fn proven(
         for _ in 0..3 {
             let counted = counts(&weights, kind);
             if counted > price {
-                // One division may not be enough, because rounding up can still make the sum too
-                // large.
+                // Scale the weights down so that their sum does not exceed the price. This may have
+                // to be repeated, because rounding up can still make the sum too large.
                 let factor = price.max(0) as f64 / counted as f64 * (1.0 - 1e-9);
                 let shrink = |weight: &i128| (*weight as f64 * factor).max(0.0) as i128;
                 weights = weights.iter().map(shrink).collect();

@@ -17,7 +17,7 @@ const KINDS_MAX: usize = 8;
 const VALUES_MAX: usize = 64;
 const NAMED_MAX: usize = 4;
 
-/// Stands for a value that no machine has.
+/// A placeholder for a new attribute value, which no existing machine has.
 const NEW: &str = "(new)";
 
 /// Sets [`LeftOut::helps`] for tasks without a place, where an attribute would help. `full` is the

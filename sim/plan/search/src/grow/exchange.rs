@@ -13,11 +13,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Capacity, Policy};
 
-/// How many sets of machines to give back are tried.
+/// How many different choices of existing machines to give back the search tries.
 const TRIES: usize = 4;
 
-/// If machines with equal resources have more different prices than this, the lower bound uses the
-/// lowest price for all of them.
+/// The maximum number of distinct prices among machines with equal resources. Above it, the lower
+/// bound treats all those machines as having the lowest of their prices.
 const PRICES_MAX: usize = 4;
 
 /// A cheaper fleet, reached by giving back some existing machines and buying others. Machines
@@ -27,13 +27,15 @@ pub struct Exchange {
     /// The machines to buy, and the tasks to move. Its `bound_milli` is a lower bound for
     /// `fleet_milli`, and not for the purchase alone.
     pub after: AfterMoves,
-    /// The machines to give back after the moves.
+    /// The existing machines that are no longer needed after the moves, and can be removed from the
+    /// fleet.
     pub give_back: Vec<String>,
     /// The price of the machines that stay and of those that are bought.
     pub fleet_milli: i64,
-    /// The price of all existing machines and of the purchase without an exchange.
+    /// The price, in thousandths, if no machines are exchanged: that of all existing machines plus
+    /// those that must then be bought.
     pub before_milli: i64,
-    /// How many machines have no price.
+    /// How many of the existing machines have no known price.
     pub without_price: usize,
 }
 
@@ -104,9 +106,9 @@ pub fn exchange(
         let site = match resettled(&planner, cluster, &leave, policies, moments) {
             Ok(site) => site,
             Err(lost) => {
-                // Try again with fewer machines to give back. Keep the machines whose tasks could
-                // not be placed. If the failure names no such task, give back only half as many
-                // machines.
+                // Try again, and give back fewer of the existing machines: keep those whose tasks
+                // could not be placed. If the failure names no such task, give back only half as
+                // many machines.
                 gone.retain(|one| !on[*one].iter().any(|task| lost.binary_search(task).is_ok()));
                 gone.truncate(gone.len() >> usize::from(lost.is_empty()));
                 continue;
@@ -114,7 +116,7 @@ pub fn exchange(
         };
         let after = described(&planner.question, site, bound_milli);
         let fleet_milli = present - gone.iter().map(price).sum::<i64>() + after.price_milli;
-        // A later try needs fewer moves, so it wins a tie.
+        // If two tries cost the same, prefer the later one, because it needs fewer moves.
         if fleet_milli < before_milli && fleet_milli <= cheapest {
             let give_back = (0..machines.len()).filter(|one| gone.contains(one));
             best = Some(Exchange {
@@ -125,9 +127,9 @@ pub fn exchange(
                 before_milli,
             });
         }
-        // The fleet costs more than the lower bound. For the next try, keep some of the machines
-        // that were given back, those with the most tasks first, until their prices add up to that
-        // excess.
+        // The fleet costs more than the lower bound. For the next attempt, keep some of the
+        // machines that this attempt removed from the fleet. Start with those that have the most
+        // tasks, and continue until their prices add up to the excess cost.
         let mut above = fleet_milli - bound_milli;
         while above > 0
             && let Some(machine) = gone.pop()

@@ -57,8 +57,8 @@ impl Trial<'_> {
         fewest.unwrap_or_default()
     }
 
-    /// Places all tasks in this order. For each one without a place, the cheapest machine on which
-    /// it may run is added.
+    /// Places all tasks in the given `order`. Whenever a task fits on no machine, adds the cheapest
+    /// machine on which that task may run.
     fn fill(&self, start: &[usize], most: &[usize], order: &[usize]) -> Result<Fitting, Hopeless> {
         let types = self.question.types;
         let there = self.question.snapshot.machines.len();

@@ -22,7 +22,7 @@ const PRECISION: f64 = 5_000.0;
 /// a GPU: no two such tasks fit on one GPU.
 pub(super) type Sizes = [i64; 6];
 
-/// What a task uses.
+/// The amount of each resource that a task of this shape uses.
 pub(super) fn of_task(shape: &Shape) -> Sizes {
     Scale::plain().map(|scale| scale.of_task(shape))
 }
@@ -48,7 +48,8 @@ impl Room {
         self.most.iter().all(|most| *most == 0)
     }
 
-    /// The most tasks of a kind that fit if no others are added.
+    /// The maximum number of tasks of `kind` that fit on the machine if no tasks of other kinds are
+    /// added.
     pub(super) fn most_of(&self, kind: usize) -> i64 {
         self.most[kind]
     }
@@ -57,14 +58,15 @@ impl Room {
 /// The result of the search for the heaviest set of tasks that fits on a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Load {
-    /// An upper bound: no tasks that fit on the machine together weigh more.
+    /// An upper bound for the total weight of any set of tasks that fits on the machine.
     pub(super) weight: i64,
-    /// The heaviest tasks that the search found: how many of each kind.
+    /// The heaviest set of tasks that the search found, as the number of tasks of each kind.
     pub(super) tasks: Vec<i64>,
 }
 
-/// Finds the heaviest tasks that fit on a machine. `kinds` has what a task of each kind uses, and
-/// `weights` has its weight.
+/// Searches for the set of tasks with the highest total weight that fits on a machine. For each
+/// kind of task, `kinds` has the resources that one task uses, and `weights` has the weight of one
+/// task.
 pub(super) fn heaviest(room: &Room, kinds: &[Sizes], weights: &[i64]) -> Load {
     let useful: Vec<usize> = (0..kinds.len())
         .filter(|kind| weights[*kind] > 0 && room.most[*kind] > 0)
@@ -145,7 +147,8 @@ fn prices(room: &Room, kinds: &[Sizes], weights: &[i64], useful: &[usize]) -> [f
     })
 }
 
-/// A kind of tasks that may be taken.
+/// A kind of task that the search may choose to put on the machine, with its resource sizes and its
+/// weight.
 struct Item {
     kind: usize,
     sizes: Sizes,
@@ -153,8 +156,8 @@ struct Item {
     most: i64,
     /// The price of the resources that one task uses.
     worth: f64,
-    /// An upper bound for how much the tasks of this kind and of all later kinds can weigh beyond
-    /// the price of the resources that they use.
+    /// An upper bound on the amount by which the total weight of tasks, of this kind and all later
+    /// kinds, can exceed the price of the resources that they use.
     rest: f64,
 }
 
@@ -162,7 +165,7 @@ struct Search {
     items: Vec<Item>,
     taken: Vec<i64>,
     best: Vec<i64>,
-    /// The weight of the heaviest tasks so far.
+    /// The total weight of the heaviest combination of tasks found so far.
     weight: i64,
     /// The largest upper bound among the choices that were skipped.
     bound: f64,
@@ -170,8 +173,9 @@ struct Search {
 }
 
 impl Search {
-    /// Adds tasks of the kinds from `next` on. `left` is what the machine has free, `weight` is the
-    /// weight of the tasks that were added before, and `worth` is the price of what is free.
+    /// One step of the recursive search: tries adding tasks of the kind `next` and of all later
+    /// kinds to the machine. `left` is the machine's free resources, `worth` is the price of those
+    /// resources, and `weight` is the total weight of the tasks added so far.
     fn take(&mut self, next: usize, left: Sizes, (weight, worth): (i64, f64)) {
         if weight > self.weight {
             self.weight = weight;
@@ -214,7 +218,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The exact weight of the heaviest tasks, found by trying all combinations.
+    /// The largest total weight of tasks that fit into the resources `left`, computed exactly by
+    /// trying all combinations.
     fn by_trying(left: Sizes, kinds: &[Sizes], weights: &[i64], most: &[i64]) -> i64 {
         let Some((first, rest)) = kinds.split_first() else {
             return 0;

@@ -15,8 +15,8 @@ const TYPES_MAX: usize = 32;
 /// rounded up. The next precision is used if there are still too many types.
 const DIGITS: [u32; 6] = [63, 8, 6, 4, 3, 2];
 
-/// The most conditions for the linear program. Those that need the largest part of all machines are
-/// used.
+/// The maximum number of conditions in the linear program. If there are more, the program uses
+/// those that require the largest share of the cluster's machines.
 const CONDITIONS_MAX: usize = 80;
 
 /// How many machines must stay on.
@@ -24,8 +24,9 @@ const CONDITIONS_MAX: usize = 80;
 pub(crate) struct Kept {
     /// At least this many machines stay on, however the tasks are placed.
     pub(crate) machines: usize,
-    /// Groups of machines that are alike, and how many machines of each group stay on in the
-    /// cheapest mix. Machines that are `held` are in no group.
+    /// Each group of identical machines, with the number of its machines that stay on in the
+    /// cheapest mix. Machines that must stay on in any case (the `held` argument of `kept`) are in
+    /// no group.
     pub(crate) of_type: Vec<(Vec<usize>, usize)>,
 }
 
@@ -84,16 +85,17 @@ pub(crate) fn kept(
     }
 }
 
-/// Groups the machines that are not marked in `held`. Each group has a capacity that none of its
-/// machines exceeds.
+/// Groups machines of similar capacity, and skips those whose flag in `held` is set. Returns, for
+/// each group, a capacity that none of its machines exceeds, and the indices of its machines.
 pub(super) fn groups(machines: &[Capacity], held: &[bool]) -> Vec<(Capacity, Vec<usize>)> {
     let mut all = DIGITS.iter().map(|digits| types(machines, held, *digits));
     let few = all.find(|alike| alike.len() <= TYPES_MAX);
     few.unwrap_or_else(|| types(machines, held, 1))
 }
 
-/// Two machines are in the same group if their
-/// amounts are equal after each is rounded up to a number with only `digits` significant bits.
+/// Groups the machines into types of similar size, leaving out those that are marked in `held`. Two
+/// machines are in the same group if their amounts are equal after each is rounded up to a number
+/// with only `digits` significant bits.
 fn types(machines: &[Capacity], held: &[bool], digits: u32) -> Vec<(Capacity, Vec<usize>)> {
     let up = |amount: i64| {
         let dropped = (i64::BITS - amount.leading_zeros()).saturating_sub(digits);

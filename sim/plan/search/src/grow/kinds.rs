@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 /// Kinds with at least this many tasks are always rounded to the nearest number of tasks.
 const SMALL: usize = 10;
 
-/// The balanced rounding is used only if at least this many kinds have fewer than [`SMALL`] tasks.
+/// The minimum number of kinds with fewer than [`SMALL`] tasks at which some of them are rounded up
+/// and others down, so that their sum is correct. With fewer such kinds, each is rounded to the
+/// nearest number of tasks.
 const MANY: usize = 8;
 
 /// Tasks with the same resources, role and application.
@@ -24,7 +26,7 @@ struct Kind<'a> {
     demand: Demand,
     /// How many tasks of this kind there are before the workload grows.
     tasks: usize,
-    /// How many copies were added so far.
+    /// How many copies of the task `like` have been added so far to simulate growth.
     copies: usize,
     /// The rounding threshold for this kind, in thousandths: fractions from this value on are
     /// rounded up. With 300, for example, a growth of 4.3 tasks adds 5 copies, and a growth of 4.2
@@ -32,9 +34,10 @@ struct Kind<'a> {
     from_milli: i64,
 }
 
-/// A workload that grows.
+/// A model of how a workload grows, based on the kinds of tasks that it contains and how frequent
+/// each kind is.
 pub(super) struct Growth<'a> {
-    /// The most frequent kind first.
+    /// The kinds of tasks in the workload, the most frequent kind first.
     kinds: Vec<Kind<'a>>,
 }
 
@@ -67,8 +70,9 @@ impl<'a> Growth<'a> {
         }
     }
 
-    /// The tasks to add so that each kind has grown by this factor, those with the most GPUs and
-    /// cpus first. If the factor is smaller than before, none are added or removed.
+    /// Returns the additional tasks that are needed to grow each kind of task to `factor_milli`
+    /// thousandths of its original count. Tasks with the most GPUs and cpus come first. If the
+    /// factor is smaller than in an earlier call, no tasks are added or removed.
     pub(super) fn up_to(&mut self, factor_milli: i64) -> Vec<&'a Task> {
         let mut added = Vec::new();
         for kind in &mut self.kinds {

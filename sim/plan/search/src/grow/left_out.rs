@@ -10,21 +10,21 @@ use tepui_core::placement::{Amounts, Dimension, Free, Models, Shape};
 /// Why an instance of a per-host daemon is left out.
 pub const NO_HOST: &str = "it is a per-host daemon, and the hosts that lack it are full";
 
-/// Tasks of one shape without a place.
+/// A group of tasks with the same resource requests that the plan cannot place on any machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeftOut {
     /// The resources that each task without a place requests.
     pub shape: Shape,
     /// The role and the application of one of the tasks without a place.
     pub of: (Arc<str>, Arc<str>),
-    /// The number of tasks without a place.
+    /// How many of these tasks could not be placed on any machine.
     pub tasks: usize,
-    /// The name of one of the tasks without a place.
+    /// The name of one of the tasks that could not be placed.
     pub example: String,
-    /// Why the tasks have no place.
+    /// An explanation of why these tasks cannot be placed on any machine.
     pub why: String,
-    /// An attribute for the types of machines that would give these tasks a place, in a sentence
-    /// for the user. `None` if no attribute was found that helps.
+    /// A sentence for the user that names an attribute which the machine types would need so that
+    /// these tasks can be placed. `None` if no such attribute was found.
     pub helps: Option<String>,
 }
 

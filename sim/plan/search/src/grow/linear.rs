@@ -4,17 +4,17 @@
 /// Values up to this count as zero, because of rounding errors.
 const EPSILON: f64 = 1e-9;
 
-/// The search for the solution ends after this many steps. The variables then meet all constraints,
-/// but may not be the best.
+/// The maximum number of steps of the solver. If it stops at this limit, its solution meets all
+/// constraints, but may not be optimal.
 const STEPS_MAX: usize = 2000;
 
 /// After this many steps, Bland's rule chooses the columns: it is slower, but cannot cycle.
 const GREEDY_STEPS: usize = 1000;
 
-/// The solution.
+/// The solution of a linear program.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Solved {
-    /// The variables.
+    /// The value of each variable at the maximum.
     pub(super) variables: Vec<f64>,
     /// The price of each constraint: the variables of the dual program.
     pub(super) prices: Vec<f64>,

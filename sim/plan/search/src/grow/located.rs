@@ -12,10 +12,12 @@ use crate::lists::tally;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::Amounts;
 
-/// The most variants of each type, because the search takes much longer with more types.
+/// The maximum number of locations, such as racks, that are considered for each machine type. Each
+/// location adds a variant of the type, and the search takes much longer with more types.
 const PLACES_MAX: usize = 12;
 
-/// With more types than this, types that another type dominates are skipped.
+/// If there are more machine types than this, the search skips each type that is dominated by
+/// another one.
 const TYPES_MAX: usize = 16;
 
 /// Attributes that describe a location. Every real machine is in some rack, zone and region, even
@@ -28,8 +30,9 @@ const LOCATIONS: [&str; 3] = ["rack", "zone", "region"];
 pub struct Located {
     /// The types that the user listed, or variants of them.
     pub types: Vec<MachineType>,
-    /// For each of `types`, the index of the user's type, and the place of the variant in words.
-    /// `None` if the type has only one place.
+    /// For each entry of `types`: the index of the user's machine type that it is a variant of, and
+    /// a description of the variant's location, such as its rack or zone. The description is `None`
+    /// if the type has only one location.
     of: Vec<(usize, Option<String>)>,
 }
 
@@ -81,7 +84,8 @@ impl Located {
         located
     }
 
-    /// Adds a variant of a type, the `index`th of `count`.
+    /// Adds the variant of the machine type `kind` for the location `place`. It is variant number
+    /// `index` of that type's `count` variants.
     fn add(&mut self, number: usize, kind: &MachineType, place: Place, index: usize, count: usize) {
         let is_plain = place.is_empty();
         let words = place
@@ -125,7 +129,8 @@ impl Located {
         after.mix = self.sums(types, &after.mix);
     }
 
-    /// How many machines of each of the user's types there are.
+    /// Adds up the machines in `mix` over all locations, and returns the total for each of the
+    /// user's machine `types`.
     fn sums(&self, types: &[MachineType], mix: &[usize]) -> Vec<usize> {
         let mut sums = vec![0; types.len()];
         for ((number, _), count) in self.of.iter().zip(mix) {
@@ -134,7 +139,8 @@ impl Located {
         sums
     }
 
-    /// A sentence about how many machines go where.
+    /// Returns a sentence that says how many of the bought machines of each type to put in each
+    /// location. `None` if no machine has a location.
     fn places(&self, types: &[MachineType], mix: &[usize]) -> Option<String> {
         let bought = self.of.iter().zip(mix).filter(|(_, count)| **count > 0);
         let parts: Vec<String> = bought

@@ -51,21 +51,22 @@ use thiserror::Error;
 /// cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Point {
-    /// The moment.
+    /// The stage of growth that this point describes.
     pub moment: Moment,
-    /// How many tasks there are at this moment, without those that are left out.
+    /// The number of tasks at this stage of growth, except for those that the plan leaves out.
     pub tasks: usize,
     /// How many tasks of each kind are wanted at this moment, except for per-host daemons.
     pub kinds: Vec<(Demand, usize)>,
-    /// How many machines of each type have been bought until this moment.
+    /// How many machines of each type have been bought in total by this point in time.
     pub mix: Vec<usize>,
-    /// The price of all machines that have been bought until this moment.
+    /// The total price of all machines bought up to this point in time.
     pub price_milli: i64,
     /// The lower bound for this price: no mix costs less.
     pub bound_milli: i64,
-    /// The condition that proves the highest bound by itself.
+    /// Of the conditions that a mix of machines must meet, the one that alone gives the highest
+    /// lower bound for the price.
     pub because: Option<Because>,
-    /// The resources of all machines that accept tasks, at this moment.
+    /// The total resources of all machines that accept tasks at this stage of the plan.
     pub capacity: Sums,
     /// The free part of the resources in `capacity`.
     pub free: Sums,
@@ -85,7 +86,7 @@ impl Point {
     }
 }
 
-/// Why no mix is enough.
+/// Why no combination of machines that could be bought has enough capacity.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum NotEnough {
     /// A headroom shape does not fit, whatever is bought.
@@ -96,7 +97,7 @@ pub enum NotEnough {
     TooLarge {
         /// The shape that must fit as headroom.
         shape: Shape,
-        /// Why the shape has no place.
+        /// Why a task of this shape fits on no machine.
         why: String,
     },
     /// Even buying all available machines is not enough at the named stage of growth. If a task is
@@ -107,7 +108,7 @@ pub enum NotEnough {
         first = .1.as_ref().map_or_else(String::new, |task| format!(", and {task} has no place"))
     )]
     TooFew(String, Option<String>),
-    /// The budget ended before a mix was found for this moment.
+    /// The search budget ran out before a mix of machines was found for the named point in time.
     #[error("{0}: the budget ended first; allow more steps with --budget, or more machines")]
     NotFound(String),
 }
@@ -115,9 +116,10 @@ pub enum NotEnough {
 /// The machines to buy, and the tasks that no purchase helps.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// What to buy until each moment, one entry for each.
+    /// One entry for each stage of growth, with the machines that must have been bought by that
+    /// stage.
     pub points: Vec<Point>,
-    /// Tasks that have no place, whatever is bought.
+    /// Tasks that cannot be placed, no matter which machines are bought.
     pub left_out: Vec<LeftOut>,
     /// What the machines for the largest workload would cost if they were bought all at once,
     /// instead of in stages. `None` if there is only one stage.

@@ -20,38 +20,42 @@ use tepui_core::placement::{Devices, Policy};
 /// matters more than the last bit of savings.
 const MOVES: [usize; 3] = [1, 4, 16];
 
-/// A purchase that is enough after some moves.
+/// A set of machines to buy that provides enough capacity, provided that some running tasks are
+/// moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AfterMoves {
     /// How many machines of each type to buy.
     pub mix: Vec<usize>,
     /// The total price of the machines in `mix`, in thousandths.
     pub price_milli: i64,
-    /// A lower bound for that price, no matter how many tasks are moved.
+    /// A lower bound for `price_milli` that holds no matter how many tasks are moved.
     pub bound_milli: i64,
     /// The moves, in order.
     pub moves: Vec<NamedMove>,
-    /// A sentence about where the machines go; see [`Located`](super::Located).
+    /// A sentence that says in which locations, such as racks, to put the new machines; see
+    /// [`Located`](super::Located).
     pub places: Option<String>,
 }
 
-/// The move of a running task.
+/// A planned move of a running task to another machine, with the names of the task and of both
+/// machines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedMove {
     /// The name of the task.
     pub task: String,
-    /// The machine that it leaves.
+    /// The name of the machine that the task moves away from.
     pub from: String,
-    /// The machine to which it goes.
+    /// The name of the machine to which the task moves.
     pub to: String,
     /// Whether the task must be stopped before it can start on the new machine. Such moves come
     /// last: all of their tasks are stopped first, and then started again.
     pub stops_first: bool,
 }
 
-/// Finds purchases for the largest of `moments` that cost less than `price_milli`, because running
-/// tasks are moved first. The results are sorted by increasing number of moves, and each is cheaper
-/// than the previous one. Requires that some purchase fits all tasks.
+/// Finds machine purchases that cost less than `price_milli` if running tasks are moved first. The
+/// purchases are for the largest workload among `moments`. The results are sorted by increasing
+/// number of moves, and each is cheaper than the previous one. Requires that some purchase fits all
+/// tasks.
 #[must_use]
 pub fn after_moves(
     question: &Question<'_>,
@@ -86,9 +90,9 @@ pub fn after_moves(
     found
 }
 
-/// The moves that free capacity for per-host daemons on full hosts, and what must then be bought
-/// for the largest of these moments. Also returns how many instances still do not fit. `None` if no
-/// moves are needed, or if none were found.
+/// Finds moves that free capacity for per-host daemons on full hosts, and the machines that must
+/// then be bought for the largest of the growth stages in `moments`. Also returns how many daemon
+/// instances still do not fit. `None` if no moves are needed, or if none were found.
 #[must_use]
 pub fn room_for_daemons(
     question: &Question<'_>,
@@ -135,8 +139,9 @@ pub fn room_for_daemons(
     Some((after, homeless.len() - started.len()))
 }
 
-/// Starts a waiting task on a machine by evicting as few and as small tasks as possible. Nothing
-/// changes if that fails.
+/// Places the waiting `task` on `machine`, evicting as few and as small tasks as possible to free
+/// capacity. Only tasks that `may` accepts are evicted. Returns whether it succeeded; on failure,
+/// nothing changes.
 fn clear(crowd: &mut Crowd, task: usize, machine: usize, may: impl Fn(&usize) -> bool) -> bool {
     let mut others: Vec<usize> = crowd
         .tasks_on(machine)
@@ -165,9 +170,10 @@ fn clear(crowd: &mut Crowd, task: usize, machine: usize, may: impl Fn(&usize) ->
     false
 }
 
-/// Plans a purchase for the largest of `moments` on `cluster`, which is a modified copy of the
-/// planner's snapshot. `leave` is a sorted list of running tasks that must be placed again, like
-/// waiting tasks. The returned site includes their moves.
+/// Plans which machines to buy for the largest of the growth stages in `moments`. `cluster` is a
+/// modified copy of the planner's snapshot. `leave` is a sorted list of running tasks that must
+/// leave their machines, and are placed again like waiting tasks. The returned `Site` includes
+/// their moves.
 ///
 /// # Errors
 /// The tasks in `leave` that cannot be placed. The list is empty if no purchase is enough at all.
@@ -217,7 +223,8 @@ pub(super) fn resettled(
     Ok(site)
 }
 
-/// The lower bound if every movable task may be placed again. The machines in `gone` are excluded.
+/// Computes a lower bound on the price of the machines to buy, assuming that every movable task may
+/// be moved. The machines in `gone` are not used.
 pub(super) fn least_with_moves(
     question: &Question<'_>,
     tasks: &[&Task],
@@ -282,8 +289,8 @@ pub(super) fn in_order(
     (done, waiting)
 }
 
-/// Converts a site to the result for the user: the machines to buy, and the moves with the names of
-/// tasks and machines.
+/// Converts the search's state (`site`) to the result for the user: the machines to buy, and the
+/// moves with the names of their tasks and machines.
 pub(super) fn described(question: &Question<'_>, site: Site, bound_milli: i64) -> AfterMoves {
     let all = site.snapshot(question, &[]);
     let moves = site

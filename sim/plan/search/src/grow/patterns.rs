@@ -21,17 +21,21 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Free, Shape, on_machine};
 
-/// The most kinds of tasks that get a weight: those that need the most resources in total. The
-/// others weigh nothing, which keeps the conditions valid.
+/// The maximum number of task kinds that get a weight. The kinds that need the most resources in
+/// total are chosen. All other kinds have weight zero, which keeps the conditions valid.
 const KINDS_MAX: usize = 24;
 
-/// The most searches for the heaviest tasks of a machine, for all new conditions together.
+/// The maximum number of searches for the heaviest set of tasks that fits on one machine, summed
+/// over all new conditions.
 const SEARCHES_MAX: usize = 5_000;
 
-/// The budget steps that are charged for one search for the heaviest tasks.
+/// How many steps are deducted from the budget for one search for the heaviest set of tasks that
+/// fits on a machine.
 const SEARCH_STEPS: u64 = 2_000;
 
-/// The most conditions to add, and the most linear programs to solve to find each of them.
+/// The maximum number of conditions (inequalities that every sufficient mix of machines must
+/// satisfy) to add. `PROGRAMS_MAX` is the maximum number of linear programs to solve in the search
+/// for each.
 const CONDITIONS_MAX: usize = 12;
 const PROGRAMS_MAX: usize = 60;
 
@@ -43,7 +47,7 @@ const GROUPS: usize = 8;
 /// programs in a row.
 const KEPT: usize = 3;
 
-/// The weight of the heaviest kind.
+/// The weights of the task kinds are scaled so that the heaviest kind has this weight.
 const HEAVIEST: f64 = 1e6;
 
 /// A condition is added only if the machines that it proves to be missing cost more than this
@@ -55,7 +59,8 @@ pub(super) struct Patterns {
     kinds: Vec<Sizes>,
     /// How many tasks of each kind there are.
     wanted: Vec<i64>,
-    /// Existing machines, and how many of them are alike.
+    /// The existing machines, in groups of equal ones: the capacity of one machine, and the number
+    /// of machines in the group.
     there: Vec<(Room, i64)>,
     /// The machines that can be bought, each with its lowest price as a fraction of the price of
     /// the most expensive type.
@@ -64,9 +69,9 @@ pub(super) struct Patterns {
     of_type: Vec<usize>,
 }
 
-/// A lower bound for the price of any mix that meets these conditions, and on which these tasks
-/// fit. To raise the bound, conditions are added that follow from which tasks fit on a machine
-/// together, as long as the budget lasts.
+/// Returns a lower bound for the price of any mix of machines that meets `conditions` and has
+/// capacity for the `wanted` tasks. While the search budget lasts, this raises the bound by adding
+/// conditions, which it derives from the combinations of tasks that fit on one machine.
 pub(super) fn sharpened(
     question: &Question<'_>,
     wanted: &Counts<'_>,
@@ -181,8 +186,8 @@ impl Patterns {
         (gain > EPSILON).then_some(condition)
     }
 
-    /// The heaviest tasks that fit on each machine: on those that can be bought, and on those that
-    /// exist.
+    /// For each machine, finds the combination of tasks with the highest total weight that fits on
+    /// it. Returns these first for the machines that can be bought, then for the existing ones.
     fn loads(&self, weights: &[i64]) -> (Vec<Load>, Vec<Load>) {
         let load = |room: &Room| heaviest(room, &self.kinds, weights);
         let offered = self.offered.iter().map(|(room, _)| load(room));
@@ -281,8 +286,9 @@ impl Program {
         });
     }
 
-    /// Solves the program. Returns an upper bound for the price of the machines that a condition
-    /// can prove to be missing, and the weights for it.
+    /// Solves the linear program, whose variables are the weights of the kinds of tasks. Any
+    /// weights give a condition that proves some machines to be missing. Returns an upper bound for
+    /// the price of those machines, and the weights that reach this bound.
     fn solve(&mut self) -> Option<(f64, Vec<i64>)> {
         let limits = self
             .patterns
@@ -304,8 +310,8 @@ impl Program {
         (heaviest > 0.0).then(|| (most, weights.iter().map(whole).collect()))
     }
 
-    /// Adds the limits for the weights that follow from these tasks, because they fit on a machine
-    /// together.
+    /// Adds constraints on the task weights to this linear program. Each constraint follows from a
+    /// set of tasks that is known to fit on one machine together.
     fn add(&mut self, patterns: &Patterns, (offered, there): &(Vec<Load>, Vec<Load>)) {
         let kinds = self.kinds;
         let factors = |load: &Load, count: i64| {

@@ -22,7 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tepui_core::placement::{Amounts, Dimension, Free, Shape};
 
-/// A question in which the resources of per-host daemons are already accounted for.
+/// The input for planning a purchase of machines, adjusted for the resources that per-host daemons
+/// use.
 pub(super) struct Prepared<'a> {
     question: Question<'a>,
     pub(super) daemons: Daemons,
@@ -32,7 +33,8 @@ pub(super) struct Prepared<'a> {
     /// its own instance.
     pub(super) homeless: Vec<Task>,
     pending: Vec<Task>,
-    /// The types, with only the resources that the daemons leave to other tasks.
+    /// The machine types that can be bought, each reduced by the resources that per-host daemons
+    /// would use on it.
     types: Vec<MachineType>,
     /// The tasks that grow with the demand: all but those of daemons.
     growing: Vec<&'a Task>,
@@ -88,7 +90,8 @@ impl<'a> Prepared<'a> {
         Planner::new(question, &self.growing)
     }
 
-    /// The plan, with the daemon instances that do not fit listed as left out.
+    /// Completes the plan, and returns it. Daemon instances that fit on no host are added to its
+    /// list of tasks that were left out.
     pub(super) fn finish(&self, planned: Planned<'_>) -> Best {
         let Planned { mut best, .. } = planned;
         let question = self.planner().question;
@@ -111,14 +114,15 @@ pub(super) struct Least {
     pub(super) bound: LowerBound,
 }
 
-/// A plan, and the cluster at its end with the tasks that have a place.
+/// A purchase plan, together with the cluster that results from it and the tasks that were placed
+/// in that cluster.
 pub(super) struct Planned<'a> {
     pub(super) best: Best,
     pub(super) site: Site,
     pub(super) tasks: Vec<&'a Task>,
 }
 
-/// Makes plans for one question.
+/// Plans which machines to buy for the cluster and the machine types in `question`.
 pub(super) struct Planner<'a> {
     pub(super) question: Question<'a>,
     growing: &'a [&'a Task],
@@ -147,8 +151,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The tasks that need a place at the largest of these moments, except for those that are too
-    /// large for every machine.
+    /// The tasks that must be placed at whichever of `moments` has the largest workload, except for
+    /// tasks that are too large for every machine.
     pub(super) fn tasks_at(&self, moments: &[Moment]) -> Vec<&'a Task> {
         let factor_milli = moments.iter().map(|moment| moment.factor_milli).max();
         let mut tasks: Vec<&Task> = self.question.pending.iter().collect();
@@ -177,8 +181,9 @@ impl<'a> Planner<'a> {
         trial.without_purchase().is_some()
     }
 
-    /// First finds a mix for the largest moment alone. Then plans all moments, buying only machines
-    /// from that mix as long as they are enough. This avoids early purchases that would be useless
+    /// Plans the purchases for `moments`, the stages of the workload's growth. First finds a mix of
+    /// machines for the largest moment alone. Then plans all moments, buying only machines from
+    /// that mix as long as they are enough. This avoids early purchases that would be useless
     /// later.
     pub(super) fn plan(&self, how: How<'_>, moments: &[Moment]) -> Result<Planned<'a>, NotEnough> {
         let largest = moments
@@ -195,8 +200,8 @@ impl<'a> Planner<'a> {
         Ok(planned)
     }
 
-    /// Buys machines for one moment after another. As long as the machines of the mix `within` are
-    /// enough, only these are bought.
+    /// Plans the purchases for each of `moments` in turn. If a mix of machines `within` is given,
+    /// buys only machines from that mix for as long as they are enough.
     fn one_by_one(
         &self,
         how: How<'_>,
@@ -246,7 +251,9 @@ impl<'a> Planner<'a> {
         Ok(Planned { best, site, tasks })
     }
 
-    /// Buys the cheapest machines for one moment: only those of `within`, if these are enough.
+    /// Adds to `site` the cheapest machines on which the `tasks` of one stage of growth (`moment`)
+    /// fit. `within` is an optional limit on the number of machines of each type, and is exceeded
+    /// only if those machines are not enough.
     fn buy(
         &self,
         how: How<'_>,
@@ -281,10 +288,11 @@ impl<'a> Planner<'a> {
         Err(NotEnough::TooFew(moment.when.clone(), name))
     }
 
-    /// Moves new tasks that have no place, whatever is bought, from `tasks` to `left_out`.
+    /// Moves the new tasks that cannot be placed, no matter which machines are bought, from `tasks`
+    /// to `left_out`.
     ///
     /// # Errors
-    /// If a task that must fit as headroom has no place, whatever is bought.
+    /// If such a task is part of the required headroom.
     fn leave_out_hopeless(
         &self,
         how: How<'_>,

@@ -6,7 +6,7 @@ use crate::cluster::{Demand, Machine, Snapshot, Task};
 use std::collections::BTreeMap;
 use tepui_core::placement::{Capacity, Free, Measure, Policy};
 
-/// A type of machines that can be bought.
+/// A type of machine that can be bought.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MachineType {
     /// The name of the type. A bought machine has this name and a number.
@@ -43,8 +43,8 @@ impl MachineType {
 pub struct Headroom {
     /// How much of each resource must remain free, in percent of the sum of all machines.
     pub percent: i64,
-    /// More tasks that must fit, all at the same time: the demand and the number of each. The
-    /// constraints of their applications are in the snapshot.
+    /// Additional tasks that must all fit at the same time, as pairs of one task's demand and the
+    /// number of such tasks. The constraints of their applications are in the snapshot.
     pub shapes: Vec<(Demand, usize)>,
 }
 
@@ -66,13 +66,13 @@ pub struct Question<'a> {
     pub pending: &'a [Task],
     /// The types of machines that can be bought.
     pub types: &'a [MachineType],
-    /// The headroom that must remain.
+    /// The spare capacity that must remain free after the tasks are placed.
     pub headroom: &'a Headroom,
     /// The policy that places tasks.
     pub policy: Policy,
     /// The seed for the policy `Random`.
     pub seed: u64,
-    /// The measure of fragmentation for the mix of tasks.
+    /// Measures how fragmented the free resources are for the workload's mix of tasks.
     pub measure: &'a Measure,
     /// The steps that the search may take. A first plan is computed even if they are used up.
     pub budget: &'a Budget,
@@ -86,7 +86,8 @@ impl Question<'_> {
         prices.sum()
     }
 
-    /// One empty machine of each type that can be bought, and the free resources of `cluster`.
+    /// Returns the free resources of every machine that could receive a task: one empty machine of
+    /// each type that can be bought, followed by the open machines of `cluster`.
     pub(super) fn rooms(&self, cluster: &Snapshot) -> Vec<Free> {
         let offered = self.types.iter().filter(|kind| kind.most != Some(0));
         let empty = offered.map(|kind| Free::all_of(&kind.capacity));

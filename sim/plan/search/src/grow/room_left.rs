@@ -12,28 +12,31 @@ use std::collections::BTreeSet;
 use std::iter::repeat_n;
 use tepui_core::placement::{Measure, Policy};
 
-/// The largest growth to try, in percent.
+/// The largest growth of the workload that the search tries to fit on the existing machines, in
+/// percent.
 const PERCENT_MAX: i64 = 10_000;
 
-/// How often a policy is restarted, each time with the previously unplaced kinds of tasks first.
+/// The maximum number of placement attempts with one policy. Each further attempt first places the
+/// kinds of tasks that did not fit before.
 const ORDERS_MAX: usize = 5;
 
-/// How many turns without progress are spent on rearranging tasks; see [`place_all`].
+/// The search stops rearranging tasks after this many turns without progress; see [`place_all`].
 const STALL_LIMIT: usize = 400;
 
-/// By how much the whole workload can grow on the existing machines.
+/// By how much all kinds of tasks can grow together, and still fit on the existing machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MixLeft {
     /// The growth of each kind of task, in percent.
     pub percent: i64,
-    /// The same growth as a number of additional tasks.
+    /// The number of additional tasks that corresponds to the growth in `percent`.
     pub tasks: usize,
-    /// An upper bound for `percent`, with any placement. `None` if even the largest growth that is
-    /// tried might fit.
+    /// An upper bound for `percent` that no placement of the tasks can exceed. `None` if even the
+    /// largest growth that the search tries might fit.
     pub bound: Option<i64>,
 }
 
-/// The default budget of a search for places on a cluster.
+/// The default number of steps that a search may spend on placing tasks in this cluster. It grows
+/// with the number of machines.
 #[must_use]
 pub fn usual_steps(snapshot: &Snapshot) -> u64 {
     120_000 * snapshot.machines.len().clamp(800, 5000) as u64
@@ -43,7 +46,7 @@ pub fn usual_steps(snapshot: &Snapshot) -> u64 {
 /// afterwards.
 type Method = (Policy, Arrange, bool);
 
-/// Each order with each policy.
+/// Lists the placement methods to try: every combination of a task order with one of `policies`.
 fn methods(policies: &[Policy], together: bool) -> impl Iterator<Item = Method> {
     let all = move |order| policies.iter().map(move |one| (*one, order, together));
     Arrange::ALL.into_iter().flat_map(all)
@@ -56,7 +59,8 @@ fn may_fit(snapshot: &Snapshot, tasks: &[&Task]) -> bool {
     least_machines(&tasks, &open(snapshot), 0).is_some()
 }
 
-/// Places for all `tasks` on a snapshot with these rules.
+/// Searches for a placement of all `tasks` on the machines of `snapshot` that obeys `rules`.
+/// Returns `None` if it finds none.
 fn place(
     snapshot: &Snapshot,
     rules: &Rules,
@@ -140,8 +144,9 @@ fn last_passing(mut from: i64, mut to: i64, mut passes: impl FnMut(i64) -> bool)
     from
 }
 
-/// By how many percent each kind of task can grow, so that all of them still fit together: the
-/// most that was found within the budget. Per-host daemons do not grow. `None` if nothing runs.
+/// Searches for the highest percentage by which the number of tasks of every kind can grow at once
+/// and still fit in the cluster. Returns the best result found within `budget`, or `None` if
+/// nothing runs. Per-host daemons do not grow.
 #[must_use]
 pub fn mix_left(
     snapshot: &Snapshot,

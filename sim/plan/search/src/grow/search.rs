@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 /// for the number of tested mixes multiplied by the number of tasks to place.
 const PLACED_MAX: usize = 400_000;
 
-/// The range to which the number of mixes tested in one improvement is clamped. It overrides
-/// [`PLACED_MAX`].
+/// The minimum and maximum number of machine mixes that are tested while one mix is improved. These
+/// bounds take precedence over [`PLACED_MAX`].
 const TRIES: (usize, usize) = (40, 300);
 
 /// Testing a mix takes longer when tasks are rearranged, so that mode has its own limits. In order:
@@ -25,7 +25,8 @@ const STARTS_TOGETHER: usize = 2;
 const ADDED_MAX: usize = 40;
 const TRIES_TOGETHER: usize = 48;
 
-/// How many of the mixes with which the search starts are improved: the cheapest ones.
+/// How many of the search's initial mixes of machines it tries to improve. It picks the cheapest
+/// ones.
 const IMPROVED_MAX: usize = 2;
 
 /// The most machines of one type that are exchanged for one machine of another type, or the other
@@ -121,8 +122,9 @@ fn completed(trial: &Trial<'_>, mut bought: Vec<usize>, order: &[usize]) -> Opti
     }
 }
 
-/// Searches for a mix on which all tasks fit after rearranging, and that costs no more than
-/// `filled`. Adds one machine at a time, of a type that helps the first unplaced task.
+/// Searches for a mix of machines on which all tasks fit after rearranging, and that costs no more
+/// than `filled`. Adds one machine at a time, of a type that helps to place the first unplaced
+/// task.
 fn together(
     trial: &Trial<'_>,
     mut bought: Vec<usize>,
@@ -145,8 +147,9 @@ fn together(
     None
 }
 
-/// Adds machines until the mix meets all conditions. For each condition, the type that adds the
-/// most for its price is bought. `None` if all machines that can be bought are not enough.
+/// Adds machines to `bought` until it meets all of the trial's conditions. For each unmet
+/// condition, it adds the machine type that contributes the most per unit of price. `None` if even
+/// buying all available machines is not enough.
 fn necessary(trial: &Trial<'_>, mut bought: Vec<usize>) -> Option<Vec<usize>> {
     let types = trial.question.types;
     for condition in trial.conditions {
@@ -191,8 +194,9 @@ fn improve(trial: &Trial<'_>, mut found: Fitting, mut tries: usize) -> Fitting {
     found
 }
 
-/// Changes that make a mix cheaper and keep all conditions: a type and a count to remove, and a
-/// type and a count to add. The largest savings come first, or last if tasks are rearranged.
+/// Lists the changes that make the mix of machines `bought` cheaper and still satisfy all
+/// conditions. Each change is two pairs of machine type and count: the machines to remove, and the
+/// machines to add. The largest savings come first, or last if tasks are rearranged.
 fn changes(trial: &Trial<'_>, bought: &[usize]) -> Vec<[(usize, usize); 2]> {
     let types = trial.question.types;
     let mut found = Vec::new();

@@ -1,4 +1,5 @@
-//! The existing machines, the machines that the plan adds, and the tasks on them.
+//! The state of a purchase plan: the existing machines, the machines that the plan adds, and the
+//! tasks on both.
 
 use super::question::Question;
 use crate::cluster::{Machine, Running, Snapshot, Sums, Task};
@@ -17,7 +18,8 @@ pub(super) struct Site {
     pub(super) placed: Vec<Placement>,
     /// The moves of running tasks that must happen before the new tasks start, in order.
     pub(super) moved: Vec<Move>,
-    /// Further moves, whose tasks must stop before they start again.
+    /// The remaining moves of running tasks, in which each task must be stopped before it starts on
+    /// its new machine.
     pub(super) stopped: Vec<Move>,
 }
 
@@ -68,7 +70,8 @@ pub(super) fn open(snapshot: &Snapshot) -> Vec<Free> {
     open.map(|(free, _)| free).collect()
 }
 
-/// The resources of all machines that accept tasks, and their free part.
+/// Returns the total resources and the free resources, each summed over all machines that accept
+/// tasks.
 pub(super) fn sums(snapshot: &Snapshot) -> (Sums, Sums) {
     let mut capacity = Sums::default();
     let mut free = Sums::default();

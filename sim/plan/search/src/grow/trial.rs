@@ -18,15 +18,17 @@ use std::collections::BTreeSet;
 use std::iter::repeat_n;
 use tepui_core::placement::Policy;
 
-/// If tasks have no place, their kinds are moved to the front of the order, at most this many times
-/// for each mix.
+/// How often placement is retried for one mix of machines. Before each retry, the kinds of tasks
+/// that could not be placed are moved to the front of the placement order.
 const RETRIES_MAX: usize = 4;
 
-/// How many other racks are tried for the machines of a mix.
+/// If the tasks do not fit on a mix of machines, the mix is tried again with machines in other
+/// racks, at most this many times.
 const ELSEWHERE_MAX: usize = 4;
 
-/// Limits on the turns without progress while rearranging tasks. `QUICK` is for testing one of many
-/// mixes; `THOROUGH` is for checking whether anything has to be bought at all.
+/// How many turns without progress the search may take while it rearranges tasks. `QUICK` is for
+/// testing one of many candidate mixes of machines; `THOROUGH` is for checking whether any machine
+/// has to be bought at all.
 pub(super) const QUICK: usize = 60;
 pub(super) const THOROUGH: usize = 400;
 
@@ -35,7 +37,8 @@ pub(super) struct Trial<'a> {
     pub(super) question: Question<'a>,
     pub(super) site: &'a Site,
     pub(super) how: How<'a>,
-    /// The cluster before the new tasks are placed. Each try replaces its bought machines.
+    /// The cluster before the new tasks are placed. Each attempt replaces the machines that the
+    /// previous attempt added to it as purchases.
     cluster: RefCell<Snapshot>,
     /// The different demands of the tasks.
     pub(super) demands: Vec<Demand>,
@@ -46,7 +49,8 @@ pub(super) struct Trial<'a> {
     pub(super) new: usize,
     /// The orders in which the new tasks may be placed, as indices into `coming`.
     pub(super) orders: Vec<Vec<usize>>,
-    /// The conditions that every mix must meet, together with the machines that were bought before.
+    /// The conditions that every mix of new machines must meet when it is combined with the
+    /// machines that were bought before.
     pub(super) conditions: &'a [Condition],
     /// How many machines of each type may be bought now.
     pub(super) most: Vec<usize>,
@@ -54,11 +58,11 @@ pub(super) struct Trial<'a> {
     movable: Vec<(usize, usize)>,
 }
 
-/// How tasks are placed.
+/// The settings of the search that places tasks on the existing and the bought machines.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct How<'a> {
     pub(super) policy: Policy,
-    /// The orders in which the policy places them.
+    /// The task orders to try. In each try, the policy places the tasks in one of these orders.
     pub(super) orders: &'a [Arrange],
     /// Whether to keep searching for cheaper mixes after the first working mix for each order is
     /// found.
@@ -71,7 +75,8 @@ pub(super) struct How<'a> {
 }
 
 impl<'a> How<'a> {
-    /// A search for the cheapest mix without moves.
+    /// Creates the settings of a search for the cheapest mix of machines, in which no running task
+    /// may be moved.
     pub(super) fn new(policy: Policy, orders: &'a [Arrange], stall_limit: usize) -> How<'a> {
         How {
             policy,
@@ -83,16 +88,16 @@ impl<'a> How<'a> {
     }
 }
 
-/// Why a mix is not enough.
+/// Why the tasks do not all fit on a mix of machines, and which machine types would help.
 #[derive(Default)]
 pub(super) struct TooFew {
-    /// The demands that the policy could not place.
+    /// The demands of the tasks that the policy could not place.
     without: BTreeSet<usize>,
     /// The types of which one more machine would fit the first unplaced task.
     pub(super) helps: Vec<usize>,
 }
 
-/// A mix on which all tasks fit.
+/// A mix of machines to buy with which all tasks could be placed, and the resulting placement.
 #[derive(Clone, Debug)]
 pub(super) struct Fitting {
     /// How many machines of each type the mix has.
@@ -104,7 +109,8 @@ pub(super) struct Fitting {
 }
 
 impl<'a> Trial<'a> {
-    /// Prepares a trial. The first of `tasks` are already placed in `site`, from earlier moments.
+    /// Prepares a trial placement of `tasks`. The list begins with the tasks that earlier stages of
+    /// the workload's growth have already placed in `site`.
     pub(super) fn new(
         question: Question<'a>,
         site: &'a Site,
@@ -183,25 +189,29 @@ impl<'a> Trial<'a> {
         )
     }
 
-    /// Charges the work of a placer. Its result is used even if that exhausts the budget.
+    /// Charges the steps that `placer` has taken to the search budget. The placer's result is still
+    /// used if this exhausts the budget.
     pub(super) fn spend(&self, placer: &Placer<'_>) {
         let setup = 100 * placer.free().len() + 15 * self.cluster.borrow().running.len();
         let _ = self.question.budget.spend(setup as u64 + placer.steps());
     }
 
-    /// The new tasks in an order, and then those of the headroom, as indices into `coming`.
+    /// Returns the indices into `coming` of all tasks to place: first the new tasks in the given
+    /// `order`, then the headroom tasks.
     pub(super) fn wanted(&self, order: &[usize]) -> impl Iterator<Item = usize> {
         order.iter().copied().chain(self.new..self.coming.len())
     }
 
-    /// Buys these machines and places all tasks in this order. If `stall_limit` is not 0, tasks are
-    /// rearranged, including those of the headroom.
+    /// Adds the machines in `bought` to the cluster, and tries to place all tasks in the given
+    /// `order`. If `stall_limit` is not 0, tasks are also rearranged, including those that
+    /// represent the headroom.
     fn carry_out(
         &self,
         bought: &[usize],
         (order, stall_limit): (&[usize], usize),
     ) -> Result<Fitting, TooFew> {
-        // The conditions include the headroom in percent, so that it needs no other check.
+        // `may_work` tests the purchase against conditions that already include the required
+        // percentage of headroom, so that headroom needs no separate check.
         if self.question.budget.has_ended() || !self.may_work(bought) {
             return Err(TooFew::default());
         }
@@ -264,7 +274,8 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// The new tasks, those of the headroom, and the running ones that may be moved.
+    /// Lists all tasks that the search may place: the new tasks, the tasks that stand for the
+    /// headroom, and the running tasks that may be moved.
     fn pieces(&self) -> Vec<Piece> {
         let piece = |shape: usize, at| Piece {
             shape,
@@ -292,8 +303,8 @@ impl<'a> Trial<'a> {
         failed_first(first, 1 + retries, |number| self.coming[number], place);
     }
 
-    /// Places all tasks on a mix, beginning with this order. `None` if not all of them fit, or if
-    /// the budget has ended.
+    /// Places all tasks on the mix of machines `bought`, trying the task order `first` before any
+    /// other. Returns `None` if not all tasks fit, or if the search budget is used up.
     pub(super) fn fit(&self, bought: &[usize], first: &[usize]) -> Option<Fitting> {
         let mut found = None;
         self.retry(first, |order| match self.carry_out(bought, (order, 0)) {
@@ -332,9 +343,9 @@ impl<'a> Trial<'a> {
         })
     }
 
-    /// Returns a variant of the last mix in `tried`, in which one machine is put into another rack,
-    /// so that it becomes one of the types in `helps`. `None` if all such variants were already
-    /// tried.
+    /// Returns a variant of the last machine mix in `tried`, in which one machine is replaced by
+    /// the same kind of machine in another rack. The replacement's type must be in `helps`. Returns
+    /// `None` if all such variants were already tried.
     fn moved_to(&self, helps: &[usize], tried: &[Vec<usize>]) -> Option<Vec<usize>> {
         let bought = tried.last()?;
         let types = self.question.types;
@@ -353,7 +364,8 @@ impl<'a> Trial<'a> {
         others.find(|mix| !tried.contains(mix))
     }
 
-    /// Places all tasks without buying anything, beginning with each of [`Trial::orders`].
+    /// Tries to place all tasks without buying any machine. Tries each task order in
+    /// [`Trial::orders`], and returns the first placement that succeeds.
     pub(super) fn without_purchase(&self) -> Option<Fitting> {
         let nothing = vec![0; self.most.len()];
         let mut orders = self.orders.iter();
@@ -367,7 +379,8 @@ impl<'a> Trial<'a> {
         condition.least - weight.sum::<i64>()
     }
 
-    /// Whether a mix meets all conditions. If not, it is too small for every placement.
+    /// Whether the mix of machines in `bought` meets all necessary conditions. If it does not, the
+    /// tasks cannot fit, however they are placed.
     fn may_work(&self, bought: &[usize]) -> bool {
         let mut all = self.conditions.iter();
         all.all(|condition| self.lacks(condition, bought) <= 0)

@@ -14,10 +14,10 @@ use tepui_core::placement::Policy;
 /// tried only with the best policy.
 const EVERY_POLICY_STEPS: u64 = 50_000_000;
 
-/// The order in which the tasks of one moment are placed.
+/// The order in which the planner places tasks that arrive at the same moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrange {
-    /// As they arrive.
+    /// The tasks are placed in the order in which they arrive.
     AsGiven,
     /// The tasks with the most GPUs come first, then those with the most cpus.
     LargestFirst,
@@ -64,9 +64,9 @@ impl Arrange {
 /// The best plan, and the policy that places its tasks.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Best {
-    /// The policy.
+    /// The placement policy that produced the plan.
     pub policy: Policy,
-    /// The plan.
+    /// The best plan that was found for buying machines.
     pub plan: Plan,
 }
 
@@ -89,14 +89,14 @@ impl Best {
     }
 }
 
-/// Makes plans with these policies, and returns the best one that is found within the budget. The
-/// policy of the question is ignored.
+/// Plans which machines to buy, using the given placement policies and task orders, and returns the
+/// best plan that is found within the search budget. The policy in `question` is ignored.
 ///
 /// # Errors
-/// If no policy finds a mix that is enough.
+/// If no policy finds a mix of machines that is enough for the tasks.
 ///
 /// # Panics
-/// If there is no policy or no order.
+/// If `policies` or `orders` is empty.
 pub fn best(
     question: &Question<'_>,
     policies: &[Policy],
@@ -107,7 +107,8 @@ pub fn best(
     Ok(prepared.finish(prepared.planner().best(policies, orders, moments)?))
 }
 
-/// The plan of the question's policy, if tasks are placed in the order in which they arrive.
+/// Plans which machines to buy, using only the question's placement policy and placing tasks in the
+/// order in which they arrive.
 ///
 /// # Errors
 /// If all machines that can be bought are not enough.
@@ -115,7 +116,8 @@ pub fn grow(question: &Question<'_>, moments: &[Moment]) -> Result<Plan, NotEnou
     best(question, &[question.policy], &[Arrange::AsGiven], moments).map(|best| best.plan)
 }
 
-/// The best plan so far, or why the last one failed.
+/// Compares candidate plans. It stores the best plan so far or, if there is none, why the last
+/// attempt failed.
 struct Contest<'p, 'a> {
     planner: &'p Planner<'a>,
     moments: &'p [Moment],
@@ -159,7 +161,9 @@ impl Contest<'_, '_> {
 }
 
 impl<'a> Planner<'a> {
-    /// Computes the most promising plans first, because the budget may run out after any of them.
+    /// Computes purchase plans for the given policies and task orders, and returns the best one.
+    /// The most promising plans are computed first, because the search budget may run out after any
+    /// of them.
     pub(super) fn best(
         &self,
         policies: &[Policy],
@@ -204,9 +208,10 @@ impl<'a> Planner<'a> {
         contest.found.expect("there is a policy")
     }
 
-    /// Computes the plan for all moments. Nothing is bought up to the last moment at which all
-    /// tasks fit on the existing machines. Placing tasks incrementally might still run out of
-    /// capacity earlier, so all tasks are placed from scratch for each of these moments.
+    /// Computes the purchase plan for all `moments`, and avoids buying machines until after the
+    /// last moment at which all tasks fit on the existing ones. Up to that moment, all tasks are
+    /// placed from scratch for each moment, because placing them incrementally might run out of
+    /// capacity earlier.
     fn far_sighted(&self, how: How<'_>, moments: &[Moment]) -> Result<Planned<'a>, NotEnough> {
         let fits = |last: &usize| {
             let until = &moments[..=*last];

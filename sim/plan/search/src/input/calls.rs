@@ -6,7 +6,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The responses read so far. A `GET_STATE` response contains the other four, under the same keys.
+/// The responses of Mesos' operator API that have been read so far. A `GET_STATE` response contains
+/// the other four kinds, under the same keys.
 #[derive(Debug, Default, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
 pub(super) struct Calls<'a> {
@@ -17,7 +18,8 @@ pub(super) struct Calls<'a> {
     get_frameworks: Option<Lists<'a>>,
 }
 
-/// One answer. Mesos leaves out empty lists.
+/// The response to one call of Mesos' operator API, such as `GET_AGENTS`. Mesos omits the lists
+/// that are empty.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound(deserialize = "'de: 'a"))]
 struct Lists<'a> {
@@ -69,7 +71,8 @@ struct Labels<'a> {
 }
 
 impl<'a> Calls<'a> {
-    /// Adds the answers of another file. Returns whether it has any.
+    /// Merges in the master's responses that were read from another file, `other`. Returns whether
+    /// that file contained any.
     pub(super) fn add(&mut self, other: Calls<'a>) -> bool {
         let mut has_any = other.get_state.is_some_and(|state| self.add(*state));
         for (own, new) in [

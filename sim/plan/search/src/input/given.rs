@@ -1,4 +1,4 @@
-//! The result of reading an input.
+//! The description of a cluster and its workload that the planner gets from reading its input.
 
 use super::wanted::Wanted;
 use crate::cluster::{Daemons, Machine, Snapshot, Task, Workload, some_of};
@@ -14,8 +14,9 @@ pub enum Platform {
     /// Tepui or Mesos. Also used for plain lists, which do not name a platform.
     #[default]
     Tepui,
-    /// The resource `ports` stands for a node's limit of pods: each pod takes one. The constraints
-    /// of the application without a name apply to new pods.
+    /// Kubernetes. A node's limit on the number of pods is modelled as the resource `ports`, of
+    /// which each pod uses one. Constraints for new pods are stored under the empty application
+    /// name.
     Kubernetes,
     /// HashiCorp's Nomad.
     Nomad,
@@ -44,7 +45,8 @@ impl Platform {
     }
 }
 
-/// The rule in [`Unmodelled`] for apps without a definition.
+/// The text under which [`Unmodelled`] lists the tasks of apps whose definition is not in the
+/// input.
 pub const UNKNOWN_RULES: &str = "the unknown constraints, ports and volumes of apps";
 
 /// The placement rules in the input that the planner does not model. Maps each rule to the number
@@ -53,7 +55,7 @@ pub const UNKNOWN_RULES: &str = "the unknown constraints, ports and volumes of a
 pub struct Unmodelled(pub BTreeMap<String, BTreeMap<String, usize>>);
 
 impl Unmodelled {
-    /// Counts tasks of an application that have this rule.
+    /// Records that `tasks` more tasks of `application` have the unmodelled rule `rule`.
     pub fn add(&mut self, rule: &str, application: &str, tasks: usize) {
         let applications = self.0.entry(rule.to_owned()).or_default();
         *applications.entry(application.to_owned()).or_default() += tasks;
@@ -100,7 +102,8 @@ pub struct Given {
     pub notes: Vec<String>,
     /// Those notes that say why an answer may be wrong, such as columns that were not recognised.
     pub warnings: Vec<String>,
-    /// Resources are in use, but the input does not list tasks. Only what is free is known.
+    /// Whether the input shows resources as used but does not list the tasks that use them. Only
+    /// the free amounts are known then.
     pub lacks_tasks: bool,
     /// The placement rules in the input that the planner ignores.
     pub unmodelled: Unmodelled,

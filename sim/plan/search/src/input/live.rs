@@ -10,7 +10,8 @@ use tepui_export::Export;
 /// endpoint's path. The result is the body of the response.
 pub type Ask<'a> = &'a dyn Fn(&str, &str) -> Result<Vec<u8>, String>;
 
-/// The pages to request. `/roles` has weights and quota.
+/// The HTTP endpoints of a master from which the cluster's state is read. `/roles` provides the
+/// weights and quotas.
 const PAGES: [&str; 3] = ["/state", "/slaves", "/roles"];
 
 /// Reads the state of a cluster from one of its masters. If the cluster runs apps, their placement

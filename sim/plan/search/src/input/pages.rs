@@ -8,11 +8,12 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Dimension};
 
-/// A string that borrows from the page, unless it has escapes.
+/// A JSON string that borrows from the text of the input, unless it contains escape sequences.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub(super) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
-/// Any of the pages; only the fields that the page has are set.
+/// The JSON response of any of the master's endpoints that the planner reads. Only the fields that
+/// this response contains are set.
 #[derive(Debug, Deserialize)]
 pub(super) struct Page<'a> {
     #[serde(borrow)]
@@ -29,7 +30,8 @@ pub(super) struct Framework<'a> {
     pub(super) name: Text<'a>,
     #[serde(borrow)]
     pub(super) role: Option<Text<'a>>,
-    /// `/state-summary` lists frameworks without their tasks.
+    /// The framework's tasks. `None` if the input is `/state-summary`, which lists frameworks
+    /// without their tasks.
     #[serde(borrow)]
     pub(super) tasks: Option<Vec<TaskPage<'a>>>,
     #[serde(borrow, default)]
@@ -165,7 +167,7 @@ pub(super) struct Flat<'a> {
 }
 
 impl Flat<'_> {
-    /// The sums of a list of resources.
+    /// Adds up the amounts in `items` for each resource. Revocable resources are left out.
     pub(super) fn sum(items: &[Item<'_>]) -> Flat<'static> {
         let mut sum = Amounts::default();
         let firm = items.iter().filter(|item| item.revocable.is_none());
@@ -204,7 +206,7 @@ fn thousandths(value: f64) -> i64 {
     (value * 1000.0).round() as i64
 }
 
-/// The number of ports in `[31000-31999, 32500-32500]`.
+/// Counts the ports in a list of ranges, such as `[31000-31999, 32500-32500]`.
 fn count(ranges: &str) -> i64 {
     let ranges = ranges.trim_matches(['[', ']']).split(',');
     let length = |range: &str| {
@@ -215,7 +217,8 @@ fn count(ranges: &str) -> i64 {
     ranges.filter_map(length).sum()
 }
 
-/// One resource with its reservations and its disk.
+/// One resource as a master's JSON response lists it, with its reservations and its disk
+/// information.
 #[derive(Debug, Deserialize)]
 pub(super) struct Item<'a> {
     #[serde(borrow)]

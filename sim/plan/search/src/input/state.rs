@@ -24,7 +24,7 @@ use tepui_core::placement::{Amounts, Capacity, Dimension, Free, GPUS_MAX, Shape,
 /// The label of a task that names its application.
 pub const APPLICATION_LABEL: &str = "application";
 
-/// The label of a task with the cost of moving it, as a whole number.
+/// The key of the task label whose value is the cost of moving the task, as a whole number.
 pub const COST_LABEL: &str = "cost";
 
 /// The attribute of an agent that names the model of its GPUs.
@@ -38,7 +38,7 @@ const LIVE: [&str; 4] = [
     "TASK_KILLING",
 ];
 
-/// The pages of one master.
+/// The parsed responses of one master's HTTP endpoints, such as `/state` and `/slaves`.
 #[derive(Debug, Default)]
 pub struct Pages<'a> {
     state: Option<Page<'a>>,
@@ -48,11 +48,12 @@ pub struct Pages<'a> {
 }
 
 impl<'a> Pages<'a> {
-    /// Parses and adds a page. The kind of page is detected from its content. `name` is used in
-    /// error messages.
+    /// Parses one response of a master and stores it. Its kind is detected from its content. `name`
+    /// is used in error messages.
     ///
     /// # Errors
-    /// If it is none of the three pages.
+    /// If `body` is not a master's response of a known kind, such as that of `/state`, `/slaves` or
+    /// `/roles`.
     pub fn add(&mut self, name: &str, body: &'a [u8]) -> Result<(), PlanError> {
         let wrong = |error: serde_json::Error| PlanError::Line {
             path: name.to_owned(),
@@ -265,7 +266,7 @@ pub(super) fn shape(exact: &Amounts) -> Shape {
     }
 }
 
-/// Free amounts, rounded down to whole units.
+/// Converts exact amounts of free resources to the planner's units, rounding down.
 fn down(exact: &Amounts) -> Amounts {
     let mut whole = Amounts::default();
     for (resource, amount) in exact.iter() {
@@ -344,8 +345,9 @@ fn with_devices(tasks: Vec<Task>, machine: usize) -> Result<(Vec<Running>, usize
 pub(super) struct Left {
     /// All resources that no task uses, reserved or not.
     free: Amounts,
-    /// How much to reserve for each role. This is chosen so that the free part of the reservation
-    /// is right after the planner has subtracted what the tasks use.
+    /// How much to reserve for each role. The amounts are chosen so that, once the planner has
+    /// subtracted what the tasks use, the remainder equals the part of the reservation that is
+    /// really free.
     reserved: BTreeMap<Arc<str>, Amounts>,
 }
 
@@ -387,8 +389,8 @@ impl Left {
         }
     }
 
-    /// Uses only the sums in `/state`, and assumes that tasks use resources reserved for them
-    /// first.
+    /// Computes an agent's free and reserved resources from only the totals in `/state`. Assumes
+    /// that tasks use their role's reserved resources first.
     fn by_sums(agent: &Agent<'_>) -> Left {
         let mut free = agent.resources.exact();
         free -= agent.used_resources.exact();
@@ -402,10 +404,13 @@ impl Left {
         }
     }
 
-    /// Uses the exact usage of each reservation in `/slaves`. A role may use unreserved resources
-    /// while a part of its own reservation is free. The planner assumes that reserved resources are
-    /// used first, so the reservation is increased by what the tasks use elsewhere. Then the free
-    /// part remains free.
+    /// Computes the machine's remaining resources from the exact usage of each reservation, as
+    /// reported by `/slaves`.
+    ///
+    /// In a real cluster, a role may use unreserved resources while part of its own reservation is
+    /// free. The planner, however, assumes that reserved resources are used first. To keep that
+    /// part free, each reservation is enlarged by the amount that its role's tasks use outside of
+    /// it.
     pub(super) fn by_reservations(mut pools: BTreeMap<&str, Pool>, tasks: &[Task]) -> Left {
         let free = down(&pools.remove("").unwrap_or_default().left);
         let mut left = Left {
@@ -452,7 +457,8 @@ pub(super) struct Pool {
     pub(super) used: Amounts,
 }
 
-/// The reservations by role. Unreserved resources have an empty name.
+/// The agent's free and used resources, by the role for which they are reserved. Unreserved
+/// resources are listed under an empty role name.
 fn pools<'p>(agent: &'p Agent<'_>) -> BTreeMap<&'p str, Pool> {
     let mut pools: BTreeMap<&str, Pool> = BTreeMap::new();
     let used = agent

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use tepui_core::placement::{Dimension, Shape};
 
-/// The largest number in the text of a shape.
+/// The largest number that is accepted when a task shape is parsed from text.
 const NUMBER_MAX: f64 = 1e12;
 
 /// A shape, and how many tasks of it are wanted.
@@ -35,7 +35,8 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// The text form with the count, to use as the value of a flag.
+    /// Formats the wanted tasks as the value of a command-line flag, including `count=N` if a count
+    /// is set.
     #[must_use]
     pub fn flag_with_count(&self) -> String {
         match self.count {

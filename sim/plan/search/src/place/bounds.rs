@@ -25,9 +25,9 @@ pub enum Quantity {
     Cpu,
     /// Memory.
     Memory,
-    /// Disk.
+    /// Disk space.
     Disk,
-    /// Ports.
+    /// The number of ports.
     Ports,
     /// GPUs of which a task uses more than half. No two such tasks share a GPU.
     WholeGpus,
@@ -44,13 +44,13 @@ const QUANTITIES: [Quantity; 6] = [
     Quantity::GpuMilli,
 ];
 
-/// How sizes are rounded.
+/// How the sizes of tasks and machines are rounded to weights, from which bounds are computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rounding {
     /// Amounts above `full - small` weigh `full`, amounts below `small` weigh nothing, and other
     /// amounts weigh themselves.
     Large {
-        /// The threshold, at most half of `full`.
+        /// The threshold below which an amount weighs nothing. It is at most half of `full`.
         small: i64,
         /// The largest amount on any machine.
         full: i64,
@@ -63,11 +63,12 @@ pub enum Rounding {
 /// Which tasks and machines a [`Scale`] weighs. All others weigh nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Among {
-    /// All tasks and machines.
+    /// The scale weighs all tasks and all machines.
     All,
     /// Tasks that use GPUs, and machines with free GPUs.
     Gpus,
-    /// Tasks that accept only these GPU models, and machines with one of them.
+    /// Only the tasks that are restricted to these GPU models, and the machines that have one of
+    /// these models.
     Models(Models),
 }
 
@@ -75,9 +76,9 @@ pub enum Among {
 /// more than the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scale {
-    /// The tasks and machines that count.
+    /// Which tasks and machines are weighed.
     pub among: Among,
-    /// The resource that is weighed.
+    /// The resource by which tasks and machines are weighed.
     pub quantity: Quantity,
     /// How the amounts of this resource are rounded.
     pub rounding: Rounding,
@@ -130,7 +131,7 @@ impl Quantity {
 }
 
 impl Scale {
-    /// The scale that rounds nothing, for each quantity.
+    /// Returns one scale for each quantity. These scales use sizes as they are, without rounding.
     pub(crate) fn plain() -> [Scale; 6] {
         QUANTITIES.map(|quantity| Scale {
             among: Among::All,
@@ -142,7 +143,8 @@ impl Scale {
         })
     }
 
-    /// The weight of a task.
+    /// How much a task of this shape counts on this scale; 0 if the scale does not cover such
+    /// tasks.
     #[must_use]
     pub fn of_task(&self, shape: &Shape) -> i64 {
         let counts = match self.among {
@@ -210,7 +212,8 @@ impl fmt::Display for Scale {
     }
 }
 
-/// All scales that may prove a bound for these tasks, on machines with these free resources.
+/// Lists the scales (ways to measure tasks and machines) that may prove a bound for placing `tasks`
+/// on machines with the free resources `rooms`.
 #[must_use]
 pub fn scales(tasks: &BTreeMap<Shape, usize>, rooms: &[Free]) -> Vec<Scale> {
     let mut all = Vec::new();

@@ -22,7 +22,7 @@ use tepui_core::placement::{Amounts, Devices, Free, Shape};
 /// chain.
 const WAYS: [usize; 4] = [0, 24, 12, 8];
 
-/// How many orders of the tasks are tried.
+/// How many different orders the search tries for placing the tasks.
 const ORDERS: usize = 8;
 
 /// A machine and the GPUs that a task uses there.
@@ -33,9 +33,9 @@ type Place = (usize, Devices);
 pub struct Step {
     /// The task's index.
     pub task: usize,
-    /// Where it ran before; `None` if it waited.
+    /// Where the task ran before this step; `None` if it was waiting.
     pub from: Option<Place>,
-    /// Where it runs then; `None` if it waits.
+    /// Where the task runs after this step; `None` if it then waits for a place.
     pub to: Option<Place>,
 }
 
@@ -53,7 +53,7 @@ struct Kind {
 pub struct Crowd {
     /// Whether each machine accepts tasks.
     pub open: Vec<bool>,
-    /// Whether each task may be pushed aside.
+    /// For each task, whether the search may displace it to free capacity for another task.
     pub loose: Vec<bool>,
     /// The remaining number of times that the search may displace tasks.
     pub effort: usize,
@@ -80,8 +80,8 @@ pub struct Crowd {
 }
 
 impl Crowd {
-    /// Creates a crowd with the running tasks of a snapshot, followed by the `waiting` tasks.
-    /// Initially, no task may be displaced.
+    /// Creates the placement state for a search. Its tasks are the snapshot's running tasks,
+    /// followed by the `waiting` tasks. Initially, no task may be displaced.
     #[must_use]
     pub fn new(snapshot: &Snapshot, waiting: &[Task]) -> Crowd {
         let machines = snapshot.machines.iter();
@@ -141,7 +141,7 @@ impl Crowd {
         &self.free[machine]
     }
 
-    /// All steps so far.
+    /// The starts, moves and removals of tasks that the search has performed so far, in order.
     #[must_use]
     pub fn steps(&self) -> &[Step] {
         &self.steps
@@ -159,7 +159,7 @@ impl Crowd {
         &self.on[machine]
     }
 
-    /// Undoes all steps after the first `kept`.
+    /// Undoes the most recent steps, until only the first `kept` steps remain.
     pub fn undo(&mut self, kept: usize) {
         while self.steps.len() > kept {
             let step = self.steps.pop().expect("there are more");
@@ -168,7 +168,7 @@ impl Crowd {
         }
     }
 
-    /// Removes a task from its machine. It waits then.
+    /// Removes a task from its machine, so that it becomes a waiting task.
     pub fn evict(&mut self, task: usize) {
         self.change(task, None);
     }
@@ -200,8 +200,9 @@ impl Crowd {
         self.steps.push(Step { task, from, to });
     }
 
-    /// Starts or moves a task to a machine, if all rules allow that while it still runs where it
-    /// is. Returns whether they do.
+    /// Starts `task` on `machine`, or moves it there, if all placement rules allow that. A moving
+    /// task still counts on its current machine during this check. Returns whether the task was
+    /// placed.
     pub fn try_go(&mut self, task: usize, machine: usize) -> bool {
         let shape = self.shape(task);
         let free = &self.free[machine];

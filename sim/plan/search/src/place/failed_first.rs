@@ -1,4 +1,5 @@
-//! Tries several orders in which to place tasks.
+//! Searches for an order in which all tasks can be placed, by retrying with the tasks that did not
+//! fit placed first.
 
 use std::collections::BTreeSet;
 

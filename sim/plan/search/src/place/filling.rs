@@ -5,7 +5,8 @@ use crate::cluster::{Order, Running, Snapshot, Task, Workload, arrivals_up_to_lo
 use tepui_core::placement::{Measure, Policy};
 
 impl Snapshot {
-    /// As [`Snapshot::filled_up`], but begins with machines on which no tasks run.
+    /// Creates a cluster from the workload's machines, without running tasks, and then places tasks
+    /// on it as [`Snapshot::filled_up`] does.
     #[must_use]
     pub fn filled(
         workload: &Workload,

@@ -12,7 +12,8 @@ use crate::cluster::{Rules, Tenant};
 use crate::lists::common_divisor;
 use tepui_core::placement::{Amounts, Devices, Free, GPUS_MAX};
 
-/// The most entries in the table of free amounts that the search has seen.
+/// The maximum size of the table in which the search remembers the free amounts that it has already
+/// visited.
 const SEEN_MAX: usize = 1 << 14;
 
 /// Tasks of one kind that may be added to the machine.
@@ -36,13 +37,14 @@ pub struct Filled {
     pub left: Free,
 }
 
-/// An upper bound for the value that the items from one index on can add.
+/// An upper bound for the value that the remaining items can add to the knapsack. The remaining
+/// items are those at a given index and after it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rest {
-    /// The highest value for one unit of each resource. Infinite if an item does not request the
-    /// resource.
+    /// For each resource, the highest value that any of the remaining items yields per unit of that
+    /// resource. Infinite if one of those items does not request the resource.
     per_unit: [f64; 5],
-    /// The total value of all tasks of these items that may still be added.
+    /// The total value if every remaining task of the items from this index on were added.
     all: i64,
     /// The values of these items are multiples of this number.
     step: i64,
@@ -66,12 +68,12 @@ struct Search<'a> {
     steps: usize,
 }
 
-/// Finds the tasks that are worth the most and fit on a machine with these free resources. `stocks`
-/// has the number of tasks that may be taken.
+/// Finds the most valuable mix of tasks that fits on a machine with the resources `free`. `stocks`
+/// gives the numbers of tasks that are available to choose from.
 ///
 /// The machine must accept tasks. Constraints are ignored, so the caller must limit the stocks.
 /// Items should be sorted by size, the largest first. The result is the best of all mixes, unless
-/// the search ends before because it has taken `steps` steps.
+/// the search stops early at its limit of `steps` steps.
 #[must_use]
 pub fn fill(
     rules: &mut Rules,
@@ -111,7 +113,8 @@ pub fn fill(
     search.best
 }
 
-/// The upper bounds for the items from each index on.
+/// For each index, computes upper bounds on the worth that the items from that index onwards can
+/// add.
 fn rests(items: &[Item<'_>], stocks: &[i64]) -> Vec<Rest> {
     let mut rests = vec![Rest::default(); items.len() + 1];
     for (index, item) in items.iter().enumerate().rev() {
@@ -143,7 +146,8 @@ impl Rest {
                 free => per_unit * free as f64,
             });
         let least = bounds.fold(f64::INFINITY, f64::min);
-        // The addition keeps rounding errors from making the bound too low.
+        // Add 0.001 before truncating, so that floating-point rounding errors cannot make the bound
+        // too low.
         let most = self.all.min((least + 1e-3) as i64);
         most - most % self.step.max(1)
     }

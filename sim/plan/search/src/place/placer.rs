@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use tepui_core::placement::{Devices, Free, Measure, Policy, Shape};
 use tepui_core::rng::SplitMix64;
 
-/// How many machines the policy `Random` draws before it checks all of them.
+/// How many randomly chosen machines the policy `Random` tries before it falls back to checking all
+/// machines.
 const DRAWS_MAX: usize = 32;
 
 /// The maximum total number of leaves in all tournament trees, at up to 32 bytes each. Shapes
 /// beyond that limit get no tree, so all machines are scored for each of their tasks.
 const LEAVES_MAX: usize = 4_000_000;
 
-/// The machine and the GPUs of a task.
+/// Where a task is placed: its machine, and the GPUs that it uses on that machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placement {
     /// The index of the machine in the placer's order.
@@ -40,7 +41,7 @@ pub struct Placer<'a> {
     /// of the shape arrives. Trees ignore constraints and limits, so applications can share them:
     /// the key is only the shape and the reservations that the task may use.
     trees: BTreeMap<(Shape, Vec<u32>), Tournament>,
-    /// Whether each machine accepts no tasks.
+    /// For each machine, whether it is closed to new tasks.
     pub(super) closed: Vec<bool>,
     changes: Vec<u32>,
     marks: Vec<u64>,
@@ -67,7 +68,8 @@ impl<'a> Placer<'a> {
         Placer::ruled(free, rules, &demands, measure, policy, seed)
     }
 
-    /// Like [`Placer::new`], with rules that count the running tasks, and the demand of each shape.
+    /// Like [`Placer::new`], but takes placement `rules` that already count the running tasks, and
+    /// a full `Demand` for each task shape.
     pub(crate) fn ruled(
         free: Vec<Free>,
         rules: Rules,
@@ -117,7 +119,7 @@ impl<'a> Placer<'a> {
         &self.free
     }
 
-    /// What a task of one of the shapes requests.
+    /// The resources that a task requests if it has the shape with index `shape`.
     #[must_use]
     pub fn shape(&self, shape: usize) -> &Shape {
         self.tenants[shape].shape()
@@ -139,7 +141,7 @@ impl<'a> Placer<'a> {
         self.fragment
     }
 
-    /// The fragmentation of each machine, in the same unit.
+    /// The fragmentation of each machine, in thousandths of a GPU times `Measure::count`.
     #[must_use]
     pub fn fragments(&self) -> &[i64] {
         &self.fragments
@@ -180,7 +182,8 @@ impl<'a> Placer<'a> {
         self.changed(place);
     }
 
-    /// Places a task of one of the shapes on this machine. Returns `None` if it may not run there.
+    /// Places a task with the shape index `shape` on the machine at index `place`. Returns `None`
+    /// if the task may not run there.
     pub fn place_on(&mut self, shape: usize, place: usize) -> Option<Placement> {
         if !self.allows(place, shape) {
             return None;
@@ -205,14 +208,14 @@ impl<'a> Placer<'a> {
     /// Adds a task of any shape to a machine without checking the rules.
     ///
     /// # Panics
-    /// If the machine has too little free for it.
+    /// If the machine has too few free resources for the task.
     pub fn put_other(&mut self, task: &Task, place: usize, devices: Devices) {
         self.free[place].take(&task.shape, devices);
         self.rules.add(place, &self.rules.tenant(&Demand::of(task)));
         self.changed(place);
     }
 
-    /// Removes a task.
+    /// Removes a task of this shape from the placement `from`, and frees its resources there.
     pub fn remove(&mut self, shape: usize, from: Placement) {
         let tenant = &self.tenants[shape];
         self.free[from.place].give_back(tenant.shape(), from.devices);
@@ -227,7 +230,8 @@ impl<'a> Placer<'a> {
         self.changes.push(place as u32);
     }
 
-    /// Whether a task may run on a machine. This is called for every score.
+    /// Whether a task with the shape `shape` may run on the machine `place`. This is called each
+    /// time a machine is scored for a task.
     #[inline]
     fn allows(&self, place: usize, shape: usize) -> bool {
         !self.closed[place] && (self.rules).allows(place, &self.free[place], &self.tenants[shape])
@@ -299,7 +303,8 @@ impl<'a> Placer<'a> {
         Some(Placement { place, devices })
     }
 
-    /// Draws one of the machines on which a task fits, each with the same probability.
+    /// Randomly picks one of the machines on which a task of this `shape` fits, each with the same
+    /// probability.
     fn draw_machine(&mut self, shape: usize) -> Option<usize> {
         for _ in 0..DRAWS_MAX {
             let place = self.random.below(self.free.len());

@@ -5,7 +5,8 @@
 //! for the machines that changed since the last task of its shape: a few scores instead of one for
 //! every machine. Among equal scores the first machine wins.
 
-/// The tournament tree of one shape.
+/// A tournament tree over all machines, which finds the machine with the best score for tasks of
+/// one shape.
 #[derive(Clone, Debug)]
 pub struct Tournament {
     /// The best score below each node, in the layout of a binary heap: the root is 1, and leaves
@@ -21,7 +22,7 @@ pub struct Tournament {
 pub const NOWHERE: i64 = i64::MIN;
 
 impl Tournament {
-    /// A tree for this many machines, without scores.
+    /// Creates a tournament tree for `machines` machines. No machine has a score yet.
     #[must_use]
     pub fn new(machines: usize) -> Tournament {
         let leaves = machines.next_power_of_two();
@@ -42,7 +43,8 @@ impl Tournament {
         mark: u64,
         mut score: impl FnMut(usize) -> i64,
     ) {
-        // After many changes, it is faster to score all machines than to read the list.
+        // If many machines have changed, scoring all machines again is faster than going through
+        // the list of changes.
         if self.seen == usize::MAX || changes.len() - self.seen > 4 * self.leaves {
             for place in 0..marks.len() {
                 self.best[self.leaves + place] = score(place);

@@ -14,7 +14,7 @@ use std::str::FromStr;
 use tepui_core::placement::{Measure, Policy};
 use tepui_core::resources::Role;
 
-/// The way in which a replay places arrivals.
+/// How a replay of a workload chooses a machine for each arriving task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReplayPolicy {
     /// Each task is placed on the machine with the best score.
@@ -24,12 +24,13 @@ pub enum ReplayPolicy {
 }
 
 impl ReplayPolicy {
-    /// All policies that place single tasks. `Drf` is left out because it takes many times as long.
+    /// All policies except `Drf`, which takes many times as long to replay. Each of them places
+    /// tasks one at a time, without offers.
     pub fn usual() -> impl Iterator<Item = ReplayPolicy> {
         Policy::all().map(ReplayPolicy::Placed)
     }
 
-    /// All policies, with `Drf`.
+    /// All replay policies: the usual placement policies, followed by `Drf`.
     pub fn all() -> impl Iterator<Item = ReplayPolicy> {
         ReplayPolicy::usual().chain([ReplayPolicy::Drf])
     }
@@ -60,9 +61,10 @@ impl FromStr for ReplayPolicy {
 /// The state of the cluster at one load, averaged over all tasks that arrive at this load.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct AtLoad {
-    /// The allocated part of all GPUs, in percent.
+    /// The percentage of the cluster's total GPU capacity that is allocated to tasks.
     pub alloc_pct: f64,
-    /// The fragmented part of all GPUs, in percent.
+    /// The percentage of the cluster's total GPU capacity that is free but unusable because of
+    /// fragmentation.
     pub frag_pct: f64,
     /// The fragmented part of the idle GPUs, in percent.
     pub frag_idle_pct: f64,
@@ -95,7 +97,7 @@ fn percent(part: i64, whole: i64) -> u32 {
     (quotient + i64::from(up)) as u32
 }
 
-/// Rounds to two decimals.
+/// Rounds `value` to two decimal places.
 fn hundredths(value: f64) -> f64 {
     (100.0 * value).round() / 100.0
 }
@@ -110,7 +112,8 @@ struct Tally {
     arrived: i64,
     allocated: i64,
     failed: usize,
-    /// For each load: how many tasks arrived, and the sums for the averages.
+    /// For each load level: the number of tasks that arrived at that load, and the sums of the
+    /// metrics from which the averages are computed.
     buckets: BTreeMap<u32, (u32, AtLoad)>,
 }
 

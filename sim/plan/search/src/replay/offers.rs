@@ -30,9 +30,10 @@ const FOR_GOOD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// How many tasks a framework launches on one offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaunchMode {
-    /// All tasks that fit, like services do.
+    /// The framework launches all waiting tasks that fit in the offer, as service schedulers do.
     AllThatFits,
-    /// One task, so that the allocator compares shares after each launch: progressive filling.
+    /// A framework launches only one task at a time, so that the allocator compares shares again
+    /// after each launch. This is known as progressive filling.
     OneTask,
 }
 
@@ -193,7 +194,8 @@ impl<'a> Offers<'a> {
         self.frameworks.update(number);
     }
 
-    /// Launches a task on the first offer on which it fits.
+    /// Launches a task of this shape on the first offer on which it fits. Returns the index of that
+    /// offer's machine, or `None` if the task fits on no offer.
     fn launch(&mut self, shape: usize, offers: &mut [Offer]) -> Option<usize> {
         let asked = &self.shapes[shape];
         for offer in offers {

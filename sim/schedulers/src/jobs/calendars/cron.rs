@@ -39,7 +39,8 @@ impl Field {
         Field { text, values }
     }
 
-    /// Draws a random cron field. `names` are the names of the values, starting at `min`.
+    /// Generates a random field of a cron expression, with values from `min` to `max`. `names` are
+    /// the names of those values, in order from `min`.
     fn draw(rng: &mut Rng, min: i64, max: i64, names: &[&str]) -> Field {
         let mut items = Vec::new();
         let mut values = BTreeSet::new();
@@ -86,7 +87,8 @@ fn draw_fields(rng: &mut Rng) -> [Field; 5] {
             *field = Field::plain("*");
         }
     }
-    // Include a day that exists in every month, or the cron line might never match.
+    // If the line selects only days of the month after the 28th, allow every month. Otherwise the
+    // selected months might lack those days, and the line would never match.
     if fields[2].values.first() > Some(&28) {
         fields[3] = Field::plain("*");
     }

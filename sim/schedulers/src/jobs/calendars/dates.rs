@@ -1,4 +1,5 @@
-//! Date arithmetic from 2026 on, implemented by counting months.
+//! Simple date arithmetic for dates from 2026 on. A date is represented by the number of months
+//! since January 2026 and the day of the month.
 
 use crate::jobs::series::{DAY, NEW_YEAR};
 
@@ -10,7 +11,8 @@ pub(super) struct Date {
     pub day: i64,
 }
 
-/// The number of days in a month. Correct until the year 2099.
+/// The number of days in the month that is `months` months after January 2026. Correct until the
+/// year 2099.
 fn length_of(months: i64) -> i64 {
     match months % 12 + 1 {
         2 if (2026 + months / 12) % 4 == 0 => 29,
@@ -21,7 +23,7 @@ fn length_of(months: i64) -> i64 {
 }
 
 impl Date {
-    /// The date of a local time.
+    /// The calendar date on which the local timestamp `local` falls.
     pub fn of(local: i64) -> Date {
         let mut months = 0;
         let mut days = (local - NEW_YEAR) / DAY;

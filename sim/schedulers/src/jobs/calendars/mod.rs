@@ -80,7 +80,7 @@ fn same<T: PartialEq + Debug>(what: &str, shown: &T, right: &T) -> Result<(), St
     Err(format!("{what}: found {shown:?}, but expected {right:?}"))
 }
 
-/// Draws an ISO 8601 repeating interval that starts at or soon after `posted`.
+/// Generates a random ISO 8601 repeating interval that starts at or soon after `posted`.
 fn repeat(rng: &mut Rng, zone: Zone, posted: i64) -> Listing {
     // Each entry is a period as a string, and as months, days and milliseconds.
     let (period, months, days, millis) = *pick(

@@ -69,7 +69,8 @@ impl Lockstep {
         self.master.unmet = self.wishes();
     }
 
-    /// Whether the master would offer the declined resources again, now or in a moment.
+    /// Whether the scheduler can expect new offers of the resources that it declined: it has
+    /// revived offers, or it has a deadline within `REVIVED_WITHIN` at which it can do so.
     pub(super) fn asks_for_offers(&self) -> bool {
         let soon = self.now().mono + REVIVED_WITHIN;
         self.master.is_revived || self.jobs.deadline().is_some_and(|at| at <= soon)

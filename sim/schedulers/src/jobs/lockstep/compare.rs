@@ -256,8 +256,8 @@ impl Lockstep {
             let children: Vec<JobName> = self.jobs.children(name).cloned().collect();
             let right = self.reference.children(name);
             same(name, "the children", &children, &right)?;
-            // The reasons for waiting were computed in the latest step, so compare them only if no
-            // time has passed.
+            // Compare the reasons why the job waits only if no time has passed since the latest
+            // step, because they were computed in that step.
             if self.stepped_at == self.now() && !self.was_set_back {
                 self.compare_reasons(model)?;
             }

@@ -202,7 +202,8 @@ pub(super) fn invalid(rng: &mut Rng, name: JobName) -> Job {
     job
 }
 
-/// Edits that each bring a plain job exactly to one of the limits.
+/// Functions that each change a plain job so that it is exactly at one of the limits for job
+/// definitions.
 const EXTREMES: [fn(&mut Job); 6] = [
     |job| job.description = text(511 * 1024),
     |job| job.constraints = vec![constraint(Operator::Unique); Job::CONSTRAINTS_MAX],
@@ -220,7 +221,7 @@ pub(super) fn extreme(rng: &mut Rng) -> Job {
     job
 }
 
-/// Draws a random schedule. `now` must be a whole second.
+/// Generates a random schedule. `now` must be a whole second.
 pub(super) fn plan(rng: &mut Rng, now: i64) -> Plan {
     let zones = [
         ("", 0),

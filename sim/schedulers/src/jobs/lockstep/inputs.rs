@@ -1,4 +1,5 @@
-//! Draws the inputs of one sequence.
+//! Generates the random inputs of one lockstep test sequence, in which the job scheduler is
+//! compared with its reference model.
 
 mod posts;
 
@@ -66,14 +67,15 @@ impl fmt::Display for Input {
 pub(super) struct Inputs<'a> {
     rng: &'a mut Rng,
     mix: Mix,
-    /// How many more inputs are drawn before all jobs are deleted.
+    /// How many more random inputs are generated before the test deletes all jobs.
     left: u64,
-    /// The initial inputs, in reverse order.
+    /// The inputs that are sent before the randomly generated ones. They are stored in reverse
+    /// order.
     prelude: Vec<Input>,
     /// The last definition that was posted under each name. It is often posted again after the job
     /// is deleted.
     posted: BTreeMap<JobName, (Job, Option<Plan>)>,
-    /// All tasks that were seen.
+    /// Every task seen so far in this test run, with its agent.
     tasks: BTreeMap<TaskId, AgentId>,
 }
 
@@ -126,7 +128,8 @@ impl<'a> Inputs<'a> {
         config
     }
 
-    /// Draws the next input. Returns `None` once no job and no task is left.
+    /// Generates the next random input for the scheduler. Returns `None` once no job and no task is
+    /// left.
     pub fn next(&mut self, reference: &Reference) -> Option<Input> {
         if let Some(input) = self.prelude.pop() {
             return Some(input);
@@ -182,7 +185,8 @@ impl<'a> Inputs<'a> {
         Some(self.update(Kind::Killed, task_id.clone(), reference))
     }
 
-    /// Draws an input for `action`. Returns `None` if there is currently nothing to apply it to.
+    /// Randomly generates an input of the kind `action`. Returns `None` if the action currently has
+    /// nothing to act on.
     fn draw(&mut self, action: Action, reference: &Reference) -> Option<Input> {
         let rng = &mut *self.rng;
         Some(match action {

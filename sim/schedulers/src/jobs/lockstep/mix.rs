@@ -37,7 +37,8 @@ pub(super) enum Action {
     Secrets,
 }
 
-/// The usual weight of each action. The first four are never left out.
+/// The default weight with which each action is chosen at random. The first four actions are part
+/// of every mix of actions.
 const ACTIONS: [(Action, u64); 29] = [
     (Action::Wait, 40),
     (Action::Offer, 40),
@@ -169,7 +170,7 @@ const FOCUSES: [Focus; 9] = [
 pub(super) struct Mix {
     pub names: Vec<JobName>,
     pub features: Vec<Feature>,
-    /// An edit that is applied to each new job, after its features.
+    /// A change that is applied to each newly generated job, after the edits in `features`.
     pub prepare: Feature,
     /// The actions to draw from. Each is repeated according to its weight.
     pub actions: Vec<Action>,
@@ -194,7 +195,8 @@ impl Mix {
             true => pick(rng, &FOCUSES),
             false => &unfocused,
         };
-        // In a calm sequence, most runs complete undisturbed.
+        // Decide whether this sequence of inputs is calm. A calm sequence has few disruptive
+        // actions, so most job runs complete undisturbed.
         let is_calm = is_stable || (!focus.actions.is_empty() && rng.chance(1, 2));
         let mut actions = focus.actions.repeat(FOCUS_WEIGHT);
         for (index, (action, weight)) in ACTIONS.into_iter().enumerate() {

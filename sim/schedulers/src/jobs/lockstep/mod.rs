@@ -48,7 +48,7 @@ struct Lockstep {
     entries: Entries,
     reference: Reference,
     master: Master,
-    /// The scheduler's outputs that were not compared yet.
+    /// The scheduler's outputs that have not been compared with the reference model yet.
     outputs: Vec<Output>,
     /// The time of the scheduler's latest step.
     stepped_at: Now,

@@ -203,8 +203,8 @@ impl Lockstep {
         self.reference.runs().any(|(_, run)| is_unanswered(run))
     }
 
-    /// Checks the agent that was chosen for a run. `rooms` holds the resources that earlier runs
-    /// have left.
+    /// Checks the agent that the scheduler chose for a job's run. `rooms` contains the resources
+    /// that are still free on each agent after the runs that were placed before this one.
     fn check_choice(
         &self,
         turn: &Turn,

@@ -9,7 +9,7 @@ use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
 use tepui_jobs::{AttemptEnd, Ending};
 
-/// How many characters of a message are stored.
+/// The maximum number of characters of a task status message that the scheduler stores.
 const MESSAGE_MAX: usize = 240;
 
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,8 @@ pub(super) enum Kind {
     Undelivered,
 }
 
-/// The state, the reason, the message, and the command's exit status.
+/// The template of a task status: the state, the reason, the message, and the command's exit
+/// status.
 type Shape = (TaskState, Option<Reason>, &'static str, Option<i32>);
 
 fn shapes(kind: Kind) -> &'static [Shape] {

@@ -17,9 +17,9 @@ use tepui_workload::{
 /// The command that a task runs, excluding the extra arguments of a manual run.
 enum Runs {
     Line(&'static str),
-    /// The program, and all its arguments.
+    /// A program that runs without a shell: its path, and its complete list of arguments.
     Program(&'static str, &'static [&'static str]),
-    /// The name of the downloaded file, and the command line that runs it.
+    /// The task downloads a file and runs it. The strings are the file's name and the command line.
     Download(&'static str, &'static str),
     /// The command line that starts a custom executor.
     Executor(&'static str),
@@ -30,7 +30,8 @@ pub(super) struct Form {
     command: &'static str,
     /// The arguments, or `None` for a shell command.
     arguments: Option<&'static [&'static str]>,
-    /// The container, which has an image.
+    /// The kind of container in which the job runs with an image. `None` if the job has no
+    /// container.
     container: Option<ContainerKind>,
     runs: Runs,
 }

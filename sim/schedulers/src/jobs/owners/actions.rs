@@ -1,4 +1,4 @@
-//! The random actions of the owners.
+//! The random actions that the simulated owners of jobs take on their jobs.
 
 use super::{Owners, RequestKind};
 use crate::jobs::model::{BY_HAND, Change, Model};

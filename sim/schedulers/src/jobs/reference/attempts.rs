@@ -48,7 +48,7 @@ pub(in crate::jobs) struct Launch {
     pub timers: Timers,
     framework: u32,
     report: Option<i32>,
-    /// The time limit that the agent enforces.
+    /// The time limit for this attempt's task that the agent enforces, if there is one.
     agent_limit: Option<Duration>,
 }
 
@@ -286,7 +286,8 @@ impl JobModel {
         }
     }
 
-    /// Ends an attempt whose task may still run on an unreachable agent.
+    /// Abandons the current attempt of the run `index`, whose task may still be running on an
+    /// unreachable agent. Records that task as unwanted.
     fn give_up_task(&mut self, index: usize, how: Ending, message: &str, shared: &mut Shared) {
         let (launch, _) = self.runs[index].current();
         let task = Unwanted {

@@ -13,7 +13,8 @@ use tepui_jobs::{
     After, Attempt, Cause, Counters, Job, JobName, Outcome, Output, Phase, Record, Skipped, Totals,
 };
 
-/// A run without a result. The public fields are those of [`tepui_jobs::Run`].
+/// A run of a job that has no result yet. The public fields mean the same as those of
+/// [`tepui_jobs::Run`].
 #[derive(Debug)]
 pub(in crate::jobs) struct OpenRun {
     pub id: u64,
@@ -26,7 +27,7 @@ pub(in crate::jobs) struct OpenRun {
     pub is_killed: bool,
     /// The current launch, or `None` while the run is queued.
     pub launch: Option<Launch>,
-    /// The task ids of all launches of this run.
+    /// The ids of all tasks that were launched for this run.
     pub task_ids: Vec<TaskId>,
     /// How many launches in a row never reached an agent.
     pub(super) lost_launches: u32,
@@ -266,8 +267,9 @@ impl JobModel {
         Some(reached)
     }
 
-    /// The parents for which the job is still waiting. Either they have not finished, or they have
-    /// finished only for an older run of a common ancestor than another parent has.
+    /// The parent jobs for which this job is still waiting. A parent is listed if it has not
+    /// finished, or if it lags behind another parent: its result stems from an older run of an
+    /// ancestor that the two share.
     pub fn missing_parents(&self) -> Vec<JobName> {
         let is_behind = |(ancestor, due): (&JobName, &Wall)| {
             let mut first_ends = self.parent_ends.values().map(|ends| &ends[0]);
@@ -288,7 +290,8 @@ impl JobModel {
         {
             return;
         }
-        // The child has reached an ancestor's run only if all its parents have reached it.
+        // For each ancestor job, take the earliest scheduled time that any parent has reached. This
+        // job counts as having reached an ancestor's run only if all its parents have.
         let mut round = Round::new();
         for parent in self.parent_ends.keys() {
             for (ancestor, due) in self.reached_by(parent).unwrap_or_default() {

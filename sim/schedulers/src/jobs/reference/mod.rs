@@ -35,7 +35,8 @@ type Round = BTreeMap<JobName, Wall>;
 #[derive(Debug)]
 struct ParentResult {
     parent: JobName,
-    /// With `soft_error`, a failed run counts as both a success and a failure.
+    /// Whether the parent's run counts as a success. With `soft_error`, a failed run counts as both
+    /// a success and a failure.
     is_success: bool,
     is_failure: bool,
     round: Round,
@@ -49,7 +50,7 @@ pub(super) struct Unwanted {
     pub is_reachable: bool,
 }
 
-/// The state that all jobs share.
+/// The part of the reference model's state that does not belong to any single job.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub config: Config,

@@ -17,7 +17,7 @@ pub(in crate::jobs) const INVALID: &str = "invalid";
 /// job's task ids.
 pub(in crate::jobs) const IDS_KEPT: Duration = Duration::from_secs(600);
 
-/// The schedules of the jobs in a post.
+/// The schedule of each job that one request submits, by job name.
 pub(in crate::jobs) type Plans = BTreeMap<JobName, Plan>;
 
 fn invalid(name: &JobName) -> Error {

@@ -8,9 +8,10 @@ use tepui_jobs::{Schedule, format_utc};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Start {
     At(i64),
-    /// The start is left empty, so the schedule starts when it is posted.
+    /// The schedule has an empty start time, so it starts when the job is posted to the scheduler.
     Post,
-    /// A job without a schedule, whose post was received at this time.
+    /// The job has no schedule. The value is the time at which the scheduler received the request
+    /// that posted the job.
     Once(i64),
     /// A cron line. The period is a number of minutes.
     Cron,
@@ -63,7 +64,8 @@ impl Plan {
     }
 }
 
-/// A posted schedule, and how many of its scheduled times are consumed.
+/// A job's schedule as it was posted to the scheduler, and how many of its scheduled times have
+/// been used up.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::jobs) struct Timetable {
     pub plan: Plan,
@@ -110,7 +112,8 @@ impl Timetable {
         self.nth(self.count_before(from))
     }
 
-    /// The schedule that the API returns after `spent` scheduled times have been consumed.
+    /// The schedule that the API is expected to return once its first `spent` scheduled times have
+    /// been used up.
     pub fn shown(&self, spent: u64) -> Plan {
         if self.plan.start == Start::Cron {
             return self.plan;

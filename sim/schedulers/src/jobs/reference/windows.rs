@@ -1,4 +1,5 @@
-//! Decides which scheduled times run, which are given up, and why.
+//! The part of the reference model that decides which of a job's scheduled times start a run, which
+//! are missed or skipped, and why.
 
 use super::Shared;
 use super::job::{JobModel, OpenRun};
@@ -13,8 +14,8 @@ const LAUNCH_MARGIN: i64 = 3_000;
 /// [`JobModel::rests_until`].
 const REST: i64 = 1_000;
 
-/// The outcome for a missing offer. Its explanation is empty, because the reference does not model
-/// it.
+/// The outcome of a run that was missed because no offer fit. Its explanation is empty, because the
+/// reference implementation does not model that text.
 pub(in crate::jobs) const NO_OFFER: Outcome = Outcome::Missed(Missed::NoOffer(String::new()));
 
 impl JobModel {
@@ -26,7 +27,8 @@ impl JobModel {
         millis(self.job.epsilon).max(1_000)
     }
 
-    /// Opens, skips or misses runs as the current time and the job's state require.
+    /// Advances the job's model to the current time. For each scheduled time that is due, it opens
+    /// a run, or records the time as skipped or missed, depending on the job's state.
     pub(super) fn catch_up_with_time(&mut self, shared: &mut Shared) {
         self.handle_due_times(shared);
         while self
@@ -43,7 +45,8 @@ impl JobModel {
     pub(super) fn begin_schedule(&mut self, plan: Option<Plan>, shared: &mut Shared) {
         let now = shared.wall();
         self.timetable = plan.map(|plan| Timetable::new(plan, now));
-        // A time that an earlier schedule has already covered gets no second result.
+        // Skip the scheduled times that the job's previous schedule has already covered, so that
+        // none of them gets a second result.
         if let Some((timetable, last)) = self.timetable.as_mut().zip(self.last_due) {
             timetable.spent = timetable.count_before(now.min(last + 1));
         }
@@ -64,8 +67,8 @@ impl JobModel {
         }
     }
 
-    /// Returns a time such that all earlier scheduled times had no subscribed leader within their
-    /// epsilon.
+    /// Returns a cutoff time. For each scheduled time before the cutoff, no leader was subscribed
+    /// during the job's epsilon, the period in which a late run may still start.
     fn leaderless_before(&self, shared: &Shared) -> i64 {
         match shared.subscribed_at {
             Some(at) => at.0 - self.epsilon(),

@@ -14,9 +14,9 @@ const PROMISE: &str = "operator.versions-spread-by-order";
 pub struct Approvals {
     /// Whether all instances of the app have been ready, so that it has a version to fall back to.
     has_served: bool,
-    /// The build whose canary is not promoted.
+    /// The number of the build whose canary task is waiting for promotion, if there is one.
     canary: Option<u64>,
-    /// The build whose rolling update is paused.
+    /// The number of the app's build whose rolling update is paused, if any.
     paused: Option<u64>,
     /// The ids of all tasks in earlier overviews. They are kept because a terminated task can
     /// reappear under a new leader, and must not count as a new launch.
@@ -30,7 +30,8 @@ impl Approvals {
         self.canary.is_some() || self.paused.is_some()
     }
 
-    /// Releases the holds that `order` may end. Call this when the order is sent.
+    /// Updates the model for an `order` that may let a rolling update continue, if that update is
+    /// paused or waits for promotion. Call this when the order is sent.
     pub fn allow(&mut self, order: &Order, overview: &Overview) {
         use Workload::Web;
         let is_last = |task: &String| {
@@ -71,7 +72,8 @@ impl Approvals {
         let Some(web) = overview.app(Workload::Web) else {
             return;
         };
-        // A deployment that only scales has no version to hold back.
+        // Consider only a deployment that upgrades the web app. One that only scales the app has no
+        // new version that could be paused or wait for promotion.
         let upgrade = overview
             .deployment_of(Workload::Web)
             .filter(|one| one.upgrades.contains(&Workload::Web));
@@ -110,8 +112,8 @@ impl Approvals {
         let Some(web) = overview.app(Workload::Web) else {
             return Ok(());
         };
-        // If no task of another version remains, the rolling update may be complete, so release the
-        // holds.
+        // If no task of another version remains, the rolling update may be complete, so stop
+        // treating it as paused or as waiting for a promotion.
         let mut staying = web.tasks.iter().filter(|task| !task.is_leaving);
         if staying.all(|task| task.build == web.build) {
             self.canary = None;

@@ -1,4 +1,4 @@
-//! Draws the operator's next order.
+//! Randomly generates the simulated operator's next order.
 
 use super::{Build, HostRow, Order, Overview, Steering, VolumeRow, Workload};
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ const VOLUME_SIZE_MAX: u32 = 20;
 
 type Draw = fn(&mut Operator, &Overview) -> Option<Order>;
 
-/// The groups of orders, each with its weight.
+/// The functions that generate a random operator order, each with the weight by which it is chosen.
 const GROUPS: [(u64, Draw); 11] = [
     (5, Operator::deploy),
     (3, Operator::change_app),
@@ -24,7 +24,8 @@ const GROUPS: [(u64, Draw); 11] = [
     (2, Operator::change_masters),
 ];
 
-/// Draws random orders, and tracks which of them must be undone later.
+/// A simulated operator that generates random orders, and tracks which of them must be undone
+/// later.
 #[derive(Debug)]
 pub struct Operator {
     rng: Rng,
@@ -56,7 +57,8 @@ struct Restrictions {
 }
 
 impl Operator {
-    /// An operator of an empty cluster.
+    /// Creates a simulated operator for a cluster that is still empty. It will issue a random
+    /// selection of the kinds of orders.
     #[must_use]
     pub fn new(mut rng: Rng) -> Operator {
         let mut groups = vec![GROUPS[0]];
@@ -78,7 +80,8 @@ impl Operator {
         Some(Order::ReplaceDisk(self.clone.take()?.host))
     }
 
-    /// Draws the next order. Returns `None` if the drawn kind currently has nothing to act on.
+    /// Generates the next random order. Returns `None` if the randomly chosen kind of order
+    /// currently has nothing to act on.
     pub fn draw(&mut self, overview: &Overview) -> Option<Order> {
         let total: u64 = self.groups.iter().map(|(weight, _)| weight).sum();
         let mut drawn = self.rng.below(total);
@@ -246,7 +249,9 @@ impl Operator {
         self.clone.as_ref().is_some_and(|one| one.host == host)
     }
 
-    /// Clones a running host with volumes. Later calls remove the original, or restart hosts.
+    /// Returns the next operator action of a cloning scenario. If no clone exists, it clones a
+    /// running host that has volumes. Otherwise it chooses a random follow-up, such as removing the
+    /// original host or restarting a host.
     fn change_clone(&mut self, overview: &Overview) -> Option<Order> {
         let Some(clone) = self.clone.clone() else {
             return self.begin_clone(overview);

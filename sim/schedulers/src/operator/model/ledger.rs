@@ -14,9 +14,9 @@ const SEARCH_MIN: Duration = Duration::from_secs(29);
 /// The decision to start a task on a volume.
 #[derive(Clone, Debug)]
 pub struct Launch {
-    /// The app.
+    /// The app that is launched.
     pub workload: Workload,
-    /// The volume, which may be a new one.
+    /// The volume on which the task starts. It may be a newly created volume.
     pub volume: VolumeId,
     /// How many instances the app should have.
     pub instances: u32,
@@ -28,7 +28,7 @@ pub struct Launch {
 /// Checks deletions and launches against the operator's orders.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// The value of `--keep_volumes`.
+    /// How long the scheduler retains a detached volume: the value of its `--keep_volumes` flag.
     keep: Duration,
     /// The volumes that contain data, each with its host.
     contents: BTreeMap<VolumeId, String>,
@@ -72,8 +72,9 @@ impl Ledger {
         self.required.contains_key(volume)
     }
 
-    /// Records the effects that `order` allows. Call this when it is sent, and whenever the
-    /// overview changes until it is answered.
+    /// Records which effects the operator's `order` permits, such as the removal of an app. Call
+    /// this when the order is sent, and again whenever the overview changes before the order is
+    /// answered.
     pub fn allow(&mut self, order: &Order, overview: &Overview, now: Duration) {
         match order {
             Order::Destroy { workload, wipe } => {
@@ -209,10 +210,11 @@ impl Ledger {
         }
     }
 
-    /// Checks the decision to start a task.
+    /// Checks the scheduler's decision to start a task on a volume.
     ///
     /// # Errors
-    /// If the volume is empty or outdated, and the app has data for all its instances elsewhere.
+    /// If that volume is empty or outdated, although other volumes hold the data for all of the
+    /// app's instances.
     pub fn launch(&mut self, launch: &Launch, overview: &Overview, now: Duration) -> Verdict {
         if !self.allowed.insert(launch.volume.clone()) {
             return Ok(());

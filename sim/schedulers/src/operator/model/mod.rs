@@ -20,9 +20,10 @@ pub type Verdict = Result<(), (&'static str, String)>;
 /// The kinds of apps. The operator has one app of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {
-    /// Several instances, with health checks, and in some builds with a canary.
+    /// An app with several instances and health checks. Some of its builds are deployed with a
+    /// canary.
     Web,
-    /// One instance on each agent.
+    /// An app that runs one instance on each agent.
     Daemon,
     /// One instance with a volume and a health check.
     Database,
@@ -60,7 +61,7 @@ impl Workload {
         }
     }
 
-    /// The kind of the app with this id.
+    /// Returns the workload whose app has this id, if there is one.
     #[must_use]
     pub fn of(id: &str) -> Option<Workload> {
         Workload::ALL.into_iter().find(|one| one.id() == id)
@@ -80,13 +81,13 @@ impl Workload {
 /// One version of an app.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Build {
-    /// The app.
+    /// The app of which this build is a version.
     pub workload: Workload,
     /// A unique number for this build.
     pub number: u64,
     /// Whether the build's tasks exit soon after they start.
     pub is_broken: bool,
-    /// The number of instances.
+    /// The number of instances that the app should run with this build.
     pub instances: u32,
     /// The number of canaries in a rolling update to this build. Only for [`Workload::Web`].
     pub canaries: u32,
@@ -113,7 +114,7 @@ pub struct Overview {
 /// An app in an [`Overview`].
 #[derive(Clone, Debug)]
 pub struct AppRow {
-    /// The app.
+    /// Which of the simulated apps this row describes.
     pub workload: Workload,
     /// The target number of instances.
     pub instances: u32,
@@ -126,7 +127,7 @@ pub struct AppRow {
 /// A task in an [`AppRow`].
 #[derive(Clone, Debug)]
 pub struct TaskRow {
-    /// The unique id.
+    /// The task's unique id.
     pub id: String,
     /// The [`Build::number`] of the task's version.
     pub build: u64,
@@ -139,7 +140,7 @@ pub struct TaskRow {
 /// A deployment in an [`Overview`].
 #[derive(Clone, Debug)]
 pub struct DeploymentRow {
-    /// The unique id.
+    /// The deployment's unique id.
     pub id: String,
     /// The apps that the deployment changes.
     pub apps: Vec<Workload>,
@@ -152,7 +153,7 @@ pub struct DeploymentRow {
 /// A volume in an [`Overview`].
 #[derive(Clone, Debug)]
 pub struct VolumeRow {
-    /// The unique id.
+    /// The volume's unique id.
     pub id: VolumeId,
     /// The app that owns the volume.
     pub workload: Workload,

@@ -48,7 +48,8 @@ impl SimulatedOperator {
         Ok(())
     }
 
-    /// Checks the volumes that have disappeared from their disks.
+    /// Finds the volumes that have disappeared from their disks, and checks that each deletion was
+    /// allowed and was reported by an event.
     pub(super) fn check_deletions(&mut self, cx: &mut Context<'_>) -> Verdict {
         for (volume, host) in self.ledger.contents().clone() {
             if has_volume(cx, &host, &volume) != Some(false) {

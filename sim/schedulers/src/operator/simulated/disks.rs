@@ -9,7 +9,8 @@ use tepui_sim::replicated::{Intervention, Process};
 /// If no leader has refused a clone's registration within this time, the clone is removed.
 const REFUSED_WITHIN: Duration = Duration::from_secs(2);
 
-/// A clone that has booted, but whose registration has not been seen to be refused yet.
+/// A cloned host that has booted, and whose registration a leader is expected to refuse. The
+/// refusal has not been observed yet.
 #[derive(Debug)]
 pub(super) struct NewClone {
     host: String,
@@ -57,8 +58,8 @@ impl SimulatedOperator {
         }
     }
 
-    /// Returns whether the operator is still waiting for a leader to refuse the clone's
-    /// registration.
+    /// Returns whether the simulated operator is still waiting for a leader to refuse the
+    /// registration of a newly cloned host.
     pub(super) fn watch_clone(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(clone) = &self.new_clone else {
             return false;

@@ -56,7 +56,8 @@ impl SimulatedOperator {
         Some(Order::Wipe(volume.id.clone()))
     }
 
-    /// Does what the warnings advise, and promotes canaries.
+    /// Returns the operator's next corrective action, if any: one that a warning advises, or the
+    /// promotion of canaries.
     fn repair(
         &mut self,
         cx: &mut Context<'_>,

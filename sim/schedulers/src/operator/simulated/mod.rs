@@ -42,7 +42,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(400);
 /// The settings that a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// The mean time between two orders.
+    /// The mean time between two orders (commands) that the simulated operator issues.
     every: Duration,
     /// How many agents the cluster has; at least three.
     agents: usize,
@@ -83,12 +83,12 @@ pub(crate) struct SimulatedOperator {
     new_clone: Option<disks::NewClone>,
     /// The volumes whose disks are not mounted, each with its host.
     unmounted: BTreeMap<VolumeId, String>,
-    /// The leader's launch count after its last step. `judged` has the tasks whose launches were
-    /// already checked.
+    /// How many tasks the leader had launched after its last step. The next field, `judged`, lists
+    /// the tasks whose launches were already checked.
     launched: u64,
     judged: BTreeSet<TaskId>,
-    /// The instances for which a process has started. `ended_at` has, for each instance, when the
-    /// first of its processes exited.
+    /// The app instances for which a process has started. The next field, `ended_at`, records for
+    /// each app instance when the first of its processes exited.
     started: BTreeSet<TaskId>,
     ended_at: BTreeMap<TaskId, Duration>,
     off_since: BTreeMap<String, Duration>,

@@ -17,7 +17,7 @@ pub use super::apps::{definition, is_broken};
 /// A script that replaces the operator's usual final phase of repairs and cleanup.
 #[derive(Clone, Debug)]
 pub struct Script {
-    /// When the random orders end.
+    /// The time at which the simulated operator stops giving random orders.
     pub until: Duration,
     /// The final order, and when it is given. The operator then promotes any canaries of the apps
     /// that the order changes.
@@ -58,7 +58,8 @@ pub(super) struct Scripted {
     /// The term in which the scheduler's settings were stored, and the missing volumes that were
     /// stored in that term.
     stored: Option<(u64, BTreeSet<Arc<str>>)>,
-    /// The tasks that were most recently stored as moving.
+    /// The tasks that the scheduler was moving when the script last asked it to store its moves
+    /// (`Request::StoreMoves`). The request is repeated only when this set changes.
     moving: BTreeSet<TaskId>,
 }
 
@@ -74,7 +75,8 @@ impl Scripted {
 }
 
 impl SimulatedOperator {
-    /// Advances the script. Returns whether the random orders have stopped.
+    /// Performs the steps of the script that are due. Returns whether the script has stopped the
+    /// operator's random orders.
     pub(super) fn follow_script(
         &mut self,
         cx: &mut Context<'_>,

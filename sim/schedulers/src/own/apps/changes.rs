@@ -22,21 +22,23 @@ const PROMOTES_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) enum Label {
     Start,
-    /// The request belongs to the last entry of [`Changes::open`].
+    /// The request carries out a step of the scenario: the one in the last entry of
+    /// [`Changes::open`].
     Step,
     Promotion,
 }
 
-/// A step whose deployment has not ended.
+/// A step of the scenario whose deployment is still in progress.
 #[derive(Debug)]
 struct Open {
     /// The name of the step, such as `deploy /shop`.
     name: String,
     since: Duration,
     apps: BTreeSet<PathId>,
-    /// False if the scheduler had these definitions already.
+    /// Whether the step changed anything. False if the scheduler already had the step's
+    /// definitions.
     has_effect: bool,
-    /// The version of the root group before the step.
+    /// The version that the root group had before this step.
     after: Version,
     /// Whether the scenario deliberately deploys a program that does not work.
     is_meant_to_fail: bool,

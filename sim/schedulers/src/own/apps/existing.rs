@@ -1,4 +1,5 @@
-//! The instances that are already running when a scenario starts from a cluster snapshot.
+//! Describes the app instances that are already running when a scenario starts from a cluster
+//! snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -44,12 +44,14 @@ pub struct AppScript {
     pub config: Config,
     /// How many agents the cluster has.
     pub agents: usize,
-    /// The initial definitions. With `placed`, each app is scaled down to its placed instances
-    /// here, and `rest` adds the others.
+    /// The initial app definitions. If `placed` assigns instances to agents, each definition here
+    /// has only that many instances, and the change in `rest` adds the others later.
     pub first: Vec<Change>,
-    /// The change that adds the remaining instances, once the placed instances are ready.
+    /// The change that adds the remaining instances. It is applied once the instances that `placed`
+    /// assigns to agents are ready.
     pub rest: Option<Change>,
-    /// The agent of each placed instance.
+    /// For each app, the agents on which its instances must start: one entry for each instance
+    /// whose agent is prescribed.
     pub placed: BTreeMap<PathId, Vec<String>>,
     /// The instances that are running at the start. `None` unless the run starts from a snapshot.
     pub existing: Option<ExistingInstances>,
@@ -57,7 +59,8 @@ pub struct AppScript {
     pub defects: Defects,
     /// The agents of the snapshot that accept tasks.
     pub open_agents: Vec<Agent>,
-    /// How the programs of the first definitions behave.
+    /// For each app that is defined at the start of the scenario, how its simulated program
+    /// behaves.
     pub behave: BTreeMap<PathId, Behaviour>,
     /// The steps, by their index in the scenario.
     pub steps: BTreeMap<usize, AppOrder>,
@@ -129,7 +132,7 @@ impl AppSettings {
 enum Due {
     /// Check again whether the agents of the placed instances have registered.
     Start,
-    /// The process becomes healthy, or hangs.
+    /// The process of this task becomes healthy, or hangs.
     Health(TaskId),
     /// Check again whether canaries are waiting for promotion.
     Promote,

@@ -20,20 +20,22 @@ struct Open {
     evacuation: Evacuation,
     /// The tasks in the current batch of moves that have not terminated.
     leaving: Vec<TaskId>,
-    /// The ids of the last requests.
+    /// The ids of the most recent requests that this evacuation sent to the scheduler.
     sent: Vec<u64>,
     /// Why the scheduler rejected one of the requests in `sent`.
     refused: Option<String>,
 }
 
 impl Open {
-    /// Updates the list of tasks to move. Returns whether any is left.
+    /// Updates `leaving`, the list of tasks that must still move off the evacuated agents. Returns
+    /// whether any such task remains.
     fn update(&mut self, leader: &Services) -> bool {
         self.leaving.retain(|id| leader.task(id).is_some());
         if !self.leaving.is_empty() {
             return true;
         }
-        // After the first round, this finds tasks that were launched just before the deactivation.
+        // Collect the tasks that are still on the evacuated agents. On later calls, this finds
+        // tasks that were launched just before the agents were deactivated.
         for view in leader.apps(&PathId::root()) {
             let app = &view.definition.app;
             if app.is_resident() || app.every_agent {

@@ -22,8 +22,8 @@ use tepui_sim::scenario::Behaviour;
 #[derive(Debug, Default)]
 pub(super) struct Programs {
     known: BTreeMap<PathId, Vec<(Arc<App>, Behaviour)>>,
-    /// The behaviour from the latest step that deployed each app, for definitions that have not
-    /// been seen yet.
+    /// For each app, the behaviour set by the latest scenario step that deployed it. It applies to
+    /// definitions of the app that are not in `known` yet.
     newest: BTreeMap<PathId, Behaviour>,
     /// The tasks whose processes have not started.
     launched: BTreeMap<TaskId, Launched>,
@@ -49,7 +49,8 @@ impl Programs {
         }
     }
 
-    /// Records the behaviours of a deployment. Call this before the new definitions are sent.
+    /// Records how the simulated processes of each app in a deployment will behave. Call this
+    /// before the new app definitions are sent to the scheduler.
     pub fn on_deploy(
         &mut self,
         leader: &Services,
@@ -168,7 +169,8 @@ impl AppUsers {
         cx.run_program(process, program);
     }
 
-    /// Runs a check for the leader of `term`.
+    /// Simulates a health or readiness check of a task, which the scheduler's leader in `term` has
+    /// requested.
     pub(super) fn probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
         let id = probe.id;
         let now = cx.now();

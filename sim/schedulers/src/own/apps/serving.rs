@@ -1,4 +1,5 @@
-//! Counts the instances that are really ready, regardless of the scheduler's view.
+//! Counts the app instances that are actually ready in the simulation, whether or not the scheduler
+//! considers them ready.
 
 use super::{AppScript, AppUsers, Context};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,8 @@ struct Instance {
     host: NodeIndex,
     /// The period in which all of the instance's processes respond. Only a pod has more than one.
     healthy: Range<Duration>,
-    /// How many of the instance's processes have not started, and how many are running.
+    /// How many of the instance's processes have not started yet. `running` counts those that are
+    /// running.
     unstarted: usize,
     running: usize,
     is_placed: bool,
@@ -140,12 +142,14 @@ impl Serving {
         self.counts_agents = true;
     }
 
-    /// Removes an app's exemption, so that it must converge. Call this when a step changes the app.
+    /// Apps that had not converged at the start of the run are exempt from converging. This removes
+    /// that exemption for `app`. Call it when a step of the scenario changes the app.
     pub fn end_excuse(&mut self, app: &PathId) {
         self.excused.remove(app);
     }
 
-    /// Adds a process of an instance. `processes` is the total number that the instance has.
+    /// Records one process of an app's instance. `processes` is the total number of processes that
+    /// this instance has.
     pub fn add(
         &mut self,
         process: &Process,
@@ -172,7 +176,8 @@ impl Serving {
         one.running += 1;
     }
 
-    /// Whether the instance is a placed one. `None` until its first process has started.
+    /// Whether the instance counts as having already run for a long time ("placed"), so that it
+    /// skips its startup delay. `None` until its first process has started.
     pub fn is_placed(&self, task_id: &TaskId) -> Option<bool> {
         Some(self.instances.get(task_id)?.is_placed)
     }

@@ -1,7 +1,8 @@
-//! Sends the initial definitions, and puts the placed instances on their agents.
+//! Sends the initial app definitions to the scheduler, and starts the app instances that the
+//! scenario places on specific agents.
 //!
-//! The real scheduler launches them. It first receives only the placed instances, so that no other
-//! instance takes their capacity.
+//! The real scheduler launches these instances. At first it is asked to run only them, so that no
+//! other instance takes the capacity that they need.
 
 use super::{AppUsers, Context, Due, Label};
 use std::collections::BTreeMap;
@@ -44,7 +45,8 @@ impl Start {
         self.phase == Phase::Done
     }
 
-    /// Records the start of a process. Returns whether it is a placed instance.
+    /// Records that a process of `app` has started. Returns whether it is one of the app's initial
+    /// instances, which the scenario lists in `placed`.
     pub fn on_process(&mut self, app: &PathId, process: &Process) -> bool {
         let Some(hosts) = self.left.get_mut(app) else {
             return false;

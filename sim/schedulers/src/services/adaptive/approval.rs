@@ -49,7 +49,8 @@ impl Approvals {
         }
         let rollout = cx.leader_now().and_then(|now| leader.rollout(now, id));
         let has_canaries = rollout.is_some_and(|one| one.canaries > 0);
-        // If all instances are canaries, the promotion ends the deployment in the same step.
+        // Also accept a finished deployment as a promotion: if all instances are canaries,
+        // promoting them completes the deployment in the same step.
         let has_succeeded =
             before.deployment.is_some() && view.failed_deployment == before.failed_deployment;
         if has_canaries {

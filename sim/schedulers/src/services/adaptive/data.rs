@@ -45,8 +45,8 @@ pub struct Data {
     inherited: BTreeSet<Key>,
     /// For each app, since when too few tasks of its current build have been ready.
     waiting: BTreeMap<PathId, Duration>,
-    /// The volumes that the last request wipes. The next two fields have the volumes that it
-    /// replaces and attaches.
+    /// The volumes that the last request wipes. `replacing` and `attaching` list the volumes that
+    /// this request replaces and attaches.
     wiping: BTreeSet<Key>,
     replacing: BTreeSet<Key>,
     attaching: BTreeSet<Key>,
@@ -110,7 +110,8 @@ impl Data {
         }
     }
 
-    /// Marks the tasks on replaced volumes as killed at the user's request.
+    /// Adds the tasks whose volumes the last request replaces to `truth.doomed`, so that their
+    /// kills count as requested by the user.
     pub fn doom_replaced(&self, truth: &mut Truth) {
         let replaced = self.replacing.iter().filter_map(|key| self.seen.get(key));
         (truth.doomed).extend(replaced.filter_map(|view| view.task_id.clone()));
@@ -322,7 +323,8 @@ pub fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> {
                 Some(view) if view.state != VolumeState::Attached => reserved.volumes(),
                 Some(view) => match view.task_id.as_ref().and_then(|id| leader.task(id)) {
                     Some(task) => pods::resources(cx, task).unwrap_or_default(),
-                    // An instance that was removed by scaling down keeps its reservation.
+                    // Skip an attached volume without a task: an instance that was removed by
+                    // scaling down keeps its reservation.
                     None => continue,
                 },
             };

@@ -10,8 +10,8 @@ use tepui_services::{AppView, PathId, Request, Services, Traffic, Version};
 
 pub const DOWN_AFTER: Duration = Duration::from_secs(4);
 pub const SLEEP_AFTER: Duration = Duration::from_secs(8);
-/// The target load of one instance, in requests per second. The next constant is the target in
-/// thousandths of a CPU.
+/// The autoscaling target for one instance, in requests per second. `CPU_EACH` is the corresponding
+/// CPU target, in thousandths of a CPU.
 pub const REQUESTS_EACH: u32 = 10;
 const CPU_EACH: u64 = 500;
 
@@ -28,10 +28,11 @@ struct Report {
     is_accepted: bool,
     /// For a report of request rates: the number of instances that the load needs.
     level: Option<u32>,
-    /// For a report of CPU usage: the measured tasks.
+    /// If this report is about CPU usage: the tasks whose usage was measured.
     tasks: Vec<TaskId>,
     term: u64,
-    /// The version of each app that had no deployment in progress.
+    /// For each app that had no deployment in progress at the time of this report, its version at
+    /// that time.
     settled: BTreeMap<PathId, Version>,
 }
 
@@ -145,7 +146,7 @@ impl Load {
         let mut tasks = leader.measured_tasks();
         tasks.sort_by_key(|task| task.staged_at);
         let each = u64::from(self.level) * CPU_EACH / tasks.len().max(1) as u64;
-        // During a gap, the oldest task is not measured.
+        // During a simulated gap in the measurements, leave the oldest task out of the CPU report.
         let unmeasured = if now < self.gaps[1] { 1 } else { 0 };
         let measured = tasks.iter().skip(unmeasured);
         let ids: Vec<TaskId> = measured.map(|task| task.id.clone()).collect();

@@ -121,8 +121,9 @@ impl Adaptive {
         }
         acknowledged.is_uncertain |= has_returned;
         if has_returned && let Some(id) = earlier.keys().find(|id| !self.seen.contains_key(*id)) {
-            // The user's request may have removed the app in the same step in which the deadline
-            // passed.
+            // An app has disappeared in the step that rolled back a deployment. Check that this was
+            // allowed: a user's request may have removed the app in the same step in which the
+            // deployment's deadline passed.
             self.rollouts.may_remove(id)?;
         }
         self.rollouts.on_step(leader);

@@ -22,7 +22,8 @@ pub struct Accepted {
     pub level: u32,
 }
 
-/// Consecutive reports that all allow the same scale-down.
+/// A period of low load: consecutive load reports that all allow the app to scale down in the same
+/// way.
 #[derive(Debug)]
 struct Lull {
     /// What must be the same for all reports in the series: the term, the app's version, its

@@ -116,7 +116,9 @@ fn any<T: Clone>(rng: &mut Rng, items: impl IntoIterator<Item = T>) -> Option<T>
 }
 
 impl Adaptive {
-    /// Draws an adaptive request. Returns `None` to let the basic users choose one.
+    /// Randomly generates a request for an adaptive feature, such as promoting or pausing a
+    /// deployment. Returns `None` if the simulated users should choose one of their basic requests
+    /// instead.
     pub fn draw(&mut self, cx: &Context<'_>, leader: &Services) -> Option<Request> {
         let rng = &mut self.rng;
         let agent_id = any(rng, cx.usable_agents().into_keys().cloned());
@@ -185,7 +187,7 @@ impl Adaptive {
     }
 }
 
-/// Draws a request that forcibly ends a deployment that is paused or has canaries.
+/// Generates a random request that forcibly ends a deployment which is paused or has canaries.
 fn about_held_upgrade(cx: &Context<'_>, leader: &Services, rng: &mut Rng) -> Option<Request> {
     let now = cx.leader_now()?;
     let is_held = |view: &AppView| {

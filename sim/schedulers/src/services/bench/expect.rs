@@ -125,7 +125,8 @@ impl Bench {
             .map(|view| view.phase)
     }
 
-    /// Whether the app's last unsuccessful deployment failed, with or without a rollback.
+    /// Whether the app has an unsuccessful deployment on record whose outcome is `Failed` or
+    /// `Reverted` (failed and rolled back).
     pub fn has_failed(&self, app: &App) -> bool {
         let outcome = self
             .view(app)
@@ -190,7 +191,8 @@ impl Bench {
         self.services.task(task_id).is_some_and(|task| test(task))
     }
 
-    /// Whether the task counts as an instance.
+    /// Whether the scheduler lists the task and considers it alive, so that it counts as one of its
+    /// app's instances.
     pub fn keeps(&self, task_id: &TaskId) -> bool {
         self.shows(task_id, is_alive)
     }

@@ -1,4 +1,5 @@
-//! How the master and the agents of a bench handle calls, and what they report.
+//! How the simulated master and agents of the test bench handle the scheduler's calls, and what
+//! they report to it.
 
 use super::cluster::Process;
 use super::{Bench, Checked, Input, Launch, MOMENT, Program, READY, Signal, require, response};

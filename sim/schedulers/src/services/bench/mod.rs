@@ -122,7 +122,7 @@ fn framework(role: &Role) -> FrameworkInfo {
 
 impl Bench {
     /// Creates a bench with four hosts, in the racks `a`, `a`, `b` and `b`. Call
-    /// [`Self::fail_over`] first.
+    /// [`Self::fail_over`] before using the bench.
     pub fn new(mut rng: Rng) -> Bench {
         let role = Role::new("services").expect("it is a role");
         let mut seconds = |low, high: u64| Duration::from_secs(low + rng.below(high - low + 1));

@@ -60,7 +60,8 @@ impl Bench {
         app
     }
 
-    /// The behaviour of future tasks of the app's build.
+    /// Returns the simulated program of the app's build, so that a test can change how future tasks
+    /// of that build behave.
     pub fn program(&mut self, app: &App) -> &mut Program {
         &mut self.programs[app.env["BUILD"]
             .parse::<usize>()

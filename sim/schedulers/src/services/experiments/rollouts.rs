@@ -244,7 +244,8 @@ fn returns_skip_bad_versions(bench: &mut Bench) -> Checked {
         history.rollback_to == Some(version),
         "the last good version is offered",
     )?;
-    // A rollback has no deadline.
+    // Make the good version start more slowly than the deadline allows. The rollback to it must
+    // still succeed, because a rollback has no deadline.
     *bench.program(&good) = Program::starts_after(deadline + 2 * SECOND);
     let lost = bench.any_task(&good)?.id.clone();
     if has_served && bench.toss() {

@@ -20,8 +20,8 @@ pub(super) const ALL: &[Experiment] = &[
     a_pause_does_not_stop_autoscaling,
 ];
 
-/// The target load of one instance, as requests per 1,000 s. The next constant is the target in
-/// thousandths of a CPU.
+/// The autoscaler's target load for one instance. `RATE_EACH` is in requests per 1,000 s, and
+/// `CPU_EACH` is in thousandths of a CPU.
 const RATE_EACH: u64 = 10_000;
 const CPU_EACH: u64 = 500;
 const FRESH: Duration = Duration::from_secs(20);
@@ -62,7 +62,7 @@ fn send(bench: &mut Bench, app: &App, name: &str, traffic: Traffic) -> Checked {
         .map(drop)
 }
 
-/// Reports a request rate that needs `need` instances.
+/// Sends a traffic report for `app` with a request rate for which the app needs `need` instances.
 fn report(bench: &mut Bench, app: &App, name: &str, need: u64) -> Checked {
     send(
         bench,
@@ -75,8 +75,8 @@ fn report(bench: &mut Bench, app: &App, name: &str, need: u64) -> Checked {
     )
 }
 
-/// Sends a report every 2 s until the instance count changes. Returns the elapsed time, or `most`
-/// if the count does not change.
+/// Sends a load balancer's report of `traffic` every 2 s, until the app's instance count changes.
+/// Returns the elapsed time, or `most` if the count does not change.
 fn time_to_change(
     bench: &mut Bench,
     app: &App,
@@ -385,7 +385,8 @@ fn some_times_allow_no_scaling_down(bench: &mut Bench) -> Checked {
             bench.put(&new)?;
         }
         _ => {
-            // CPU usage is unknown for a task that is not ready.
+            // Scale by CPU usage, and replace a task with one that never becomes ready, so that its
+            // CPU usage is unknown.
             let mut app = app;
             app.autoscale = Some(Autoscale {
                 cpu: Some(Ratio::ONE),

@@ -357,7 +357,7 @@ fn uninformed_leaders_kill_no_surplus(bench: &mut Bench) -> Checked {
             b.alive(&app) == 1
         });
     }
-    // One task has ended during the failover.
+    // Simulate a task that exits during the failover.
     let ended = bench.pick(&tasks);
     bench.cluster.processes.remove(&ended.id);
     bench.reconcile()?;

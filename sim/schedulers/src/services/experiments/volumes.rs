@@ -205,7 +205,8 @@ fn resizes_reserve_first(bench: &mut Bench) -> Checked {
         "what is missing is named",
     )?;
     if bench.toss() {
-        // The additional space is reserved, and then no longer needed.
+        // Free the space that the filler app uses, so that the larger reservation succeeds. The
+        // old, smaller version may then be deployed again, which no longer needs that space.
         bench.scale(&mut filler, 0)?;
         bench.finish(&new)?;
         if expected[2] != 300 {

@@ -57,13 +57,15 @@ impl Deployers {
             let mode = Mode::Update;
             return Some(forced(Change::Apps { apps, mode }));
         }
-        // `/shop/db` has volumes, so it would wait forever for an agent that has shut down.
+        // Find the agents that have shut down. The user must intervene for them below: `/shop/db`
+        // has volumes, so it would otherwise wait forever for such an agent.
         let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
         let lost: Vec<String> = hosts
             .filter(|host| !cx.connected_agents().contains(&host.as_str()))
             .collect();
-        // If all agents in the rack that the constraints of `/batch/worker` require have shut down,
-        // the app could never run.
+        // Scale `/batch/worker` to zero if two or more agents have shut down. Its constraints
+        // require one specific rack, and the app could never run if all agents in that rack are
+        // gone.
         let worker = path("/batch/worker");
         let is_wanted = |view: AppView| view.definition.app.instances > 0;
         if lost.len() >= 2 && leader.app(&worker).is_some_and(is_wanted) {
@@ -77,8 +79,8 @@ impl Deployers {
             let tasks = Selection::App { id, host };
             return Some(Request::Kill { tasks, wipe: true });
         }
-        // If the agent of `/solo`'s task has come back under another id, `/solo` would wait forever
-        // for the old agent.
+        // Kill the unreachable task of `/solo`. If its agent has come back under another id,
+        // `/solo` would otherwise wait forever for the old agent.
         let solo = leader.app(&path("/solo"))?;
         let lost = solo
             .tasks

@@ -1,4 +1,4 @@
-//! Invariants that concern agents alone.
+//! The invariants that involve only the leader's records of agents.
 
 use super::Agents;
 use crate::ids::AgentId;

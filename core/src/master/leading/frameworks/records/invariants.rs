@@ -1,4 +1,4 @@
-//! Invariants that concern frameworks alone.
+//! Checks the invariants that involve only the leader's records of frameworks.
 
 use super::Frameworks;
 use crate::registry::Registry;

@@ -1,4 +1,4 @@
-//! Invariants that concern operations alone.
+//! The invariants that involve only the records of resource operations.
 
 use super::Operations;
 use alloc::format;

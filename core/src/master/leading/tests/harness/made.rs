@@ -1,4 +1,4 @@
-//! Test data: ids, descriptions, reports.
+//! Builds the ids, descriptions and agent reports that the leader's tests use.
 
 use crate::ids::{AgentId, FrameworkId, Peer, TaskId, UpdateId};
 use crate::message::agent::{AgentRun, Reregistration, TaskReport};

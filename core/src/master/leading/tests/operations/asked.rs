@@ -1,4 +1,4 @@
-//! Operations that schedulers request in an accept call.
+//! Tests the resource operations that schedulers request in an `ACCEPT` call.
 
 use super::*;
 use crate::message::operator::{Amount, QuotaConfig, Refusal, Request};

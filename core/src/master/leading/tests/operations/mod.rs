@@ -1,4 +1,4 @@
-//! Reservations and volumes: created, offered, lost and reported.
+//! Tests how reservations and volumes are created, offered, lost and reported.
 
 mod asked;
 mod volumes;

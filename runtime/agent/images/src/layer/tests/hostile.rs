@@ -271,7 +271,8 @@ fn long_names_do_not_fill_the_memory() {
     let mut archive = Archive::new(long.as_bytes().as_slice().chain(std::io::repeat(b'a')));
     let error = archive.next().unwrap_err().to_string();
     assert!(error.contains("too long"), "{error}");
-    // Endless headers for one member.
+    // An archive must also be rejected if it has a long series of extended headers for a single
+    // member.
     let archive = Layer::new().extended(&[("uid", b"1")]).bytes();
     let endless = archive[..1024].repeat(100);
     let error = Archive::new(endless.as_slice())

@@ -15,7 +15,8 @@ use std::sync::atomic::AtomicBool;
 use tar::{Builder, EntryType, Header};
 use tempfile::TempDir;
 
-/// Only root can give files to other users.
+/// Whether the test runs as root. If not, reports the test as skipped, because only root can change
+/// the owner of unpacked files.
 fn is_root() -> bool {
     let root = rustix::process::geteuid().is_root();
     if !root {

@@ -41,7 +41,7 @@ fn about(name: &[u8], error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{name}: {error}"))
 }
 
-/// Computes the digest of all that is written.
+/// A writer that computes the digest of all bytes that are written through it.
 struct Hashing<W> {
     sink: W,
     hasher: Hasher,

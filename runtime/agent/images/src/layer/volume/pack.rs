@@ -1,4 +1,4 @@
-//! Writes the archive of volumes.
+//! Packs the contents of volumes into an archive.
 
 use super::super::refused;
 use super::{BLOCK, DEPTH_MAX, Hashing, about, is_copied, trailer};
@@ -88,7 +88,7 @@ pub(super) fn header(name: &[u8], kind: EntryType, size: u64) -> Header {
     header
 }
 
-/// The contents of an extended header.
+/// The encoded `KEY=VALUE` records of a tar extended (PAX) header.
 #[derive(Default)]
 struct Records(Vec<u8>);
 
@@ -302,7 +302,8 @@ fn parts_of(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
             true => find(SeekFrom::Hole(start))?.max(start),
             false => size,
         };
-        // GNU tar requires the empty region that a trailing hole produces.
+        // Add the region even if it is empty, which happens when the file ends with a hole. GNU tar
+        // requires that final empty region.
         parts.push((start, end - start));
         if end == size {
             return Ok(parts);

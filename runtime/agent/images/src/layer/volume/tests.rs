@@ -24,7 +24,8 @@ fn restore(archive: &[u8], directory: &Path, trusts_programs: bool) -> Result<()
     unpack(archive, &[target], trusts_programs).map_err(|error| error.to_string())
 }
 
-/// All that an archive should keep, a line for each file.
+/// Lists the metadata and checksums of the files in `directory`, so that tests can compare
+/// everything that an archive should preserve.
 fn listing(directory: &Path) -> String {
     let script = "find . -printf '%p %y %m %U:%G %Ts %n %l ' \\( -type f -printf '%s\\n' -o \
                   -printf '\\n' \\) | sort; find . -type f -size -2000k -exec cksum {} + | sort";

@@ -1,4 +1,4 @@
-//! Fills new directories from the archive of volumes.
+//! Unpacks an archive of volumes into new directories.
 
 use super::super::archive::{Archive, Member};
 use super::super::{attributes, refused};
@@ -259,7 +259,7 @@ impl Unpacker<'_> {
             EntryType::Regular if !self.trusts_programs => 0o1777,
             _ => 0o7777,
         };
-        // This comes last, because a change of the owner clears set-user-id bits.
+        // Set the mode last, because changing the owner clears the set-user-id bits.
         let mode = Mode::from_raw_mode(member.mode & bits);
         Ok(chmodat(parent, name, mode, AtFlags::empty())?)
     }

@@ -1,4 +1,4 @@
-//! Gives files to the program's user.
+//! Changes the owner of files to the user that the container's program runs as.
 
 use super::super::Explain;
 use super::tree::is_directory;

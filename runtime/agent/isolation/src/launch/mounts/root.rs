@@ -25,7 +25,7 @@ const MESSAGES_MAX: usize = 16;
 /// The option of overlayfs that adds one lower layer.
 const ADD_LAYER: &str = "lowerdir+";
 
-/// The longest text of options for one mount.
+/// The maximum length, in bytes, of the option string for one mount.
 const OPTIONS_BYTES_MAX: usize = 4095;
 
 /// Mounts a directory as the layer of an image, to find out whether the kernel and the directory's
@@ -34,13 +34,14 @@ pub(in super::super) fn try_layer(
     path: &Path,
     user_namespace: Option<&OwnedFd>,
 ) -> Result<(), String> {
-    // Without an upper directory, an overlay needs two layers. `/dev` exists everywhere.
+    // Add `/dev` as a dummy second layer, because an overlay without an upper directory needs two
+    // layers and `/dev` exists on every host.
     let layers = [layer(path, user_namespace)?, directory(Path::new("/dev"))?];
     overlay(ADD_LAYER, &layers, &[]).map(drop)
 }
 
-/// Mounts the root file system of a container where no path leads to it yet, and returns it open.
-/// `owner` is the host id of the container's root user.
+/// Creates a container's root file system as a detached mount, which is not reachable by any path
+/// yet, and returns a file descriptor for it. `owner` is the host id of the container's root user.
 pub(super) fn open(
     root: &Root,
     user_namespace: Option<&OwnedFd>,
@@ -87,7 +88,7 @@ pub(super) fn hide(mount: &OwnedFd) -> Result<(), Errno> {
     move_mount(mount, "", CWD, "/", MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
 }
 
-/// Removes a mount, whatever is on top of it.
+/// Detaches the mount that the descriptor `mount` refers to, even if other mounts cover it.
 pub(super) fn remove(mount: &OwnedFd) -> Result<(), Errno> {
     unmount(
         format!("/proc/self/fd/{}", mount.as_raw_fd()),
@@ -172,7 +173,7 @@ fn overlay(
 }
 
 /// Mounts an overlay with all options in one string, as older kernels require. The string must fit
-/// in a page, which is enough for about 200 layers.
+/// in one memory page, which is enough for about 200 layers.
 fn overlay_at_once(options: &str) -> Result<OwnedFd, String> {
     if options.len() > OPTIONS_BYTES_MAX {
         // The kernel would cut the text off, and mount only a part of the image.

@@ -68,12 +68,14 @@ const PROC: &str = "/proc";
 /// The conventional id of the `tty` group.
 const TTY: u32 = 5;
 
-/// The mount flags that restrict the kernel's file systems.
+/// The flags with which the kernel's file systems are mounted in a container: no setuid, no device
+/// files and no execution.
 const HARMLESS: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID
     .union(MountAttrFlags::MOUNT_ATTR_NODEV)
     .union(MountAttrFlags::MOUNT_ATTR_NOEXEC);
 
-/// The kernel's file systems of a container, which are attached later.
+/// The kernel file systems, such as `/proc`, that were created for a container but are not attached
+/// to their mount points yet.
 pub(super) struct System {
     /// The mount points and their detached mounts, in the order in which they are attached.
     mounts: Vec<(&'static str, OwnedFd)>,
@@ -82,7 +84,8 @@ pub(super) struct System {
 }
 
 impl System {
-    /// Creates the file systems. `owner` is the host's id of root in the container.
+    /// Creates the container's system file systems, such as `/proc`, `/sys` and `/dev`. `owner` is
+    /// the user id on the host to which the container's root user is mapped.
     pub(super) fn make(spec: &ContainerSpec, owner: u32) -> Result<System, String> {
         let is_complete = spec.root.is_some();
         let mut mounts = Vec::new();
@@ -124,7 +127,9 @@ impl System {
         self.mounts.insert(0, (PROC, proc));
     }
 
-    /// Attaches the file systems, and protects the host's settings in them.
+    /// Mounts the system file systems, such as `/proc`, in the container's directory tree. If the
+    /// container has its own root file system, also protects the host's kernel settings that they
+    /// expose.
     pub(super) fn attach(&self, tree: &mut Tree) -> Result<(), String> {
         for (path, mount) in &self.mounts {
             tree.attach_system(mount, path)?;
@@ -204,7 +209,9 @@ fn copy_device(path: &Path, dev: &OwnedFd) -> Result<(), Errno> {
     )
 }
 
-/// Protects the host's settings and secrets. Which of these paths exist depends on the kernel.
+/// Mounts over the paths in the container that expose the host's settings and secrets, making them
+/// read-only or hiding them. Missing paths are skipped, because the set of paths depends on the
+/// kernel.
 fn protect(tree: &Tree) -> Result<(), String> {
     let clone = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC

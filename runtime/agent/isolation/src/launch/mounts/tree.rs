@@ -27,7 +27,8 @@ const PROC: u64 = 0x9fa0;
 /// A root directory. No link in it leads out of it.
 pub(in super::super) struct Tree {
     root: OwnedFd,
-    /// The owner of missing mount points; `None` if they are not created.
+    /// The user ID that owns the mount points that this tree creates; `None` if missing mount
+    /// points must not be created.
     creator: Option<u32>,
     /// The mounts in which missing mount points are created: those that belong to the container.
     own: BTreeSet<u64>,
@@ -79,7 +80,7 @@ impl Tree {
         &self.root
     }
 
-    /// Opens a file.
+    /// Opens the file at `path` in this directory tree.
     pub(in super::super) fn open(
         &self,
         path: impl AsRef<Path>,
@@ -135,7 +136,7 @@ impl Tree {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Attaches a detached mount.
+    /// Attaches `mount`, which is not part of any directory tree yet, at `path` in the container.
     pub(super) fn attach(&self, mount: &OwnedFd, path: &Path) -> Result<(), String> {
         let what = format_args!("mount {}", path.display()).to_string();
         let is_directory = is_directory(mount).cannot(&what)?;

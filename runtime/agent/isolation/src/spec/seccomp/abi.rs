@@ -17,7 +17,7 @@ pub(in crate::spec) struct Abi {
     more: &'static [(&'static str, u32)],
 }
 
-/// No ordinary call has a higher number.
+/// An upper bound for the numbers of ordinary system calls.
 pub(super) const NUMBER_MAX: u32 = 1023;
 
 pub(in crate::spec) const X86_64: Abi = Abi {
@@ -54,7 +54,8 @@ pub(in crate::spec) const ARM: Abi = Abi {
     ],
 };
 
-/// Only valid on a RISC-V host, because it looks up calls in the host's native table.
+/// The system call ABI of 64-bit RISC-V. It is valid only on a RISC-V host, because it looks up
+/// calls in the host's native table.
 const RISCV64: Abi = Abi {
     name: "SCMP_ARCH_RISCV64",
     audit: 0xc000_00f3,
@@ -73,7 +74,7 @@ impl Abi {
         }
     }
 
-    /// The numbers of all calls, by their names.
+    /// Maps the name of each system call to its number in this ABI.
     pub(in crate::spec) fn calls(&self) -> BTreeMap<&'static str, u32> {
         let named = |number: u32| Some(((self.call)(number as usize)?, number));
         let calls = (0..=NUMBER_MAX).filter_map(named);

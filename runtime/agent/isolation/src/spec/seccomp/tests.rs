@@ -121,7 +121,8 @@ fn the_default_filter_depends_on_capabilities() {
     assert_eq!(both("clone3", &[]), [MISSING, ALLOWED]);
     assert_eq!(both("keyctl", &[]), [NOT_PERMITTED, NOT_PERMITTED]);
     assert_eq!(both("socket", &[2]), [ALLOWED, ALLOWED]);
-    // The kernel ignores the upper half of this argument.
+    // The kernel ignores the upper 32 bits of the address family, so setting one of them must not
+    // bypass the filter.
     assert_eq!(
         both("socket", &[40 | 1 << 40]),
         [NOT_PERMITTED, NOT_PERMITTED]
@@ -270,7 +271,8 @@ fn a_shortened_filter_gives_the_same_answers() {
         with: 1,
         without: 0,
     };
-    // With many different results, some return instructions are too far away to be shared.
+    // Try 2, 7 and 90 distinct results. With many distinct results, some return instructions are
+    // too far away for a jump to reach, so rules cannot share them.
     for kinds in [2, 7, 90] {
         let mut rules = Rules::new(&[X86_64, X86], SeccompAction::Errno(1), None);
         for (place, name) in (0_u32..).zip(X86_64.calls().into_keys()) {

@@ -84,7 +84,8 @@ fn run(group: &Group, script: &str) -> ExitStatus {
     start(group, script).wait().unwrap()
 }
 
-/// Kills and removes a cgroup. A killed process may exit after the shell that started it.
+/// Kills the processes in a cgroup, waits until they have exited, and removes the cgroup. The wait
+/// is needed because a killed process may exit later than the shell that started it.
 fn end(group: &Group) {
     group.end(TIMEOUT).unwrap();
     group.remove().unwrap();

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// An ordinary user.
+/// The id of the unprivileged user that a test runs as, instead of root.
 const USER: u32 = 65_534;
 
 /// The environment variable that is set when a test has removed controllers on purpose. A case that

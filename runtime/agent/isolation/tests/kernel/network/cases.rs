@@ -23,7 +23,7 @@ const FRONT: &str = r#"{"cniVersion": "1.0.0", "name": "front", "plugins": [
     {"type": "portmap", "capabilities": {"portMappings": true}}
 ]}"#;
 
-/// A file in the old form, with one plugin and no version.
+/// A CNI network configuration in the old format, with a single plugin and no version.
 const BACK: &str = r#"{"name": "back", "type": "bridge", "bridge": "test-back",
     "ipam": {"type": "host-local", "subnet": "10.77.2.0/24"}}"#;
 
@@ -125,7 +125,8 @@ pub fn output(program: &str, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Sends a message from this namespace and returns what the other side received.
+/// Connects from the current network namespace to the address `to`, and sends a message. Returns
+/// what `listener` received.
 fn send(listener: TcpListener, to: SocketAddr) -> String {
     let receiving = thread::spawn(move || {
         let mut received = String::new();
@@ -231,8 +232,8 @@ fn failures_are_explained_and_leave_nothing() {
             .to_string();
         println!("{error}");
         assert!(error.contains(expected), "{error}");
-        // The failing plugins also fail to detach the container. Once they are replaced by ones
-        // that succeed, so does the sweep.
+        // The failing plugins also fail to detach the container. Replace them with plugins that
+        // succeed, so that the sweep can clean up.
         for name in ["refuses", "hangs", "absent"] {
             bed.install(name, "exit 0");
         }
@@ -276,7 +277,7 @@ fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
     );
     bed.install("slow", &script);
     bed.configure("10-front.conflist", &FRONT.replace("portmap", "slow"));
-    // The first agent never sees the plugin exit.
+    // Simulate an agent that crashes while the plugin is still running.
     let settings = bed.networks.settings().clone();
     let first = Networks::new(settings, Arc::new(Dying(at("plugins/slow"))));
     let attaching = thread::spawn(move || first.attach("x", &joins(&["front"])));
@@ -329,7 +330,8 @@ fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     bed.assert_clean();
 }
 
-/// Simulates a dying agent: the thread exits right after it has started this program.
+/// Simulates an agent that dies during a network operation: the calling thread exits right after it
+/// has started the program at this path.
 #[derive(Debug)]
 struct Dying(PathBuf);
 

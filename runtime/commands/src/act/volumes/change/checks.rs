@@ -196,7 +196,8 @@ fn refuse_without_disk_space(
     if demand.starts_instance {
         needed += milli(demand.definition["disk"].as_f64().unwrap_or(0.0));
     }
-    // Volumes that have a task are already counted in the agent's allocated resources.
+    // Find the volumes on this agent that take up disk space without a task. Volumes that have a
+    // task are already counted in the agent's allocated resources.
     let holds_space = |one: &&Volume| {
         one.agent_id == *agent.agent_id
             && one.task_id.is_none()

@@ -45,8 +45,8 @@ impl Leftovers<'_> {
         self.spares.is_empty() && self.stopped.is_none()
     }
 
-    /// Returns the lines for the confirmation prompt, including the app's other spare volumes in
-    /// `all`.
+    /// Returns the lines of the confirmation prompt that describe this cleanup. They mention each
+    /// of the app's spare volumes in `all`, even those that will not be wiped.
     pub fn effects(&self, all: &[Volume]) -> Vec<String> {
         let mut effects = Vec::new();
         let is_own_spare = |one: &&Volume| one.app_id == self.app && one.is_spare();

@@ -18,7 +18,8 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
 use tepui_page::view::AgentRow;
 
-/// A restore that has passed all checks.
+/// A validated request to restore a volume from an archive: the agent to restore to, and the
+/// existing volumes that it replaces.
 struct Restore<'v> {
     target: AgentRow,
     replaced: Vec<&'v Volume>,

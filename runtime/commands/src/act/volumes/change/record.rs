@@ -30,13 +30,14 @@ pub struct Progress {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// An absolute path.
+    /// A file, identified by its absolute path.
     File(String),
-    /// The id of a volume.
+    /// The data is copied from the volume with this id.
     Volume(String),
 }
 
-/// How an app was scaled down for a copy.
+/// Records that an app was scaled down while its volume is copied, and how many instances it had
+/// before.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Stopped {
     /// The instance count before the app was scaled down.
@@ -53,7 +54,8 @@ impl Stopped {
     }
 }
 
-/// A record, locked until it is dropped.
+/// The file in which a volume move or restore records its progress. The file stays locked until
+/// this value is dropped.
 #[derive(Debug)]
 pub struct Record {
     file: File,

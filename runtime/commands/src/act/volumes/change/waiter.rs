@@ -1,4 +1,4 @@
-//! Waiting that stops at `--timeout`, or when the user interrupts the command.
+//! Waits that are cut short by `--timeout`, or when the user interrupts the command.
 
 use crate::act::service::{Service, after, failed, until};
 use crate::exec::signals::EndSignals;
@@ -34,7 +34,8 @@ impl Waiter {
         })
     }
 
-    /// Runs `work`, unless a signal arrives first. It has no time limit.
+    /// Runs `work` to completion without a time limit. If a signal arrives first, abandons the work
+    /// and fails as interrupted.
     pub fn run(
         &mut self,
         service: &Service,

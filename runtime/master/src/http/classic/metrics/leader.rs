@@ -10,7 +10,8 @@ use tepui_core::model::OperationState;
 use tepui_core::resources::Quantities;
 use tepui_http::encoded;
 
-/// Adds all metrics of this module.
+/// Passes the leader's metrics to `add`: timings, unreachable agents, the allocator, quotas,
+/// operations and, if enabled, metrics per framework.
 pub(super) fn collect(master: &MasterHttp, seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     // Copy the counters, so that the node's thread does not wait for the lock.
     let statistics = master.counters.statistics().clone();

@@ -7,7 +7,8 @@ use super::NodeMetrics;
 use tepui_core::allocator::CLASSES_MAX;
 use tepui_core::placement::{Amounts, Capacity, Free, Outlook, Shape};
 
-/// Adds all metrics of this module.
+/// Adds the metrics on placement, such as the fragmentation of free resources. Only the leader
+/// reports them.
 pub(super) fn collect(seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     if !seen.elected {
         return;

@@ -25,7 +25,8 @@ use tokio::time::timeout;
 /// How long a message's headers may take to arrive, counted from their first byte.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How many bytes of answers may wait for a driver.
+/// The maximum number of bytes of responses that are buffered until the scheduler's driver reads
+/// them.
 const ANSWERS_BYTES_MAX: usize = 4 << 10;
 
 impl Translator {
@@ -69,7 +70,8 @@ impl Translator {
             }
         });
         let ((reader, mut writer), (pipe, mut answers)) = (split(wire), duplex(ANSWERS_BYTES_MAX));
-        // After a failed write, the messages that have arrived must still be read.
+        // If a write fails, keep reading and discarding the responses, so that the messages that
+        // have already arrived can still be processed.
         let answering = async {
             let _ = copy(&mut answers, &mut writer).await;
             copy(&mut answers, &mut sink()).await
@@ -101,7 +103,8 @@ async fn is_of_driver(wire: &Wire) -> bool {
     const METHOD: &[u8] = b"POST ";
     let mut seen = [0; METHOD.len() + PATH_START.len()];
     if !wire.arrival().is_tls {
-        // After an error or a timeout the buffer stays zeroed, which does not match.
+        // Ignore an error or a timeout: the buffer then stays zeroed, so the comparison below
+        // returns false.
         let _ = timeout(Duration::ZERO, wire.tcp().peek(&mut seen)).await;
     }
     seen.strip_prefix(METHOD) == Some(PATH_START.as_bytes())

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long it may take to connect, and to close.
+/// The timeout for opening a connection to a scheduler's driver, and for closing it.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Driver {

@@ -75,7 +75,8 @@ async fn converse(
             driver.translator.audit(&driver.arrival, "login", &why);
             ToDriver::login("AuthenticationFailed", None)
         }
-        // This message makes the driver retry.
+        // Send `AuthenticationError` instead of `AuthenticationFailed`, because it causes the
+        // driver to retry the login.
         Err(Denied::Unavailable(why)) => ToDriver::login("AuthenticationError", Some(&why)),
     })
     .await

@@ -84,13 +84,14 @@ fn network(text: &str) -> Result<String, &'static str> {
     found.ok_or("it must be ADDRESS or ADDRESS/BITS, as in 10.0.3.0/24")
 }
 
-/// The state that all connections and tasks of drivers share.
+/// The state that is shared by all connections from libprocess scheduler drivers, and by the tokio
+/// tasks that handle them.
 pub struct Translator {
     flags: LibprocessFlags,
     listen: Listen,
     api: SchedulerHttp,
     manager: AccessManager,
-    /// Mesos' credentials file.
+    /// The Mesos-format credentials file, if one is configured.
     files: Option<Arc<MesosFiles>>,
     mirror: Mirror,
     requests: Requests,
@@ -103,7 +104,7 @@ struct Inbox {
     has_logged_in: bool,
 }
 
-/// What waits in an inbox.
+/// An item that waits in the inbox of a driver's session.
 enum Delivery {
     /// A message from the driver. Its body stays encoded while it waits, so that it still counts
     /// towards the memory budget for request bodies.
@@ -219,8 +220,8 @@ impl Translator {
                 "This master does not lead.\n",
             );
         }
-        // Behind NAT, the socket's local address differs from the address that the driver connected
-        // to.
+        // Prefer the advertised address to the socket's local address, because behind NAT the local
+        // address is not the one that the driver connected to.
         let to = arrival.to;
         let listen = &self.listen;
         let master = SocketAddr::new(

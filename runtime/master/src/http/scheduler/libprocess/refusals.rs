@@ -51,7 +51,8 @@ impl Cause {
     }
 }
 
-/// When each cause last occurred at each IP.
+/// Recently refused libmesos schedulers: for each cause of refusal and IP address, when it last
+/// occurred.
 #[derive(Debug, Default)]
 pub struct Refusals(Mutex<BTreeMap<(Cause, IpAddr), Instant>>);
 

@@ -1,4 +1,5 @@
-//! One scheduler, from its first message to the end of its subscription.
+//! Handles the session of one scheduler that uses the libprocess protocol, from its first message
+//! to the end of its subscription.
 
 use super::refusals::Cause;
 use super::{Delivery, Driver, link};
@@ -37,7 +38,7 @@ const UNSUBSCRIBED_TIMEOUT: Duration = Duration::from_secs(5);
 /// driver's TEARDOWN travels on another connection, so it may arrive after the close.
 const LAST_CALLS: Duration = Duration::from_millis(250);
 
-/// The same messages as in Mesos, because some schedulers match on them.
+/// These error messages have the same wording as in Mesos, because some schedulers match on it.
 const DISCONNECTED: &str = "Framework disconnected";
 const FAILED_OVER: &str = "Framework failed over";
 
@@ -87,7 +88,8 @@ pub(super) async fn run(driver: Driver, inbox: Receiver<Delivery>) {
     match end {
         End::Quiet => {}
         End::Error => link::close(outbound.link).await,
-        // The driver ignores a broken connection, and would wait forever.
+        // Abort the driver explicitly. It ignores a broken connection, so it would otherwise wait
+        // forever.
         End::Broken => driver.abort(DISCONNECTED).await,
     }
 }
@@ -98,7 +100,7 @@ enum End {
     /// The subscription ended because of a teardown or an election. A driver with `zk://` finds the
     /// next leader automatically.
     Quiet,
-    /// The driver was sent an error.
+    /// The subscription ended with an error event, which was sent to the driver.
     Error,
     Broken,
 }
@@ -225,7 +227,8 @@ impl Session {
             called.framework_id.clone()
         };
         let is_return = AtomicBool::new(returning.is_some());
-        // A scheduler that was replaced without noticing must not reclaim its framework.
+        // Refuse a returning scheduler if its framework already has a subscriber. Another scheduler
+        // has then replaced it without its noticing, and it must not reclaim the framework.
         if let Some(id) = returning {
             let is_taken = (api.node).inspect(move |node| node.leading()?.is_subscribed(&id));
             if is_taken.await == Some(Some(true)) {
@@ -260,7 +263,7 @@ impl Session {
 
     /// Passes the driver's calls to the core, in their order.
     async fn serve(&mut self, subscription: &Subscription) {
-        // A further login is ignored: the driver has only one credential.
+        // The loop ignores any further login message, because a driver has only one credential.
         while let Some(delivery) = self.inbox.recv().await {
             let (result, is_fatal) = match self.decode(delivery).await {
                 Some(FromDriver::Call(called)) => (self.call(subscription, called).await, false),
@@ -313,8 +316,9 @@ impl Session {
         answer.unwrap_or(Ok(()))
     }
 
-    /// Handles a repeated SUBSCRIBE. The driver repeats it if it has not received the response yet,
-    /// or if it lost its connection to ZooKeeper.
+    /// Handles a SUBSCRIBE call from a scheduler that is already subscribed. Mesos' scheduler
+    /// driver repeats the call if it has not received the response yet, or if it lost its
+    /// connection to ZooKeeper.
     async fn repeat(
         &self,
         own: &Subscription,

@@ -9,7 +9,8 @@ use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::Notice;
 use tepui_core::master::leading::Notice as Of;
 
-/// The maximum number of tracked IDs. Beyond that, the whole state is read again.
+/// The maximum number of changed objects whose IDs are collected. If more objects change, the
+/// mirror reads the leader's whole state again.
 const NAMED_MAX: usize = 200_000;
 
 /// Collects the IDs of changed objects.
@@ -19,7 +20,7 @@ pub struct Changes {
     changed: Mutex<Changed>,
 }
 
-/// The objects that have changed.
+/// The changes in the cluster that the web UI's copy of the state has to pick up.
 #[derive(Debug, Default)]
 pub struct Changed {
     /// Agents that are new, or that changed.
@@ -47,7 +48,7 @@ impl Changes {
         std::mem::take(&mut *self.changed.lock())
     }
 
-    /// Whether something has changed that was not taken yet.
+    /// Whether any changes were recorded since the last call of `take`.
     pub fn are_pending(&self) -> bool {
         !self.changed.lock().is_empty()
     }

@@ -39,11 +39,11 @@ pub struct FullState {
 /// The parts of the state that rarely change.
 #[derive(Debug)]
 pub struct Settings {
-    /// What operators have set.
+    /// The settings that operators have made, such as quotas, weights and the maintenance schedule.
     pub operator: OperatorState,
     /// The progress of maintenance.
     pub maintenance: MaintenanceStatus,
-    /// The masters.
+    /// The cluster's current set of masters.
     pub masters: Masters,
     /// Each master's position in the log.
     pub positions: Vec<u64>,
@@ -51,7 +51,7 @@ pub struct Settings {
     pub frameworks: BTreeSet<FrameworkId>,
     /// The completed frameworks that the leader still keeps.
     pub ended: BTreeSet<FrameworkId>,
-    /// The names of replicated schedulers, by their frameworks.
+    /// For each framework that belongs to a replicated scheduler: the name of that scheduler.
     pub schedulers: BTreeMap<FrameworkId, String>,
     /// The deadline until which the leader waits for missing agents.
     pub agent_wait: Option<AgentWait>,
@@ -61,7 +61,7 @@ pub struct Settings {
     pub missing_tasks: Vec<(AgentId, FrameworkId, TaskId)>,
 }
 
-/// An agent, as far as it is known.
+/// The leader's information about one agent, which depends on the agent's state.
 #[derive(Debug)]
 pub enum AgentFact {
     /// The agent is registered. `is_down` tells whether its machine is down for maintenance.
@@ -112,7 +112,7 @@ impl AgentFact {
     }
 }
 
-/// A framework, as far as it is known.
+/// What the master knows about one active or completed framework.
 #[derive(Debug)]
 pub enum FrameworkFact {
     /// An active framework. The string is its name if it is a replicated scheduler.
@@ -121,14 +121,16 @@ pub enum FrameworkFact {
     Ended(Arc<FrameworkInfo>),
 }
 
-/// One batch of changes.
+/// One batch of changed agents, frameworks and tasks, read from the leader to update the web UI's
+/// copy of the cluster.
 #[derive(Debug, Default)]
 pub struct Facts {
-    /// Changed agents.
+    /// The agents that have changed in this batch.
     pub agents: Vec<AgentFact>,
-    /// Changed frameworks.
+    /// The frameworks that changed since the previous batch.
     pub frameworks: Vec<FrameworkFact>,
-    /// Changed tasks. `None` if a task is no longer kept.
+    /// The tasks that have changed. An entry's last element is `None` if the leader no longer has a
+    /// record of the task.
     pub tasks: Vec<(FrameworkId, TaskId, Option<KnownTask>)>,
 }
 

@@ -25,10 +25,12 @@ use tepui_page::model::{Cluster, Event, EventKind};
 use tokio::sync::{Notify, OwnedMutexGuard, watch};
 use updater::Updater;
 
-/// How long a reader waits at most for the newest changes.
+/// The longest time that a reader of the mirror waits for it to include the leader's newest
+/// changes.
 const HURRY_MAX: Duration = Duration::from_millis(100);
 
-/// How long an operator's change waits at most for the newest state.
+/// The longest time that an operator's change waits for the web UI's copy of the state to catch up
+/// with the leader.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
 /// The copy of the leader's state. Clones share it.
@@ -47,7 +49,8 @@ struct Shared {
     updates: watch::Sender<Update>,
     /// Notified when a reader wants all pending changes to be read at once.
     hurry: Notify,
-    /// Whether that read must include the parts that rarely change.
+    /// Whether the read that `hurry` triggers must include the parts of the cluster's state that
+    /// rarely change.
     is_all_wanted: AtomicBool,
     /// Whether changes are being read at the moment.
     is_reading: AtomicBool,
@@ -59,19 +62,19 @@ struct Shared {
     acting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Counters of the changes since the mirror was filled. They never decrease.
+/// Counts the changes to the cluster since the mirror was filled. The counters never decrease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Update {
     /// The position in the cluster's history, as in `1766608200000:17`. Empty while the mirror is
     /// empty.
     pub at: Arc<str>,
-    /// Changed tasks.
+    /// A counter of changes to tasks.
     pub tasks: u64,
-    /// Changed agents.
+    /// The number of changes to agents since the mirror was filled.
     pub agents: u64,
-    /// Changed frameworks.
+    /// The number of changes to frameworks.
     pub frameworks: u64,
-    /// Other changes.
+    /// The number of changes that concern neither tasks, agents nor frameworks.
     pub others: u64,
 }
 
@@ -94,7 +97,7 @@ impl Mirror {
         self.0.timeline.add(event);
     }
 
-    /// The schedulers with libmesos that were refused.
+    /// The record of libmesos schedulers whose connections this master has refused.
     #[must_use]
     pub fn refusals(&self) -> &Refusals {
         &self.0.refusals
@@ -118,8 +121,8 @@ impl Mirror {
         self.wait_for_read(CATCH_UP_MAX).await;
     }
 
-    /// Waits until the mirror contains the changes from before this call, because users expect to
-    /// see what they have just done.
+    /// Waits until the mirror reflects all changes that were made before this call, because users
+    /// expect to see what they have just done.
     pub async fn refresh(&self) {
         if self.0.changes.are_pending() || self.0.is_reading.load(Ordering::Acquire) {
             // Limit the wait: a busy cluster always has pending changes.
@@ -172,13 +175,14 @@ impl Mirror {
         }
     }
 
-    /// Reads the mirror. `None` if it has been dropped.
+    /// Calls `read` with the mirrored state of the cluster. Returns `None` if that state has been
+    /// dropped.
     pub fn read<T>(&self, read: impl FnOnce(&Cluster) -> T) -> Option<T> {
         self.0.cluster.read().as_ref().map(read)
     }
 
-    /// Adds data to the mirror that does not come from the leader. `None` if the mirror has been
-    /// dropped.
+    /// Calls `write` on the mirror's copy of the cluster, to add data that does not come from the
+    /// leader. Returns `None` if that copy has been dropped.
     pub fn write<T>(&self, write: impl FnOnce(&mut Cluster) -> T) -> Option<T> {
         self.0.cluster.write().as_mut().map(write)
     }

@@ -1,4 +1,5 @@
-//! The parts of the mirror that rarely change.
+//! Converts the parts of the leader's state that rarely change, such as masters, maintenance
+//! windows and roles, to the web UI's model.
 
 use super::copy;
 use super::facts::Settings;
@@ -7,12 +8,13 @@ use std::sync::Arc;
 use tepui_core::ids::FrameworkId;
 use tepui_page::model::{self, Cluster, FrameworkState};
 
-/// The parts that rarely change, in the web UI's model.
+/// The parts of the cluster's state that rarely change, converted to the web UI's model.
 pub struct SlowState {
     pub masters: Vec<model::Master>,
     pub maintenance: Vec<model::Window>,
     pub roles: Vec<model::Role>,
-    /// Ended frameworks that the leader no longer keeps.
+    /// The ids of completed frameworks that the web UI still lists, but of which the leader no
+    /// longer has a record.
     pub forgotten: Vec<Arc<str>>,
     pub schedulers: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Fills the mirror, and keeps it up to date.
+//! Fills the mirror, which is the web UI's copy of the leader's state, and keeps it up to date.
 
 use super::copy::{self, Interner, moment};
 use super::facts::{Facts, FrameworkFact, FullState, Settings, is_down, offers};
@@ -21,7 +21,7 @@ use tepui_core::model::{Offer, TaskState};
 use tepui_core::time::Wall;
 use tepui_page::model::{self, AgentState, Cluster, FrameworkState};
 
-/// How often changes are read.
+/// How often the updater copies changes from the leader's state to the mirror.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the sums of roles, and the parts that rarely change, are recomputed.
@@ -36,7 +36,7 @@ const AWAITING_MAX: usize = 10_000;
 /// How many ended tasks of each framework are kept, as in the leader.
 const ENDED_MAX: usize = 1_000;
 
-/// Fills the mirror, and keeps it up to date.
+/// Fills the mirror, which is the web UI's copy of the leader's state, and keeps it up to date.
 pub struct Updater {
     mirror: Mirror,
     master: MasterHttp,
@@ -44,7 +44,8 @@ pub struct Updater {
     /// Ended tasks by framework, oldest first.
     ended: HashMap<Arc<str>, VecDeque<Arc<str>>>,
     update: Update,
-    /// Distinguishes this filling of the mirror from earlier ones.
+    /// The time at which this updater was created. It distinguishes the mirror's current contents
+    /// from those that earlier updaters copied from the leader.
     epoch: u64,
     number: u64,
     /// How many of the timeline's events have been copied to the mirror.
@@ -132,7 +133,8 @@ impl Updater {
         self.master.node.inspect(read).await.flatten()
     }
 
-    /// Copies everything. False if this master does not lead.
+    /// Fills the mirror with a copy of the leader's entire state. Returns `false` if this master is
+    /// not the leader.
     async fn fill(&mut self) -> bool {
         let Some(everything) = self.read(FullState::read).await else {
             return false;
@@ -259,8 +261,9 @@ impl Updater {
             false => None,
         };
         if let Some(settings) = &settings {
-            // Answers to offers, suppressed offers and acknowledgements cause no notice, so poll
-            // for them.
+            // Mark the frameworks, and the tasks that await an acknowledgement, to be read again.
+            // They must be polled, because the master emits no notice when a framework answers an
+            // offer, suppresses offers or acknowledges an update.
             changed
                 .frameworks
                 .extend(settings.frameworks.iter().cloned());
@@ -429,7 +432,8 @@ impl Updater {
                 && let Some(oldest) = list.pop_front()
             {
                 let old = cluster.tasks().get(framework_id, &oldest);
-                // A framework may use the id of an ended task again.
+                // Remove the task only if it has ended, because the framework may have reused its
+                // id for a live task.
                 if old.is_some_and(|old| !old.state.is_live()) {
                     cluster.remove_task(framework_id, &oldest);
                 }
@@ -438,7 +442,7 @@ impl Updater {
         cluster.put_task(task);
     }
 
-    /// Stores the parts that rarely change.
+    /// Copies the parts of the leader's state that rarely change into the web UI's `cluster`.
     fn settle(&mut self, settled: SlowState, settings: &Settings, cluster: &mut Cluster) {
         let SlowState {
             mut masters,

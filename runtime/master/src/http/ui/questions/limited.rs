@@ -9,12 +9,14 @@ use tepui_page::view::{Cause, WhyQuestion};
 /// The cluster as one caller sees it.
 pub struct Seen<'a> {
     mirror: &'a Mirror,
-    /// `None` if the caller sees everything.
+    /// A copy of the cluster that is filtered to what the caller may view. `None` if the caller may
+    /// view everything, in which case `mirror` is used directly.
     own: Option<Cluster>,
 }
 
 impl<'a> Seen<'a> {
-    /// Fails if the question names a role that the caller may not view.
+    /// Creates the view of the cluster that `caller` may see, for answering `question`. Fails if
+    /// the question names a role that the caller may not view.
     pub(crate) async fn new(
         mirror: &'a Mirror,
         caller: &Caller,
@@ -40,7 +42,8 @@ impl<'a> Seen<'a> {
         Ok(Seen { mirror, own })
     }
 
-    /// As [`Mirror::read`].
+    /// Calls `read` with the part of the cluster that the caller may see, and returns its result.
+    /// Otherwise like [`Mirror::read`].
     pub fn read<T>(&self, read: impl FnOnce(&Cluster) -> T) -> Option<T> {
         match &self.own {
             Some(own) => Some(read(own)),

@@ -1,4 +1,5 @@
-//! Suggests fixes, with readable names and with commands to paste.
+//! Turns the allocator's remedies for a waiting framework into suggestions for operators, with
+//! readable names and with commands that can be pasted into a shell.
 
 use tepui_core::allocator::Remedy;
 use tepui_core::ids::AgentId;

@@ -1,4 +1,5 @@
-//! The resources of one task, as a query for the allocator.
+//! Builds the description of one task's resources that the web UI passes to the allocator in a
+//! query.
 
 use std::sync::Arc;
 use tepui_core::allocator::Wanted;
@@ -8,7 +9,7 @@ use tepui_page::query::mebibytes;
 
 const EXAMPLE: &str = "write for example cpus=1,mem=2g,gpus=1,model=A100,ports=80|443";
 
-/// The same resources as this task has.
+/// Builds a request for the same resources that `task` has.
 pub fn like(task: &Task) -> Wanted {
     let Amounts {
         cpus,
@@ -29,13 +30,13 @@ pub fn like(task: &Task) -> Wanted {
     }
 }
 
-/// Resources as Mesos writes them, such as `cpus:1;mem:2048`.
+/// Parses resources in Mesos' text format, such as `cpus:1;mem:2048`.
 pub(crate) fn of_resources(text: &str) -> Result<Wanted, String> {
     let resources = Resources::parse(text, &Role::any()).map_err(|error| format!("{error}."))?;
     Ok(Wanted::exactly(&resources))
 }
 
-/// A shape such as `cpus=1,mem=2048`.
+/// Parses a task's resource needs from text such as `cpus=1,mem=2048`.
 pub(crate) fn of_text(text: &str) -> Result<Wanted, String> {
     let mut list = Vec::new();
     let mut models = Vec::new();

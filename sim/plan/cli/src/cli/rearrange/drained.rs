@@ -1,4 +1,4 @@
-//! The answer of `--drain`.
+//! Prints the planner's result for `--drain`: which machines can be emptied.
 
 use super::json::drained_line;
 use super::{Emptied, MoveRequest, SHOWN_MAX, print};

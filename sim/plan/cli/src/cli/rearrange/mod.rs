@@ -157,7 +157,7 @@ impl Rearrange {
     }
 }
 
-/// A request for moves, with its cluster.
+/// The user's request to plan moves of tasks, together with the cluster that it applies to.
 struct MoveRequest<'a> {
     arguments: &'a Compact,
     session: &'a Session<'a>,
@@ -166,7 +166,7 @@ struct MoveRequest<'a> {
     terms: Terms,
     measure: Measure,
     violations: Vec<Violation>,
-    /// The headline without its verdict.
+    /// The headline of the report. Its verdict is not filled in yet.
     about: Headline,
 }
 
@@ -177,9 +177,10 @@ struct Reached {
     /// The goal's name in the JSON output, and the name of the unit in which its benefit is
     /// counted.
     names: (&'static str, &'static str),
-    /// The verdict; `None` to use the default sentence about benefit and cost.
+    /// The text of the report's conclusion. If `None`, the report uses its default sentence about
+    /// benefit and cost.
     verdict: Option<String>,
-    /// The JSON fields of this goal.
+    /// The fields of the JSON output that are specific to this goal.
     fields: Value,
     is_done: bool,
 }
@@ -416,7 +417,7 @@ fn bad_shape(why: impl std::fmt::Display) -> PlanError {
     PlanError::Mismatch(format!("--for-shape {why}"))
 }
 
-/// The tasks of `--for-shape`. Adds their constraints to the snapshot.
+/// Builds the tasks that `--for-shape` describes, and adds their constraints to the snapshot.
 fn tasks_of(snapshot: &mut Snapshot, wanted: Wanted) -> Result<Vec<Task>, String> {
     let count = wanted.count;
     let mut models = ModelNames(snapshot.models.clone());
@@ -439,7 +440,8 @@ fn tasks_of(snapshot: &mut Snapshot, wanted: Wanted) -> Result<Vec<Task>, String
     Ok(tasks.collect())
 }
 
-/// Prints the text output. The JSON output contains all moves.
+/// Prints the tables as text. If there are more moves than the tables show, adds a line that refers
+/// to `--json` for the full list.
 fn print(tables: &[Table], moves: usize) {
     for table in tables.iter().filter(|table| !table.is_empty()) {
         say_part!("\n{}", table.plain());

@@ -23,7 +23,8 @@ use tepui_what_if::{Answer, AnyLoss, Changes, Loss, Losses, Settings, Simulator,
 /// on for one loss that the plan fails.
 const ROUNDS_MAX: usize = 200;
 
-/// How often the drain is retried, each time with twice as much capacity kept free.
+/// The maximum number of attempts to plan which machines to drain. Each retry keeps twice as much
+/// capacity free.
 const ATTEMPTS_MAX: u32 = 8;
 
 /// Limits the work of checking whether spares are still needed. This is the maximum for the number
@@ -56,7 +57,8 @@ enum Checked {
     Fails(Failure),
 }
 
-/// A loss, and the tasks that wait after it.
+/// A simulated loss of machines that the cluster does not survive, and the tasks that then have no
+/// place.
 #[derive(Default)]
 struct Failure {
     lose: Vec<Loss>,
@@ -156,8 +158,8 @@ impl Search<'_> {
         turns.sort_unstable();
         let mut terms = self.terms.clone();
         for (.., machine) in turns.iter().take(machines.len() - tightest.freed.machines) {
-            // The machine stays on, and unlike a machine that the user exempts, it still accepts
-            // tasks.
+            // Exempt the machine from being switched off. Unlike a machine that the user exempts,
+            // it still accepts tasks.
             terms.exempt[*machine] = true;
         }
         terms

@@ -1,4 +1,5 @@
-//! The answer of `--survive`.
+//! Implements the flag `--survive`, which finds machines that can be switched off while the cluster
+//! still survives a loss.
 
 use super::spares::Search;
 use super::{Emptied, MoveRequest};
@@ -46,8 +47,9 @@ impl MoveRequest<'_> {
         };
         let mut drained = tightest.with_plan(self.snapshot, &self.terms, &off, moves);
         if evidence.verdict() == Verdict::Survives {
-            // Every remaining machine may fail: if the tasks of a whole rack fit elsewhere, so do
-            // the tasks of any single machine in it.
+            // All remaining machines count as spare, because any one of them can fail without harm:
+            // if the tasks of a whole rack fit elsewhere, so do the tasks of any single machine in
+            // it.
             let left = *drained.spare.end();
             drained.spare = left..=left;
         }

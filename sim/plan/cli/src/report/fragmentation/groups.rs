@@ -1,4 +1,5 @@
-//! Sums over racks, zones and the like, and the tables of the report.
+//! Adds up the machines' figures by attribute, such as rack or zone, and builds the tables of the
+//! fragmentation report.
 
 use super::pictures::BARS_MAX;
 use super::{Fragmented, NAMES, OfMachine, Sum, amount, blamed, is, kinds, reason};

@@ -8,10 +8,11 @@ use tepui_plan::cluster::shape_in_words;
 use tepui_plan::fit::stranded::Kind;
 use tepui_render::Table;
 
-/// The most kinds of tasks in the table on the page.
+/// The maximum number of task kinds that the report's table shows.
 const SHOWN_MAX: usize = 30;
 
-/// The headers of the table of kinds: on the page, and in the CSV file.
+/// The column headers of the table of task kinds on the HTML page. `COLUMNS` has the headers for
+/// the CSV file.
 const HEADERS: [&str; 4] = [
     "tasks of",
     "each requests",
@@ -20,7 +21,7 @@ const HEADERS: [&str; 4] = [
 ];
 pub(super) const COLUMNS: [&str; 4] = ["applications", "shape", "tasks", "machines_with_room"];
 
-/// The most applications that are named for a kind.
+/// The maximum number of application names that the report lists for one kind of task.
 const NAMED_MAX: usize = 3;
 
 impl Fragmented<'_> {
@@ -45,7 +46,7 @@ impl Fragmented<'_> {
         }
     }
 
-    /// A table of the most frequent kinds.
+    /// Builds a table of the most frequent kinds of tasks, with at most `most` rows.
     pub(super) fn table_of_kinds(&self, headers: &[&str; 4], most: usize) -> Table {
         Columns::of(self.kinds.iter().take(most))
             .with(headers[0], applications)
@@ -56,7 +57,8 @@ impl Fragmented<'_> {
     }
 }
 
-/// The applications of a kind, if they have names.
+/// Lists the names of the applications whose tasks are of this kind, skipping unnamed ones. A long
+/// list is shortened with "and N more".
 fn applications(kind: &Kind) -> String {
     let names = kind.applications.iter().filter(|name| !name.is_empty());
     first_of(names, NAMED_MAX, |more| {

@@ -17,10 +17,11 @@ use tepui_plan::cluster::Machine;
 use tepui_plan::fit::Cause;
 use tepui_plan::fit::stranded::{COUNT, GPUS, Kind, Stranded};
 
-/// The names of resources in the text.
+/// The name of each resource as it appears in the report's text.
 const NAMES: [&str; COUNT] = ["cpus", "memory", "disk", "ports", "GPUs"];
 
-/// The unit in which each resource is shown, and how many units of the input make up one of it.
+/// For each resource, the unit in which it is shown, and the divisor that converts an input amount
+/// to that unit.
 const UNITS: [(&str, f64); COUNT] = [
     ("cpus", 1000.0),
     ("GiB", 1024.0),
@@ -29,10 +30,10 @@ const UNITS: [(&str, f64); COUNT] = [
     ("GPUs", 1000.0),
 ];
 
-/// One machine.
+/// The figures of one machine in the fragmentation report.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OfMachine {
-    /// Its name.
+    /// The machine's name.
     pub name: String,
     /// The machine's attributes with their values, by which the report groups machines. This
     /// includes the attribute "kind of machine", which the report adds itself.
@@ -89,24 +90,24 @@ impl OfMachine {
     }
 }
 
-/// The machines and tasks of a cluster, to report what is stranded.
+/// The input of the report on stranded resources: a cluster's machines and its kinds of tasks.
 #[derive(Clone, Debug)]
 pub struct Fragmented<'a> {
-    /// The values of each machine.
+    /// The fragmentation figures of each machine.
     pub machines: &'a [OfMachine],
     /// The kinds of tasks that could use idle resources, the most frequent first.
     pub kinds: &'a [Kind],
     /// For each resource, whether any task requests it. Other resources are left out of the report,
     /// except for GPUs.
     pub asked: [bool; COUNT],
-    /// The number of machines in tables.
+    /// The maximum number of machines that a table in the report lists.
     pub top: usize,
 }
 
-/// Sums over some machines.
+/// The total, idle and stranded resources of a group of machines, and their fragmentation.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sum {
-    /// How many machines.
+    /// The number of machines included in these sums.
     pub machines: usize,
     /// How much of each resource these machines have.
     pub has: [f64; COUNT],
@@ -198,7 +199,8 @@ fn in_words(value: f64, resource: usize) -> String {
 }
 
 impl Fragmented<'_> {
-    /// The resources that machines have and tasks request, and GPUs if there are any.
+    /// The indexes of the resources to report on: those that some machine has and some task
+    /// requests. GPUs are included whenever a machine has any, even if no task requests them.
     fn resources(&self) -> Vec<usize> {
         let sum = self.sum();
         let counts = |resource: &usize| {
@@ -207,9 +209,9 @@ impl Fragmented<'_> {
         (0..COUNT).filter(counts).collect()
     }
 
-    /// The most important resource, by which machines are sorted: GPUs if any are stranded.
-    /// Otherwise, it is the stranded resource of which the least is idle, because a cluster with
-    /// much of a resource does not miss the stranded part.
+    /// The most important resource, by which machines are sorted. It is GPUs if any GPUs are
+    /// stranded. Otherwise it is the resource with the smallest idle share among those that are
+    /// partly stranded, because stranding matters little when plenty of a resource is idle.
     fn dearest(&self) -> usize {
         let sum = self.sum();
         let idle = |resource: &usize| sum.share(&sum.idle, *resource).unwrap_or(0.0);
@@ -222,13 +224,14 @@ impl Fragmented<'_> {
         first.unwrap_or(0)
     }
 
-    /// The sum of all machines.
+    /// The totals over all machines.
     #[must_use]
     pub fn sum(&self) -> Sum {
         Sum::of(self.machines)
     }
 
-    /// The first machines by `key`, the greatest first, and then by name.
+    /// Returns the `self.top` machines with the greatest `key`, in descending order. Machines with
+    /// equal keys are sorted by name.
     fn first_by<K: Ord>(&self, key: impl Fn(&OfMachine) -> K) -> Vec<&OfMachine> {
         let mut all: Vec<&OfMachine> = self.machines.iter().collect();
         all.sort_by_key(|machine| (Reverse(key(machine)), &machine.name));
@@ -253,7 +256,7 @@ impl Fragmented<'_> {
         }
     }
 
-    /// The report.
+    /// Builds the report on the cluster's fragmentation.
     #[must_use]
     pub fn report(&self) -> Report {
         let mut parts = vec![self.by_machine(), self.why()];

@@ -1,5 +1,5 @@
-//! The sections of the report that have pictures. All but the last section are about the resource
-//! that the headline names.
+//! Builds the sections of the fragmentation report that contain charts. All sections but the last
+//! describe the resource that the report's headline names.
 
 use super::{Fragmented, NAMES, Sum, UNITS, amount, in_words, is, machines_with, reason};
 use crate::report::figure::{groups, row};
@@ -89,7 +89,8 @@ impl Fragmented<'_> {
         )
     }
 
-    /// A sentence about the main reason, if anything is stranded.
+    /// A sentence about the main reason why idle resources are stranded (unusable by tasks). `None`
+    /// if none are.
     pub(crate) fn main_reason(&self) -> Option<String> {
         let dearest = self.dearest();
         let (why, part) = *self.reasons().first()?;
@@ -167,7 +168,7 @@ impl Fragmented<'_> {
         }
     }
 
-    /// One sentence with the stranded part of each resource.
+    /// Returns one sentence that says, for each resource, how much of its idle amount is stranded.
     pub(crate) fn of_each(&self) -> String {
         let sum = self.sum();
         let parts = self.resources().into_iter().map(|resource| {

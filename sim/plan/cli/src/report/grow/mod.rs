@@ -13,7 +13,7 @@ use tepui_render::{Cell, Table};
 /// The most kinds of tasks that a sentence names.
 const KINDS_NAMED_MAX: usize = 6;
 
-/// The most kinds of tasks in the table on the page.
+/// The maximum number of task kinds that the table on the report's page lists.
 const KINDS_LISTED_MAX: usize = 40;
 
 /// The maximum number of moves to list for each purchase in a human-readable table.
@@ -36,7 +36,7 @@ pub struct Grown<'a> {
     pub types: &'a [MachineType],
     /// The plan without moves.
     pub best: Best,
-    /// Why the plan without moves is empty, if it is.
+    /// The reason why no purchase plan without moves was found, in which case `best` is empty.
     pub failed: Option<NotEnough>,
     /// A sentence about how many of the bought machines go to which rack.
     pub places: Option<String>,
@@ -53,7 +53,7 @@ impl Grown<'_> {
         &self.best.plan.points
     }
 
-    /// What to buy in total, and what else helps.
+    /// Returns the report's verdict: which machines to buy in total, and what else would help.
     #[must_use]
     pub fn verdict(&self) -> String {
         let (points, (left, _)) = (self.points(), self.best.rank());
@@ -137,7 +137,7 @@ impl Grown<'_> {
         }
     }
 
-    /// Sentences about the purchases that need moves.
+    /// Returns the report's sentences about which machines to buy if tasks are also moved.
     fn after_moves(&self) -> Vec<String> {
         let first = self
             .moved
@@ -189,7 +189,8 @@ impl Grown<'_> {
         self.price(milli).shown()
     }
 
-    /// The types that tables and pictures show, and their indices.
+    /// The machine types that the report's tables and pictures show, each with its index. If there
+    /// are more than `TYPES_LISTED_MAX` types, only those that the plan buys are shown.
     fn listed(&self) -> impl Iterator<Item = (usize, &MachineType)> {
         let is_bought = |kind: usize| self.points().iter().any(|one| one.mix[kind] > 0);
         let all = self.types.iter().enumerate();
@@ -242,7 +243,8 @@ impl Grown<'_> {
         ))
     }
 
-    /// A table with a row for each of up to `most` kinds of tasks, and a column for each moment.
+    /// A table of task counts, with a row for each kind of task (at most `most` rows), and a column
+    /// for each point in time of the growth plan.
     fn kinds(&self, most: usize) -> Table {
         let first = self.points().first().map_or(&[][..], |point| &point.kinds);
         let mut columns = Columns::of(0..first.len().min(most))
@@ -285,7 +287,8 @@ impl Grown<'_> {
         summary
     }
 
-    /// One sentence about how much cheaper another mix could be.
+    /// One sentence that says by how much another mix of machines could at most be cheaper than the
+    /// one found.
     fn gap(&self) -> Option<String> {
         let last = self.points().last().filter(|last| last.price_milli > 0)?;
         let stays = match self.running {
@@ -330,7 +333,7 @@ impl Grown<'_> {
         })
     }
 
-    /// A table for people, with a row for each moment.
+    /// Builds a human-readable table with one row for each stage of growth.
     fn table(&self) -> Table {
         self.points_with(|point| {
             let unknown = || Cell::from("-");
@@ -377,7 +380,7 @@ impl Grown<'_> {
         table
     }
 
-    /// A picture of the bought machines of each type, for each moment.
+    /// A chart of how many machines of each type have been bought by each point in time.
     fn picture(&self) -> Figure {
         let rows = self.points().iter().map(|point| {
             let bought = self.listed().map(|(kind, _)| point.mix[kind] as f64);
@@ -417,7 +420,7 @@ impl Grown<'_> {
         all.into_iter().flatten().collect()
     }
 
-    /// The report.
+    /// Builds the report that tells the user which machines to buy.
     #[must_use]
     pub fn report(&self) -> Report {
         Report {

@@ -33,14 +33,16 @@ impl Grown<'_> {
         table
     }
 
-    /// The moves that free capacity for daemons, or else the moves needed to exchange existing
-    /// machines for cheaper ones. At most one of the two applies.
+    /// Returns the task moves that free capacity for per-host daemons, or the moves that are needed
+    /// to exchange existing machines for cheaper ones. A plan has at most one of these two kinds of
+    /// moves.
     pub(super) fn other_moves(&self) -> Option<&AfterMoves> {
         let daemons = self.daemons.as_ref().map(|(after, _)| after);
         daemons.or(self.exchange.as_ref().map(|one| &one.after))
     }
 
-    /// A table with up to `most` machines that the exchange gives back.
+    /// A table that lists up to `most` of the existing machines that the plan gives up in exchange
+    /// for new ones. A last row says how many more there are.
     pub(super) fn give_back(&self, most: usize) -> Table {
         let names = self.exchange.as_ref().map_or(&[][..], |one| &one.give_back);
         let rest = rest(names.len(), most);

@@ -1,4 +1,4 @@
-//! Tests the moves that even the load of machines.
+//! Tests the moves that balance the load across machines.
 
 use super::*;
 use tepui_core::rng::SplitMix64;

@@ -176,7 +176,7 @@ fn a_goal() -> impl Strategy<Value = Goal> {
     ]
 }
 
-/// The value of a cluster for a goal, computed from scratch.
+/// Computes from scratch how well the cluster meets `goal`. Higher is better.
 fn worth(snapshot: &Snapshot, terms: &Terms, measure: &Measure, goal: Goal) -> i64 {
     let free = snapshot.free();
     match goal {

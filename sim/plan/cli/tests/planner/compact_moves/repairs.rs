@@ -136,7 +136,11 @@ fn an_uneven_application_is_named_and_repaired() {
         ("--drain", 0, "web is 3/3/0 under zone:GROUP_BY:3"),
         ("--moves 5", 0, "After 2 moves all constraints hold"),
         ("--moves 1 --goal spread", 2, "web is 3/2/1 under"),
-        (daemon, 0, "room for 3 of 3 tasks after 2 moves; no fewer"),
+        (
+            daemon,
+            0,
+            "capacity for 3 of 3 tasks after 2 moves; no fewer",
+        ),
     ] {
         let command = format!("compact --cluster c.yaml {flags}");
         let (found, page) = ask("uneven", &[("c.yaml", SKEWED)], &command);

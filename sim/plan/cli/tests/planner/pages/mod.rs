@@ -1,4 +1,4 @@
-//! Runs commands of the planner, and returns the text of their pages.
+//! Test helpers that run a planner command and return the text of its HTML report.
 
 use std::ffi::OsString;
 use std::fs;

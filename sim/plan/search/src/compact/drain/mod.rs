@@ -34,18 +34,20 @@ const FAILURES_MAX: usize = 8;
 /// Whether one machine could be drained.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Drainable {
-    /// How many of its tasks must be moved. Those of per-host daemons end with the machine.
+    /// How many tasks must be moved to drain the machine. Tasks of per-host daemons are not
+    /// counted, because they simply stop with the machine.
     pub tasks: usize,
-    /// The cost of moving them.
+    /// The cost of moving this machine's tasks to other machines.
     pub cost: i64,
-    /// Whether the machine could be drained if no other machine was.
+    /// Whether the machine could be drained if it were the only machine to be drained.
     pub alone: bool,
     /// Whether it is one of the machines that could all be drained together.
     pub together: bool,
-    /// Whether it must stay: it is exempt, or one of its tasks cannot be moved.
+    /// Whether the machine cannot be drained, because it is exempt or one of its tasks cannot be
+    /// moved.
     pub held: bool,
-    /// The task that has no other place, if that is why it must stay: an index into
-    /// [`Snapshot::running`].
+    /// If the machine cannot be drained because one of its tasks fits nowhere else: that task, as
+    /// an index into [`Snapshot::running`].
     pub blocked_by: Option<usize>,
 }
 
@@ -58,13 +60,14 @@ pub struct Drained {
     pub most: usize,
     /// The moves that drain all machines with `together` set. A task may be moved twice.
     pub moves: Vec<Move>,
-    /// The cost of these moves.
+    /// The total cost of all `moves`.
     pub cost: i64,
     /// Lower and upper bounds for the number of remaining machines that are spare after these
     /// moves. A machine is spare if, were it lost, its tasks would fit on the other machines
     /// without moving any other task.
     pub spare: RangeInclusive<usize>,
-    /// The resources of all machines with `together` set.
+    /// The total resources of the machines that can all be drained together, which are those with
+    /// `together` set.
     pub freed: Sums,
 }
 
@@ -84,7 +87,8 @@ impl Drained {
         for (machine, one) in machines.iter_mut().enumerate() {
             one.together = off.contains(&machine);
             one.alone |= one.together;
-            // The blocking task applied only to the previous plan.
+            // Clear the task that kept this machine on, because that finding was valid only for the
+            // previous plan.
             one.blocked_by = None;
             if one.together {
                 freed.add(Amounts::of_capacity(&snapshot.machines[machine].capacity));
@@ -101,7 +105,7 @@ impl Drained {
     }
 }
 
-/// Finds the machines that could be drained, with the default budget.
+/// Finds the machines that could be drained, using the default budget of search steps.
 #[must_use]
 pub fn drain(
     snapshot: &Snapshot,
@@ -239,7 +243,8 @@ fn must_stay(snapshot: &Snapshot, terms: &Terms, all: &[Drainable], has: &[Capac
     kept(&shapes, has, &held, hosts.max().unwrap_or(0))
 }
 
-/// The search for the machines to drain. A plan is a board with its moves.
+/// The state of the search for machines to drain. Each candidate plan is a `Board`, which records
+/// where the tasks are, together with the moves that lead to it.
 struct Search<'a> {
     start: Board<'a>,
     machines: Vec<Drainable>,
@@ -387,9 +392,10 @@ impl<'a> Search<'a> {
         plan
     }
 
-    /// Searches for a placement of all tasks on as few machines as possible, within the budget.
-    /// `by` has the candidate machines, and whether each machine is expected to stay on. `known` is
-    /// the number of machines that a policy alone has emptied.
+    /// Searches, within the budget, for a placement of all tasks on as few machines as possible.
+    /// `by.0` lists the machines that are candidates for draining, and `by.1` says for each machine
+    /// whether it is expected to stay on. `known` is the number of machines that the placement
+    /// policy has emptied without this search.
     fn pack(&self, rooms: &[Free], by: (&[usize], &[bool]), known: usize) -> Board<'a> {
         let mut order = by.0.to_vec();
         let stays = by.1;

@@ -27,7 +27,8 @@ const ASIDE_MAX: i64 = 3;
 /// is more expensive, because it adds a move.
 const AT_HOME: f64 = 1.3;
 
-/// The search for places.
+/// The state of the search that finds new machines for the tasks of the machines that are being
+/// emptied.
 pub(super) struct Packing<'a> {
     pub(super) board: Board<'a>,
     /// The rules for checking constraints. In these, a displaced task still counts on its previous
@@ -40,7 +41,8 @@ pub(super) struct Packing<'a> {
     loose: Vec<bool>,
     /// The machines that accept tasks, in a random order.
     stay: Vec<usize>,
-    /// The weight of one unit of each resource.
+    /// For each resource, how much one unit of it adds to a task's weight. The search prefers to
+    /// displace tasks with a low weight.
     worth: [f64; 5],
     /// The weight of a task of each kind.
     weights: Vec<f64>,
@@ -52,7 +54,8 @@ pub(super) struct Packing<'a> {
     random: SplitMix64,
 }
 
-/// The search for the lightest tasks that free enough capacity for another task.
+/// The state of a search for the set of tasks with the lowest total weight whose removal from a
+/// machine frees enough capacity for another task.
 #[derive(Default)]
 struct Exchange {
     task: usize,

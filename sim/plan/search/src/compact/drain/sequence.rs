@@ -6,9 +6,9 @@ use crate::place::Placement;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Moves the tasks of a board until each kind of task is placed as in `goal`. If tasks block each
-/// other, one of them first moves to a third machine. Stops early if that does not help, so the
-/// caller must check which machines are empty.
+/// Moves the tasks on `board` between machines until each kind of task is placed as in `goal`. If
+/// tasks block each other, one of them first moves to a third machine. Stops early if that does not
+/// help, so the caller must check which machines are empty.
 pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
     let (mut leaving, mut places) = differences(board, goal);
     let mut has_stopped = vec![false; board.at.len()];
@@ -17,7 +17,8 @@ pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
     // their capacity.
     let mut stops: Vec<usize> = (0..board.on.len()).collect();
     stops.sort_by_key(|machine| stays(*machine));
-    // Tasks on machines that stay on move first, because they free capacity for the others.
+    // First move the tasks that leave machines which will keep running, because that frees capacity
+    // for the other tasks.
     let mut takes_all = false;
     while !places.is_empty() {
         let before = places.len();

@@ -1,4 +1,5 @@
-//! The rules of apps, as far as the planner can express them.
+//! Translates the placement rules of the apps in a cluster export into the planner's terms, as far
+//! as the planner can express them.
 
 use crate::PlanError;
 use crate::cluster::roles::named;
@@ -19,9 +20,9 @@ use tepui_workload::{Needs, reservation_key};
 pub struct AppRules {
     /// The name of the application to which the planner assigns the app's tasks.
     pub application: Arc<str>,
-    /// Its definition.
+    /// The definition of the app or pod.
     pub app: Arc<App>,
-    /// What a new instance needs.
+    /// The resources that a new instance of the app needs.
     pub needs: Needs,
     /// The role of a new instance, if that is known.
     pub role: Option<Role>,
@@ -222,7 +223,8 @@ impl<'e> Obstacles<'e> {
             disk_constraints: _,
             accepted_roles,
         } = &app.needs;
-        // Apps with volumes, and apps on every agent, stay on their agents anyway.
+        // Skip apps with volumes and apps that run on every agent, because their tasks never move
+        // to other agents.
         if !volumes.is_empty() || app.definition.app.every_agent {
             return None;
         }

@@ -25,7 +25,7 @@ use tepui_workload::reservation_key;
 /// The export from which a cluster was read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exported {
-    /// The export.
+    /// The exported state of the Tepui cluster.
     pub export: Arc<Export>,
     /// The apps of each scheduler, by the id of its framework.
     pub apps: BTreeMap<String, BTreeMap<PathId, AppRules>>,
@@ -34,7 +34,7 @@ pub struct Exported {
 // An export has no floating-point number that can be NaN.
 impl Eq for Exported {}
 
-/// A task with all that it uses.
+/// A task from the export, together with all the resources that it uses on its agent.
 #[derive(Default)]
 struct Occupant {
     task: Task,

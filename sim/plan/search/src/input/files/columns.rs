@@ -8,7 +8,7 @@ use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
-/// The kind of a list.
+/// What an input table lists: machines, tasks or machine types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum List {
     Nodes,
@@ -96,7 +96,7 @@ impl fmt::Display for ColumnName {
 /// are attributes of machines.
 #[derive(Clone, Debug, Default)]
 pub struct Mapping {
-    /// The columns that have other names than the usual ones.
+    /// The columns whose headers in the input differ from the standard column names.
     pub columns: Vec<ColumnName>,
     /// Columns of the list of machines. Each is read as an attribute of the same name.
     pub attributes: Vec<String>,
@@ -105,7 +105,8 @@ pub struct Mapping {
 }
 
 impl Mapping {
-    /// Keeps the tasks that have ended, unless the user names a column with their status.
+    /// Makes the reader include tasks that have ended, by treating the task list as having no
+    /// status column. A status column that the user names explicitly still applies.
     pub fn keep_ended_tasks(&mut self) {
         self.columns.push(ColumnName {
             list: Some(List::Tasks),
@@ -131,7 +132,8 @@ impl Mapping {
     }
 }
 
-/// Other common names of a column, the likeliest first, with the factor for their values.
+/// Alternative names for a standard column, the most likely first. Each entry has a space-separated
+/// list of names, and the factor that converts such a column's values to the standard unit.
 type Others = &'static [(&'static str, f64)];
 
 const CPUS: Others = &[
@@ -205,7 +207,8 @@ pub(super) fn factor(column: &ColumnName) -> f64 {
     }
 }
 
-/// A column with its factor, in the format of `--column`.
+/// Formats a column's name and its conversion factor in the syntax of `--column`, such as
+/// `'ram'*1024`.
 pub(super) fn shown(column: &str, factor: f64) -> String {
     match factor {
         1.0 => format!("'{column}'"),
@@ -266,7 +269,7 @@ pub fn is_list(text: &str) -> bool {
     Grid::score(text, &score) > 1
 }
 
-/// The meaning of a standard column, for error messages.
+/// Describes in words what the standard column named `usual` contains, for use in error messages.
 pub(super) fn meaning(usual: &str) -> &'static str {
     match usual {
         "sn" => "the machine's name",
@@ -294,15 +297,16 @@ pub(super) struct Largest<'a> {
 }
 
 impl Largest<'_> {
-    /// Warnings for the user about unrealistic amounts, because their column probably has other
-    /// units.
+    /// Returns a warning for the user if the largest CPU or memory amount in the list is
+    /// unrealistic. Such an amount suggests that its column uses a different unit than assumed.
     pub fn warnings(&self) -> Vec<String> {
         let (what, cpus, memory) = match self.list {
             List::Nodes | List::Types => ("machine has", 1_000..4_096_000, 1_024..1 << 26),
             List::Tasks => ("task wants", 20..4_096_000, 8..1 << 26),
         };
         let list = self.list.name();
-        // Suggests a factor that makes the value realistic.
+        // Builds the warning for an unrealistic value in a column. The warning suggests a unit
+        // factor that would make the value realistic.
         let warning = |place: usize,
                        shown: String,
                        usual: &str,

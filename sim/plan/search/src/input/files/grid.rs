@@ -10,7 +10,8 @@ use std::ops::Range;
 /// The header is searched for among this many non-blank lines at the start of the file.
 const HEAD_LINES: usize = 30;
 
-/// The longest line, and the part of a file in which the header is searched.
+/// The maximum length of a line, in bytes. The search for the header is also limited to this many
+/// bytes at the start of the file.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// A function that scores a candidate header line by the number of required columns that it names.
@@ -50,7 +51,8 @@ pub struct Grid {
 }
 
 impl Grid {
-    /// The best score among the first lines of a file.
+    /// Rates each of the first lines of `text` as a possible header with `score`, and returns the
+    /// best rating, or 0 if there is no header.
     pub fn score(text: &str, score: Score<'_>) -> usize {
         header(text, score).map_or(0, |(score, ..)| score)
     }
@@ -136,9 +138,9 @@ fn header(text: &str, score: Score<'_>) -> Option<(usize, Separator, Row)> {
             {
                 continue;
             }
-            // Require at least two columns, because a title line may happen to be a known column
-            // name. If no line has known names, a line with several columns is still the best
-            // guess.
+            // Score a line as a possible header only if it has at least two columns, because a
+            // title may happen to equal a known column name. If no line has known column names,
+            // prefer a line with several columns.
             let width = names.iter().filter(|name| !name.is_empty()).count();
             let score = if width > 1 { score(&names) } else { 0 };
             let kind = separator.min(Separator::Sign(0));
@@ -201,15 +203,16 @@ fn split<'a>(
 /// The box-drawing characters that separate the columns of a table with borders.
 const BARS: [char; 3] = ['│', '┃', '║'];
 
-/// The line on which a record begins. The position from the `csv` crate is before the empty lines
-/// in front of the record.
+/// The number of the line on which a record begins. The `csv` crate reports a position before any
+/// empty lines that precede the record, so those lines are added here.
 fn line_of(text: &str, at: &csv::Position) -> usize {
     let rest = text.as_bytes().iter().skip(at.byte() as usize);
     let breaks = rest.take_while(|byte| matches!(byte, b'\r' | b'\n'));
     at.line() as usize + breaks.filter(|byte| **byte == b'\n').count()
 }
 
-/// The strings between at least `gap` spaces, each with its position in characters.
+/// Splits a line wherever it has at least `gap` consecutive spaces. Returns each piece with its
+/// range of character positions.
 fn pieces(line: &str, gap: usize) -> Vec<(Range<usize>, String)> {
     let mut pieces: Vec<(Range<usize>, String)> = Vec::new();
     let letters = line.chars().enumerate();

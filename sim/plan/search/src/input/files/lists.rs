@@ -199,8 +199,9 @@ fn check_used(mapping: &Mapping, tables: &[Table]) -> Result<(), PlanError> {
     Ok(())
 }
 
-/// Adds to an error how the columns of the lists were read, because a column with another unit, or
-/// one that was not recognised, may be the cause.
+/// Appends the notes on how the input's columns were interpreted to an error about a line. They
+/// help because the cause may be a column with an unexpected unit, or a column that was not
+/// recognised.
 fn explained(error: PlanError, given: &Given) -> PlanError {
     let PlanError::Line {
         path,

@@ -13,7 +13,8 @@ struct OrderFile {
     nodes: Option<Vec<usize>>,
 }
 
-/// Reads a file with an order.
+/// Reads a file that gives the order in which the workload's tasks arrive, and optionally the order
+/// of its machines.
 ///
 /// # Errors
 /// If the file is invalid, or belongs to another workload.

@@ -60,7 +60,7 @@ const HOW_MANY: &str = "qty quantity count replica instances number desired copi
 const SOMETHING_ELSE: &str = "cpu core gpu disk drive nic socket restart vm thread port dimm mem \
                               ram account serial asset rack slot retr fail error order phone part";
 
-/// A column, and the factor for its values.
+/// The index of a column in the file, and the factor by which its values are multiplied.
 type Choice = (usize, f64);
 
 impl Table {
@@ -68,7 +68,8 @@ impl Table {
         self.plain(row.cells.get(place)?).ok()?.parse().ok()
     }
 
-    /// The amount in a cell, in the unit of the usual column.
+    /// Parses the amount in the cell at index `place` of `row`, and converts it to the unit of the
+    /// standard column named `usual`. `None` if the cell is missing or is not a number.
     fn value(&self, row: &Row, (place, factor): Choice, usual: &str) -> Option<f64> {
         let (number, factor) = with_unit(row.cells.get(place)?, usual, factor);
         Some(self.plain(number).ok()?.parse::<f64>().ok()? * factor)
@@ -185,8 +186,8 @@ impl Table {
                 return Ok(is_settled.then_some(*total));
             }
             (Some(sockets), Some(each), []) => (sockets, each),
-            // If there is also a column of sockets, `Cores` means cores per socket in Slurm and
-            // other tools.
+            // Ask the user what `Cores` means. In the output of Slurm and other tools, a table that
+            // also has a column of sockets gives cores per socket, not the total.
             (Some(sockets), None, [(cores, _)])
                 if named.is_some()
                     && ["cores", "cpucores"].contains(&&*plain(&header[*cores]))
@@ -276,13 +277,13 @@ impl Table {
         Err(self.ask(&question, &answers))
     }
 
-    /// The sums of cpus, in thousandths, and of memory in MiB.
+    /// Returns the total CPUs (in thousandths) and the total memory (in MiB) of the table's rows.
     fn sums(&self) -> (i64, i64) {
         let sum = |column| self.values(column).sum::<f64>() as i64;
         (sum(1), sum(2))
     }
 
-    /// Whether the cells with the memory have units.
+    /// Whether any cell of the memory column ends with a unit, as in `2 GiB`.
     fn has_units(&self) -> bool {
         (self.rows.iter()).any(|row| self.text(row, 2).ends_with(char::is_alphabetic))
     }

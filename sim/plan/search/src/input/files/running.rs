@@ -16,10 +16,10 @@ use tepui_core::placement::{Amounts, Capacity, Devices, Dimension, Free, Shape};
 /// If a machine has more tasks than this, only one way to assign its GPUs to them is tried.
 const SEARCHED_MAX: usize = 64;
 
-/// The search for a way to assign the GPUs of a machine ends after this many steps.
+/// The maximum number of steps in the search for an assignment of a machine's GPUs to its tasks.
 const TRIES_MAX: usize = 100_000;
 
-/// A task in a list, with the number of its line.
+/// A task from an input list of running tasks, with its agent and its line number in that list.
 #[derive(Clone, Debug)]
 pub(super) struct Listed {
     pub(super) task: Task,
@@ -123,10 +123,11 @@ pub(super) fn repeated(table: &Table, placed: &[Listed], arrivals: &[Listed]) ->
     ))
 }
 
-/// Places each task on the machine with this index.
+/// Places each task on the machine whose index is paired with it in `tasks`.
 ///
 /// # Errors
-/// The index of the first task that does not fit beside those before it.
+/// The index of the first task that does not fit on its machine together with the tasks placed
+/// before it.
 pub fn on_machines(machines: &[Machine], tasks: &[(&Task, usize)]) -> Result<Vec<Running>, usize> {
     let open: Vec<Machine> = machines
         .iter()
@@ -207,7 +208,8 @@ fn shared(free: Free, tasks: &[(usize, Shape)]) -> Option<Vec<(usize, Devices)>>
     search(free, tasks, &mut found, &mut tries).then_some(found)
 }
 
-/// Tries all ways to assign GPUs until one is found, or `tries` is used up.
+/// Searches by backtracking for an assignment of a machine's GPUs to `tasks`, and stores it in
+/// `found`. Returns `false` if none exists, or if the remaining number of `tries` runs out first.
 fn search(
     free: Free,
     tasks: &[(usize, Shape)],

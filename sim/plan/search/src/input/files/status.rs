@@ -41,7 +41,7 @@ const ENDED: &str = "completed complete cd succeeded success successful finished
 const TELLING: &str =
     "retired decommissioned cordoned notready drained completed succeeded finished";
 
-/// A question lists at most this many words.
+/// The maximum number of status words that are listed in one question to the user.
 const SHOWN_MAX: usize = 12;
 
 /// What a status cell says about its row. If a row has several status cells, the variant that sorts
@@ -68,7 +68,8 @@ fn word(cell: &str) -> String {
     signs.flat_map(char::to_lowercase).collect()
 }
 
-/// How the cells of a column are read.
+/// A function that interprets one cell of a status column, to decide whether the row's machine or
+/// task is included.
 type Reader = fn(&str) -> Standing;
 
 fn of_word(word: &str, is_in: &str, is_out: &str) -> Standing {
@@ -91,8 +92,9 @@ fn of_task(cell: &str) -> Standing {
     of_word(word.trim_start_matches("task"), LIVE, ENDED)
 }
 
-/// Tasks in a list have no tolerations, so any taint other than a mere preference closes the
-/// machine.
+/// Determines from a machine's Kubernetes taints whether it accepts tasks. Tasks that are read from
+/// a list have no tolerations, so a `NoSchedule` or `NoExecute` taint excludes them.
+/// `PreferNoSchedule` does not.
 fn of_taints(cell: &str) -> Standing {
     let word = word(cell);
     let binding = word.replace("prefernoschedule", "");

@@ -19,7 +19,7 @@ pub(super) enum Kept {
     Optional,
 }
 
-/// A list with its requested columns.
+/// A list that was read from a file, with the positions of the columns that the caller requested.
 pub(super) struct Table {
     pub(super) path: String,
     pub(super) list: List,
@@ -40,7 +40,8 @@ pub(super) struct Table {
     pub(super) names: Vec<String>,
     /// The index of the column with the number of machines or tasks that each row stands for.
     pub(super) count_column: Option<usize>,
-    /// The indices of further columns that were read, such as those of a status.
+    /// The indices of the columns that were read in addition to the requested ones, such as status
+    /// columns.
     pub(super) consulted: Vec<usize>,
     /// Whether each requested column may be missing in the file. If it may, its cells may also be
     /// empty.
@@ -137,8 +138,9 @@ impl Table {
             }
         }
         for (column, name) in self.names.iter().enumerate() {
-            // Check the units. An amount without a unit in the cell needs one in the column's name,
-            // and prices in different units are not converted.
+            // Check the units of amounts and prices. An amount needs a unit either in its cell or
+            // in its column's name. All prices must use the same unit, because they are not
+            // converted.
             let is_price = self.usual[column] == "price";
             let is_amount = ["cpu_milli", "memory_mib", "disk_mib"].contains(&self.usual[column]);
             let has_unit = self.factors[column] != 1.0
@@ -169,8 +171,8 @@ impl Table {
         Ok(())
     }
 
-    /// Finds the requested columns by the names in the mapping, by the usual names, or by other
-    /// common names.
+    /// Finds the position of each `wanted` column in the CSV `header`. A column is recognized by
+    /// the name that `mapping` gives it, by its standard name, or by a common alternative name.
     pub(super) fn place(
         &mut self,
         header: &mut csv::StringRecord,
@@ -278,13 +280,15 @@ impl Table {
         })
     }
 
-    /// The columns that are ignored. If no name had to be guessed, the list has the usual format,
-    /// like the lists of the openb trace, and the user does not need this note.
+    /// Lists the file's columns that are ignored, for a note to the user. Returns none if no column
+    /// name had to be guessed: the file then has the standard format, like the files of the openb
+    /// trace, and needs no such note.
     fn unread(&self, header: &csv::StringRecord) -> Vec<(String, usize)> {
         if self.guessed.is_empty() {
             return Vec::new();
         }
-        // Boxes and spreadsheets leave empty columns without a name.
+        // Tables with drawn borders and spreadsheets often have columns with neither a name nor
+        // content. Do not report those as unread.
         let is_used = |at| {
             (self.rows.iter()).any(|row| row.cells.get(at).is_some_and(|cell| !cell.is_empty()))
         };
@@ -343,8 +347,9 @@ impl Table {
         notes.map(|note| format!("{}: {note}", self.path)).collect()
     }
 
-    /// A question to the user: whether an ignored column of whole numbers is the number of tasks.
-    /// It is only asked for lists of tasks without such a column.
+    /// Returns a question that asks the user whether an ignored column of whole numbers holds the
+    /// number of tasks. It is asked only for a list of tasks in which no count column was
+    /// recognized.
     fn count(&self) -> Option<String> {
         if self.list != List::Tasks || self.count_column.is_some() {
             return None;
@@ -420,7 +425,8 @@ impl Table {
         }
     }
 
-    /// Converts a number from the format of this list to the usual one.
+    /// Rewrites a number from this file's notation, such as one with a decimal comma, to the plain
+    /// notation that can be parsed.
     pub(super) fn plain<'a>(&self, text: &'a str) -> Result<Cow<'a, str>, String> {
         numbers::plain(text, self.separator)
     }

@@ -1,4 +1,4 @@
-//! Reads files, within limits.
+//! Reads the planner's input files, and limits their size and their number of items.
 
 use crate::InvalidValue;
 use crate::PlanError;
@@ -6,20 +6,21 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-/// The largest list or YAML file.
+/// The maximum size of a list file or YAML file, in bytes.
 pub const TEXT_BYTES_MAX: u64 = 512 << 20;
 
-/// The largest saved page of a master. Most of it is skipped, not stored.
+/// The maximum size of a file with a saved response from a master's HTTP endpoint. The limit can be
+/// high because most of such a file is skipped instead of being loaded into memory.
 pub const PAGE_BYTES_MAX: u64 = 4 << 30;
 
-/// The most lines of a list, and the most machines or tasks of an input.
+/// The maximum number of lines in a list file, and of machines or tasks in any input.
 pub const ITEMS_MAX: usize = 10_000_000;
 
 /// The approximate memory that the planner needs for each line, machine or task while it computes
 /// an answer.
 const ITEM_BYTES: usize = 700;
 
-/// The text of a list.
+/// The contents of an input file that lists machines or tasks.
 #[derive(Clone, Copy, Debug)]
 pub struct ListText<'a> {
     /// The name of its file, for messages.

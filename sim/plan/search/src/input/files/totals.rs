@@ -88,8 +88,8 @@ impl Table {
         Ok(())
     }
 
-    /// Removes remarks and rows of totals. A row counts as totals if it is named like one, and
-    /// either has the sum of a column or has no numbers.
+    /// Removes rows that contain remarks or totals. A row counts as a totals row if it is labelled
+    /// like one, and either contains the sum of a column or contains no numbers.
     pub(super) fn skip_totals(&mut self) {
         // A row with a single sentence is a remark only at the end of the list. Further up, it may
         // be a row that lacks its amounts, or a heading that matters.

@@ -1,4 +1,4 @@
-//! Chooses the tasks that are pushed aside.
+//! Chooses which tasks to displace from a machine, so that an unplaced task fits there.
 
 use super::{Crowd, size};
 use crate::budget::Budget;
@@ -11,13 +11,16 @@ use tepui_core::placement::{Amounts, Free, Shape};
 /// succeeds.
 const WITHOUT_MAX: usize = 60;
 
-/// How often tasks may be displaced in total, as a multiple of the stall limit.
+/// Limits the total number of turns in which the search displaces tasks, to this multiple of the
+/// stall limit. The stall limit is the number of turns without progress after which the search
+/// gives up.
 const TURNS_MAX: usize = 7;
 
-/// The most tasks that one task pushes aside in [`place_all`].
+/// The maximum number of tasks that [`place_all`] displaces to place one task.
 const ASIDE_MAX: usize = 6;
 
-/// How many sets of two or more tasks to displace are extended by further tasks, per machine.
+/// The search builds sets of tasks to displace by adding one task at a time. On each machine, it
+/// extends at most this many sets that already have two or more tasks.
 const EXTENDED_MAX: usize = 32;
 
 /// The factor by which displacing a running task costs more than displacing a task that has yet to
@@ -92,7 +95,8 @@ pub fn place_all(
 struct Ways<'a> {
     crowd: &'a Crowd,
     shape: &'a Shape,
-    /// The maximum number of sets to find, and the maximum number of tasks in a set.
+    /// The limits of the search: the maximum number of sets of tasks to find, and the maximum
+    /// number of tasks in each set.
     most: (usize, usize),
     /// The sets found so far, the best first. Each has its rank (the cost, and how often tasks were
     /// already displaced from the machine), the machine, and the tasks to displace.

@@ -1,4 +1,4 @@
-//! Creates and changes jobs.
+//! Generates the random test inputs that create and change jobs.
 
 use super::{Input, Inputs};
 use crate::jobs::draw::pick;

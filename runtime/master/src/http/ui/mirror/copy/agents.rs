@@ -80,7 +80,8 @@ pub fn missing(info: &AgentInfo, since: Wall, strings: &mut Interner) -> Agent {
     }
 }
 
-/// A gone agent whose description this master still has.
+/// Converts an agent that was marked gone to the web UI's model, using the description that this
+/// master still has of it.
 pub fn gone_with_name(info: &AgentInfo, since: Wall, strings: &mut Interner) -> Agent {
     Agent {
         state: AgentState::Gone,
@@ -190,7 +191,7 @@ fn volumes(total: &Resources, strings: &mut Interner) -> Arc<[Volume]> {
     volumes.collect()
 }
 
-/// A gone agent of which only the ID is known.
+/// Builds the web UI's record of an agent that was marked gone, and of which only the ID is known.
 pub fn gone(id: &str, since: Wall, strings: &mut Interner) -> Agent {
     let info = AgentInfo {
         id: None,

@@ -13,7 +13,8 @@ use tepui_page::model::{
 use tepui_page::schedulers::Api;
 use tepui_page::time::{Moment, SECOND, span};
 
-/// A framework, without its offers. `stored` is its name as a replicated scheduler, if it is one.
+/// Converts a framework to the web UI's model, without its offers. If the framework is a replicated
+/// scheduler, `stored` is the name under which the masters store its state.
 pub fn framework(part: &FrameworkPart, stored: Option<&str>, strings: &mut Interner) -> Framework {
     let (state, since) = match part.disconnected_at {
         _ if part.recovered => (FrameworkState::Recovered, part.registered_at),
@@ -76,7 +77,8 @@ pub fn offers(memory: &OfferMemory, cluster: &Cluster, strings: &mut Interner) -
     }
 }
 
-/// A framework that ended.
+/// Converts a framework that has terminated to the web UI's model. `times` holds when it registered
+/// and when it terminated.
 pub fn ended_framework(
     info: &FrameworkInfo,
     times: [Wall; 2],

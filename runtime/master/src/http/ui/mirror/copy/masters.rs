@@ -11,7 +11,8 @@ use tepui_core::model::{InverseOfferAnswer, MachineId, Unavailability};
 use tepui_page::model::{self, Cluster};
 use tepui_page::time::Moment;
 
-/// The masters, as the leader sees them.
+/// Converts the leader's view of all masters to the web UI's model. `positions` has the log
+/// position of each master.
 pub fn masters(masters: &Masters, positions: &[u64]) -> Vec<model::Master> {
     let masters = masters
         .masters
@@ -30,7 +31,8 @@ pub fn masters(masters: &Masters, positions: &[u64]) -> Vec<model::Master> {
     masters.collect()
 }
 
-/// The maintenance schedule, with the answers of frameworks.
+/// Converts the maintenance schedule to the web UI's model, including the frameworks' answers to
+/// the requests to leave the machines.
 pub fn maintenance(settings: &Settings, cluster: &Cluster) -> Vec<model::Window> {
     let status = &settings.maintenance;
     let agents = cluster.agents().values().flat_map(|agent| {
@@ -102,7 +104,8 @@ pub fn without_leader(node: &MasterNode) -> Cluster {
     cluster.releases = [(cluster.about.address.clone(), releases::own())].into();
     cluster.as_of = now();
     cluster.masters = masters(&known, &positions(node, &known));
-    // Only a leader checks whether the other masters respond.
+    // Show only this master as responding, because only a leader checks whether the other masters
+    // respond.
     for master in &mut cluster.masters {
         master.answers = *master.id == *me;
         master.leads = false;

@@ -18,7 +18,7 @@ use tepui_core::time::Wall;
 use tepui_page::model::Amounts;
 use tepui_page::time::Moment;
 
-/// Longer names are truncated.
+/// The maximum length of a name in the mirror, in bytes. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 1_000;
 
 /// The maximum number of interned strings. Beyond that, the set is cleared.

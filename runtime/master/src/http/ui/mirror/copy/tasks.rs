@@ -15,7 +15,8 @@ use tepui_page::query::start;
 /// The most ports of a task that are shown.
 const PORTS_MAX: usize = 100;
 
-/// Longer status messages are truncated.
+/// The maximum length of a task's status message in the web UI, in bytes. Longer messages are
+/// truncated.
 const MESSAGE_BYTES_MAX: usize = 10_000;
 
 /// The description of a task, which becomes JSON only if a reader opens it.
@@ -31,7 +32,7 @@ impl Describe for Description {
     }
 }
 
-/// A task, running or ended.
+/// Converts the master's record of a running or terminated task to the web UI's model.
 pub fn task(framework_id: &str, known: &KnownTask, strings: &mut Interner) -> Task {
     let info = &known.info;
     let more = public(info);
