@@ -102,7 +102,7 @@ impl Clock {
         self.drift_ppm = drift_ppm;
     }
 
-    /// How many millionths the monotonic clock runs too fast.
+    /// The drift of the monotonic clock, in parts per million. A fast clock has a positive drift.
     #[must_use]
     pub const fn drift_ppm(&self) -> i32 {
         self.drift_ppm

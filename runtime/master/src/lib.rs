@@ -1,7 +1,7 @@
 //! The master: the core's `MasterNode` on a real host.
 //!
 //! - [`cli`]: the flags of `tepui master`, and its startup.
-//! - [`node`]: the ports that perform its effects.
+//! - [`node`]: carries out the state machine's effects on the network and the disk.
 //! - [`http`]: Mesos' APIs, its classic endpoints, and the web UI of `tepui-page`.
 //! - [`security`]: the CA, tokens and keys of a secure cluster.
 //! - [`peers`]: who may connect.

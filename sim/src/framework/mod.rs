@@ -171,9 +171,9 @@ impl Start<'_> {
     reason = "a scenario has a handful of them"
 )]
 pub enum LogicSpec {
-    /// A built-in logic.
+    /// One of the schedulers that the simulator provides.
     BuiltIn(BuiltIn),
-    /// A custom logic from another crate.
+    /// A user's scheduler, from another crate.
     Own(OwnLogic),
 }
 

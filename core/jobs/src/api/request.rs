@@ -24,7 +24,7 @@ pub enum Request {
     Post(Vec<Post>),
     /// Deletes a job and kills its tasks. A child job that has other parents keeps those parents.
     Delete { name: JobName, orphans: Orphans },
-    /// Runs a job once, besides its schedule, with `arguments` added to its command. Unless the job
+    /// Runs a job once, outside its schedule, with `arguments` added to its command. Unless the job
     /// is concurrent, the run waits for earlier ones.
     Run { name: JobName, arguments: String },
     /// Records a success without running the job. Its children start as after any success.

@@ -155,11 +155,12 @@ impl Service {
     /// number of tasks, and `self.is_refilling` if they replace lost tasks of the previous version.
     /// Otherwise they are canaries of the new version. Lost tasks normally come first.
     ///
-    /// An *abandoned* task is from an earlier version that was never approved. The *fallback* is
-    /// the last version that is known to work.
+    /// The previous version is the *fallback*: the last version that is known to work. An
+    /// *abandoned* task is from a version in between, which was never approved.
     fn plan_launches_until_approval(&mut self, app: &App, min_healthy: usize, now: Now) {
         let wanted = self.wanted();
         let capacity = app.upgrade.capacity(wanted);
+        // The canaries, or more if the new version already has more tasks or volumes.
         let goal = self.new_version_target();
         let new = self.tasks.count(is_new);
         // Count the instances that the new version already provides. If the app has a fallback
@@ -177,22 +178,21 @@ impl Service {
         // Compute how many lost tasks of the old version can be replaced. Idle volumes that the new
         // version has already used do not count, because the old version may not use them.
         let mut slots_for_lost = slots.saturating_sub(self.upgraded_idle_count());
-        self.is_refilling = lost > 0;
         // Set slots aside for the missing canaries. Abandoned tasks stay until their replacements
         // are ready. If the replacements never become ready, they and the abandoned tasks would use
         // up the slots that the canaries need.
-        if self.replaces_abandoned(app) && self.tasks.count(is_abandoned) > 0 {
+        let reserves_slots = self.replaces_abandoned(app) && self.tasks.count(is_abandoned) > 0;
+        if reserves_slots {
             slots_for_lost = slots_for_lost.saturating_sub(missing_canaries);
-            if slots_for_lost == 0 {
-                self.is_refilling = false;
-            }
         }
+        let canaries_need_all_slots = reserves_slots && slots_for_lost == 0;
         // While the previous version is in backoff, launch the missing canaries instead of
         // replacing that version's lost tasks. Otherwise a previous version that crashes
         // immediately would take every launch.
-        if missing_canaries.min(slots) > 0 && !self.is_paused() && self.is_previous_delayed(now) {
-            self.is_refilling = false;
-        }
+        let can_launch_canary = missing_canaries.min(slots) > 0 && !self.is_paused();
+        let yields_to_canaries = can_launch_canary && self.is_previous_delayed(now);
+
+        self.is_refilling = lost > 0 && !canaries_need_all_slots && !yields_to_canaries;
         self.missing = if self.is_refilling {
             lost.min(slots_for_lost)
         } else {

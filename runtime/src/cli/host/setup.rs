@@ -44,7 +44,7 @@ pub(super) struct SetupFlags {
     cron_port: Option<u16>,
     /// A flag of the master, agent, service or cron, to be stored in node.toml. For example:
     /// --set 'agent.resources=cpus:4;mem:8192'. It can be repeated.
-    #[arg(long, value_name = "PART.FLAG=VALUE")]
+    #[arg(long, value_name = "COMPONENT.FLAG=VALUE")]
     set: Vec<String>,
     /// More DNS names and addresses for this host's certificate: name[,name..].
     #[arg(long, value_delimiter = ',')]

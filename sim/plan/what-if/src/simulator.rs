@@ -33,7 +33,7 @@ pub struct Simulator<'a> {
     kept: RefCell<Vec<BeforeLoss>>,
 }
 
-/// A cluster after all changes except losses.
+/// The cluster after the question's changes, but before any machine is lost.
 #[derive(Clone)]
 struct BeforeLoss {
     settings: Settings,

@@ -15,7 +15,7 @@ pub enum PreVoteStep {
     Ignored,
     /// Wait for the answers of other masters.
     Wait,
-    /// A quorum would vote, and the candidate has learned enough: campaign.
+    /// A quorum would vote, and the candidate's log is recent enough: campaign.
     Campaign,
     /// A quorum would vote for the candidate, but the candidate must first fetch the log from this
     /// peer, up to this position.

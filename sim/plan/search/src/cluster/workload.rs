@@ -161,7 +161,7 @@ pub struct Order {
     /// The indices of the tasks, in the order of their arrival. A task that is listed twice arrives
     /// as two separate tasks.
     pub arrivals: Vec<usize>,
-    /// The indices of the machines, in this order.
+    /// The indices of the machines, in the order in which they are tried.
     pub machines: Vec<usize>,
 }
 
