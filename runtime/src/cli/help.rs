@@ -54,7 +54,7 @@ pub(super) const ALL_GROUPS: [(&str, &str); 9] = [
 
 /// Command names that users know from Mesos, Marathon and other tools, each with the equivalent
 /// `tepui` command.
-const FOREIGN_COMMANDS: [(&str, &str); 9] = [
+const FOREIGN_COMMANDS: [(&str, &str); 14] = [
     ("slave", "agent"),
     ("marathon", "service"),
     ("chronos", "cron"),
@@ -63,6 +63,11 @@ const FOREIGN_COMMANDS: [(&str, &str); 9] = [
     ("deploy", "run"),
     ("delete", "destroy"),
     ("rm", "destroy"),
+    ("up", "run"),
+    ("down", "destroy"),
+    ("stop", "scale"),
+    ("inspect", "apps"),
+    ("stats", "top"),
     ("cordon", "deactivate"),
 ];
 

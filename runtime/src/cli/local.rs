@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 use tepui_agent::cli::detect;
+use tepui_agent::container::watchdog;
 use tepui_core::allocator::AgentOrder;
 use tepui_isolation::cgroup::Bounds;
 use tepui_node::cli::flags::Logging;
@@ -92,8 +93,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
     let signals = StopSignals::listen()?;
     let ports = Ports::choose(flags)?;
-    // A temporary directory is deleted when `_temporary` is dropped.
-    let (directory, _temporary) = match &flags.work_dir {
+    // A temporary directory is deleted when `temporary` is dropped.
+    let (directory, temporary) = match &flags.work_dir {
         Some(directory) => (directory.clone(), None),
         None => {
             let made = tempfile::Builder::new()
@@ -107,7 +108,19 @@ async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
     directory::prepare(&directory, flags.masters)?;
     let live =
         async |supervisor: &mut Supervisor| live(flags, &ports, &directory, supervisor).await;
-    Supervisor::new(&directory).run(signals, live).await
+    let result = Supervisor::new(&directory).run(signals, live).await;
+    if temporary.is_some() {
+        // After a second Ctrl-C, the agents were killed before they could stop their tasks.
+        for number in 1..=flags.agents {
+            let work_dir = directory.join(format!("agent-{number}"));
+            if let Err(error) = watchdog::kill_before_deletion(&work_dir) {
+                report(format_args!(
+                    "cannot kill the tasks of agent-{number}: {error}"
+                ));
+            }
+        }
+    }
+    result
 }
 
 /// Starts all nodes and watches them. Returns only if the cluster cannot continue, with the reason.

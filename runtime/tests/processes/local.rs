@@ -10,6 +10,8 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use tepui_check::skip;
@@ -259,6 +261,48 @@ fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
     local.signal(Signal::SIGTERM);
     local.wait();
     nothing_left(directory.path());
+}
+
+#[test]
+fn no_task_outlives_a_temporary_cluster_without_root_after_a_second_signal() {
+    const NOBODY: u32 = 65_534;
+    let directory = Directory::new();
+    let path = directory.path();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o777)).unwrap();
+    // Another user may be unable to enter the checkout.
+    let program = path.join("tepui");
+    if fs::hard_link(binary(), &program).is_err() {
+        fs::copy(binary(), &program).unwrap();
+    }
+    let mut command = Command::new(program);
+    command.args(["local", "--examples", "--masters=1", "--agents=1"]);
+    command.arg(format!("--port={}", free_stretch(4)));
+    command.args(["--service_port=0", "--cron_port=0"]);
+    command
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin")
+        .env("TMPDIR", path)
+        .current_dir(path);
+    if is_root() {
+        command.uid(NOBODY).gid(NOBODY);
+    }
+    let mut local = Running::start(command.stdout(Stdio::null()), &path.join("local.log"));
+    let find = |text: &str| {
+        let all = processes_with(path.to_str().unwrap());
+        all.into_iter().find(|(_, line)| line.starts_with(text))
+    };
+    until("the example app runs", || find("sh -c touch ready"));
+
+    // A paused agent cannot stop its tasks.
+    let (agent, _) = find("tepui agent ").unwrap();
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(agent as i32), Signal::SIGSTOP).unwrap();
+    local.signal(Signal::SIGTERM);
+    until("the schedulers have stopped", || {
+        find("tepui service ").is_none().then_some(())
+    });
+    local.signal(Signal::SIGTERM);
+    local.wait();
+    nothing_left(path);
 }
 
 #[test]

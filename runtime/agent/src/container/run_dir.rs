@@ -158,6 +158,14 @@ impl RunDir {
         RunDir { root }
     }
 
+    /// The run directory that is inside `work_dir`, as that of an agent without root is. `None` if
+    /// the agent keeps it elsewhere, or has none.
+    pub(super) fn inside(work_dir: &Path) -> Option<RunDir> {
+        let root = work_dir.join(LINK);
+        let metadata = root.symlink_metadata().ok()?;
+        metadata.is_dir().then(|| RunDir::at(root))
+    }
+
     /// The directory's path.
     #[must_use]
     pub fn root(&self) -> &Path {

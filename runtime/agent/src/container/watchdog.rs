@@ -121,6 +121,25 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
     }
 }
 
+/// Kills the containers that a dead agent has left, before its `work_dir` is deleted. If the records
+/// of the containers are in that directory, the watchdog could not find them afterwards.
+///
+/// # Errors
+/// If the containers' files cannot be read.
+pub fn kill_before_deletion(work_dir: &Path) -> io::Result<()> {
+    let Some(run_dir) = RunDir::inside(work_dir) else {
+        return Ok(());
+    };
+    let _lock = match run_dir.lock() {
+        // The watchdog has already cleaned up.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        lock => lock?,
+    };
+    // An agent without root attaches no container to a network.
+    end_containers(&run_dir, run_dir.all()?, None, true)?;
+    Ok(())
+}
+
 /// Starts the thread that rotates output. If that fails, the watchdog's other work continues.
 fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
     let report = |error: io::Error| {

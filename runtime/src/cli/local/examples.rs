@@ -22,6 +22,7 @@ fn app() -> Value {
         "instances": 2,
         "cpus": 0.1,
         "mem": 32,
+        "portDefinitions": [],
         "healthChecks": [{
             "protocol": "COMMAND",
             "command": { "value": "test -e ready" },
