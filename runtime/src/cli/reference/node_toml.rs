@@ -30,8 +30,10 @@ resources = "cpus:4;mem:8192"
 ```
 
 A host can run a [master](#master), an [agent](#agent), and the schedulers [service](#service) for
-apps and [cron](#cron) for jobs. To apply a change, run `systemctl restart tepui.target`; tasks keep
-running. Without the package, run `tepui start` again. A list of values can be written as a TOML
+apps and [cron](#cron) for jobs. To apply a change, run
+`tepui join && systemctl restart tepui.target && tepui join`. The first `tepui join` validates the
+file, because a typo would stop all components. Tasks keep running.
+Without the package, run `tepui start` again. A list of values can be written as a TOML
 array. The defaults below are those of the flags; `tepui init` and `tepui start` set some of them
 differently.
 
