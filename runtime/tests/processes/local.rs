@@ -283,7 +283,7 @@ fn no_task_outlives_a_temporary_cluster_without_root_after_a_second_signal() {
         .env("PATH", "/usr/bin:/bin")
         .env("TMPDIR", path)
         .current_dir(path);
-    if is_root() {
+    if nix::unistd::geteuid().is_root() {
         command.uid(NOBODY).gid(NOBODY);
     }
     let mut local = Running::start(command.stdout(Stdio::null()), &path.join("local.log"));

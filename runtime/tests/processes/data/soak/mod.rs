@@ -170,6 +170,10 @@ fn run(seed: u64, orders: usize) {
 
 #[test]
 fn a_few_orders_of_an_operator_lose_no_data() {
+    // Only root can mount the volume of the pod.
+    if !crate::support::needs::is_root() {
+        return;
+    }
     run(1, 20);
 }
 

@@ -64,7 +64,7 @@ fn a_version_that_has_missed_its_deadline_is_not_trusted() {
     broken.rollout.auto_revert = false;
     cluster.carry_out(&put(&[broken]));
     cluster.wait(Duration::from_secs(60));
-    assert_no_fits(&cluster.export(), "/web are failing");
+    assert_no_fits(&cluster.export(), "/web fail");
 }
 
 #[test]
