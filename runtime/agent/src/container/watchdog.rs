@@ -121,8 +121,8 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
     }
 }
 
-/// Kills the containers that a dead agent has left, before its `work_dir` is deleted. If the records
-/// of the containers are in that directory, the watchdog could not find them afterwards.
+/// Kills the containers that a dead agent has left, before its `work_dir` is deleted. If their
+/// records are in that directory, the watchdog could not find the containers afterwards.
 ///
 /// # Errors
 /// If the containers' files cannot be read.
