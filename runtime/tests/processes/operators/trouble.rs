@@ -65,7 +65,9 @@ fn the_output_of_an_ended_task_outlives_its_leader_and_its_agent() {
     cluster.until_replicated();
     let second = cluster.leader();
     cluster.agents[0].kill();
-    fs::remove_dir_all(cluster.work_dir("agent", 0).join("meta")).unwrap();
+    // Without root, the watchdog still writes to `meta/run` while it cleans up.
+    let meta = cluster.work_dir("agent", 0).join("meta");
+    until("meta is deleted", || fs::remove_dir_all(&meta).ok());
     cluster.agents[0].start();
     cluster.masters[second].kill();
     let other = (second + 1) % 3;
