@@ -80,7 +80,7 @@ impl Clock {
             u64::try_from(exact).unwrap_or(u64::MAX)
         };
         let at = SimTime(self.since.0.saturating_add(elapsed)).max(now);
-        debug_assert!(
+        assert!(
             self.mono(at) >= shown,
             "a tick at {at} would come too early"
         );

@@ -49,7 +49,7 @@ impl Access {
                 bytes -= value.bytes.0.len();
             }
         }
-        debug_assert!(bytes <= available, "an empty history always fits");
+        assert!(bytes <= available, "an empty history always fits");
     }
 
     pub(super) fn reseal(&mut self, name: &str, version: u64, value: &Sealed) {

@@ -143,7 +143,7 @@ impl Checkpoint {
                 let tasks = &mut self.framework_mut(framework_id).tasks;
                 let task = tasks.entry(status.task_id.clone()).or_default();
                 let verdict = task.updates.receive(status);
-                debug_assert_eq!(
+                assert_eq!(
                     verdict,
                     Verdict::New,
                     "the update was validated before it was written"

@@ -71,6 +71,27 @@ fn files_are_short() {
 }
 
 #[test]
+fn assertions_are_checked_in_every_build() {
+    let mut problems = Vec::new();
+    for source in Source::all() {
+        let mut uses = source.text.match_indices(concat!("debug_", "assert"));
+        let is_macro = |(at, name): (usize, &str)| {
+            let rest = &source.text[at + name.len()..];
+            ["!", "_eq!", "_ne!"]
+                .iter()
+                .any(|end| rest.starts_with(end))
+        };
+        if uses.any(is_macro) {
+            problems.push(source.path);
+        }
+    }
+    none(
+        "tests are built without debug assertions: use `assert!`",
+        &problems,
+    );
+}
+
+#[test]
 fn lines_are_short() {
     let mut found = BTreeMap::new();
     for source in Source::all() {

@@ -19,11 +19,13 @@ const SCHEDULERS: usize = 4;
 /// The number of tasks that each scheduler launches in one call. A master sends no heartbeats while
 /// it handles a call. In an unoptimised build, handling 10,000 tasks takes half of the leader's
 /// lease even on an idle core.
-const TASKS: usize = if cfg!(debug_assertions) {
-    2_000
-} else {
-    10_000
-};
+fn tasks_per_call() -> usize {
+    if env!("CARGO_BIN_EXE_tepui").ends_with("/release/tepui") {
+        10_000
+    } else {
+        2_000
+    }
+}
 
 /// The number of clients that send large requests at the same time. Each sends `LONG_ROUNDS`
 /// requests.
@@ -130,7 +132,7 @@ fn tasks(offer: &Value) -> Vec<Value> {
             "command": { "value": "true" },
         })
     };
-    (0..TASKS).map(task).collect()
+    (0..tasks_per_call()).map(task).collect()
 }
 
 #[test]
@@ -171,7 +173,7 @@ fn no_client_can_depose_the_leader() {
         thread::sleep(Duration::from_millis(100));
         let state = http_get(&address, "/metrics/snapshot")?;
         let state: Value = serde_json::from_slice(&state).unwrap();
-        (state["master/tasks_staging"] == (SCHEDULERS * TASKS) as f64).then_some(())
+        (state["master/tasks_staging"] == (SCHEDULERS * tasks_per_call()) as f64).then_some(())
     });
     assert_eq!(elected_at(&address), since, "it was deposed meanwhile");
 }

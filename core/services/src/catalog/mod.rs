@@ -190,7 +190,7 @@ impl Catalog {
     /// Applies and stores a proposal, and records a revision that can undo it. The proposal must be
     /// based on the current state, and must not be empty.
     pub fn commit(&mut self, proposal: &Proposal, writes: &mut Writes) {
-        debug_assert!(
+        assert!(
             !proposal.is_empty(),
             "an empty proposal must not create a revision"
         );

@@ -219,7 +219,7 @@ impl Deployments {
         archive: &mut Archive,
         writes: &mut Writes,
     ) {
-        debug_assert!(!plan.steps.is_empty(), "a deployment must have steps");
+        assert!(!plan.steps.is_empty(), "a deployment must have steps");
         let record = Record::of(&plan, groups_before, enforced_before);
         writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
         self.insert(

@@ -226,7 +226,7 @@ impl Users for AppUsers {
             Some(Due::Health(task_id)) => self.recount(cx, &task_id, "hangs"),
             Some(Due::Timeout(term, result)) => drop(cx.request_in(term, Request::Probed(result))),
             None => {
-                debug_assert_eq!(token, RETRY);
+                assert_eq!(token, RETRY);
                 self.requests.send(cx);
             }
         }
