@@ -44,6 +44,9 @@ impl UnapprovedRecord {
     /// Rebuilds the [`Unapproved`] state under a new leader, and adds a reference to its approved
     /// version in the archive. Returns `None` if that version is gone: an earlier release of Tepui
     /// ignores this record, and may have deleted it.
+    ///
+    /// The state says that a rolling update ended before a user approved it. The reference keeps
+    /// the last working version available, so that missing tasks can start from that version.
     pub fn load(self, id: &PathId, archive: &mut Archive) -> Option<Unapproved> {
         let approved = archive.load(id, self.approved).ok()?;
         archive.retain(id, self.approved);
@@ -82,6 +85,9 @@ impl Service {
     /// Drops the record of an unapproved rolling update if the version that was just activated
     /// makes it obsolete. Otherwise updates which tasks belong to a version that was never
     /// approved.
+    ///
+    /// While the record exists, missing tasks start from the last approved version instead of the
+    /// active one, so the record must not outlive its reason.
     pub(super) fn review_approval(&mut self, cx: &mut Context<'_>) {
         let Some(unapproved) = &self.unapproved else {
             return;
@@ -109,6 +115,9 @@ impl Service {
     /// Whether `task` is outdated, and was launched from a version that came after the last
     /// approved one and differs from it. An example is a canary whose version was replaced before
     /// its promotion. This is the value for [`Task::is_abandoned`].
+    ///
+    /// Such a task is replaced even while a rolling update waits for approval, whereas the tasks of
+    /// the approved version keep running.
     pub(super) fn abandons(&self, task: &Task) -> bool {
         let Some(Unapproved { approved, .. }) = &self.unapproved else {
             return false;
@@ -120,6 +129,8 @@ impl Service {
 
     /// Recomputes the flag [`Task::is_abandoned`] of all tasks, which marks outdated tasks of a
     /// version that was never approved. Call this when the active or the approved version changes.
+    ///
+    /// Such tasks are replaced even while a rolling update waits for approval.
     fn mark_abandoned(&mut self) {
         let tasks = self.tasks.all().values();
         let changed: Vec<TaskId> = tasks

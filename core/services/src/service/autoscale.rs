@@ -68,6 +68,8 @@ impl Sum {
     /// Adds up the measurements that are fresh. Each item is one source's value and its time, or
     /// `None` if that source has not reported. The sum is complete only if there are sources, and
     /// all of them have a fresh value.
+    ///
+    /// Autoscaling may scale up on an incomplete sum, but scales down only on a complete one.
     fn of(values: impl Iterator<Item = Option<(u64, Time)>>, now: Now) -> Sum {
         let mut sum = Sum::default();
         let mut all = 0;
@@ -85,6 +87,7 @@ impl Sum {
     /// Returns how many instances this load needs if each handles `percent` percent of `target`.
     /// Like the sum, `target` is in thousandths.
     fn instances(self, target: u64, percent: u64) -> u32 {
+        assert!(percent > 0, "an instance must handle some load");
         let each = u128::from(target.max(1)) * u128::from(percent);
         u32::try_from((u128::from(self.milli) * 100).div_ceil(each)).unwrap_or(u32::MAX)
     }
@@ -102,6 +105,8 @@ impl Service {
     }
 
     /// Returns the autoscaling rules, or `None` if the app has none or is suspended.
+    ///
+    /// A suspended app is one whose definition has zero instances. Load must not start it again.
     fn autoscale(&self) -> Option<Autoscale> {
         let app = &self.active.as_ref()?.app;
         if app.instances > 0 {
@@ -114,6 +119,8 @@ impl Service {
     /// Carries the number of instances that autoscaling chose (`self.scaled`) over to a newly
     /// activated version, within the new bounds, and discards the load measurements. `before` is
     /// the previously active version. The caller must store the service.
+    ///
+    /// Without this, a deployment would shrink a busy app to the number in its definition.
     pub(super) fn adapt_autoscaling(&mut self, before: Option<&Definition>) {
         self.load = None;
         let rules = self.autoscale();
@@ -218,6 +225,8 @@ impl Service {
     /// Removes load balancers that have unregistered from `self.reporters`, the set whose reports
     /// the app needs before it may scale down. A load balancer that may still have traffic stays
     /// for up to [`UNREGISTERED_MAX`], unless the set is too large.
+    ///
+    /// Without this, a retired load balancer would prevent scaling down forever.
     fn forget_reporters(&mut self, cx: &mut Context<'_>) {
         let Some(load) = &mut self.load else {
             return;
@@ -330,6 +339,9 @@ impl Service {
 
     /// Returns how many instances keep every metric at or below `percent` percent of its target,
     /// within the bounds of `rules`.
+    ///
+    /// Autoscaling passes 100 to get the number to scale to, and a higher `percent` to test whether
+    /// the app is overloaded by more than the tolerance.
     fn instances_for_load(&self, rules: Autoscale, sums: &Sums, percent: u64) -> u32 {
         let mut needed = 0;
         if let Some(share) = rules.cpu {
@@ -350,6 +362,8 @@ impl Service {
     /// Returns the sentence from [`Self::load`] that explains the autoscaled number of instances.
     /// Returns `None` if there is nothing to explain: the app does not autoscale, runs with its
     /// minimum, or has the number that its load needs.
+    ///
+    /// The sentence is shown to users who ask why the app differs from its definition.
     pub fn why_scaled(&self, now: Now) -> Option<String> {
         let minimum = self.autoscale()?.bounded(0);
         let sentence = self.load(now)?.sentence;
@@ -361,6 +375,8 @@ impl Service {
 
     /// Returns the measured load, and a sentence that explains the number of instances. `None`
     /// without autoscaling.
+    ///
+    /// This is only for display to users. [`Self::autoscale_to_load`] decides on scaling.
     pub fn load(&self, now: Now) -> Option<LoadView> {
         let rules = self.autoscale()?;
         let wanted = self.wanted() as u32;

@@ -51,6 +51,8 @@ pub(super) fn elapsed(then: Wall, now: Now) -> Duration {
 
 impl Service {
     /// Returns how long the next launch must still wait because earlier tasks failed (the backoff).
+    ///
+    /// Zero means that the app may launch now.
     pub(super) fn delay_left(&self, now: Now) -> Duration {
         // The next launch is a canary of the new version, which need not wait for a backoff that
         // the previous version caused.
@@ -139,6 +141,8 @@ impl Service {
     }
 
     /// Records `task` as the app's last failure. The caller must store the service.
+    ///
+    /// Users see the record, with `message` as the cause, after the task itself is gone.
     pub(super) fn record_failure(&mut self, task: &Task, message: &str, now: Now) {
         self.last_failure = Some(Arc::new(Failure {
             task_id: task.id.clone(),

@@ -30,6 +30,8 @@ const LOST_AFTER: Duration = Duration::from_secs(5);
 
 /// Returns the checks that apply to a task: all health checks, and the readiness check until it has
 /// passed.
+///
+/// Callers use the ids to set or cancel the timers of the task's probes.
 fn check_ids(task: &Task) -> impl Iterator<Item = CheckId> + use<> {
     let health = (0..task.definition.app.health_checks.len()).map(CheckId::Health);
     let readiness = if task.passed_readiness_check {
@@ -145,6 +147,8 @@ impl Service {
 
     /// Returns the latest readiness result of each up-to-date task, with the app's id, for the view
     /// of a deployment. Empty if the active version has no readiness check.
+    ///
+    /// The results show users which new tasks the deployment is still waiting for.
     pub fn readiness_results(&self) -> impl Iterator<Item = (PathId, ReadinessResult)> {
         let tasks = if self.readiness_check().is_some() {
             Some(self.tasks.all().values())
@@ -301,6 +305,8 @@ impl Service {
 
     /// Records an agent's result for the health check `index`, unless it only repeats the known
     /// result.
+    ///
+    /// `passed` is the health that `status` reports for the task, or for one container of a pod.
     pub(super) fn on_agent_result(
         &mut self,
         task: &Task,
@@ -327,6 +333,9 @@ impl Service {
 
     /// Records one result of the health check `index`, and emits its events. `failure` is the
     /// cause, or `None` for a success. Returns the updated task.
+    ///
+    /// `before` is the task without this result. Returns `None` if the task no longer exists. The
+    /// caller decides whether a failure kills the task.
     pub(super) fn record_health(
         &mut self,
         before: &Task,
@@ -416,6 +425,8 @@ impl Service {
 
 /// The message for a task that was killed because of a health check. It includes the cause of the
 /// failure, if that is known.
+///
+/// Users see it in the kill's event, and as the app's last failure.
 pub(super) fn why_killed(task: &Task) -> String {
     let mut failing = task
         .health
@@ -447,6 +458,8 @@ fn target<'a>(task: &'a Task, check: &HealthCheck) -> Option<(&'a str, u16)> {
 }
 
 /// Names a check for users, such as `GET /health on host:31000`.
+///
+/// The text is part of the message that explains why a running task is not healthy yet.
 pub(super) fn describe(task: &Task, check: &HealthCheck) -> String {
     match (target(task, check), check.path.as_deref()) {
         (Some((host, port)), Some(path)) => format!("GET {} on {host}:{port}", absolute(path)),
@@ -456,6 +469,8 @@ pub(super) fn describe(task: &Task, check: &HealthCheck) -> String {
 }
 
 /// Builds the probe for a health check. `None` if the task's address is unknown.
+///
+/// A probe is one HTTP request or TCP connection attempt, which the driver sends to the task.
 fn health_probe(id: ProbeId, task: &Task, check: &HealthCheck) -> Option<Probe> {
     let (host, port) = target(task, check)?;
     Some(Probe {
@@ -475,6 +490,9 @@ fn health_probe(id: ProbeId, task: &Task, check: &HealthCheck) -> Option<Probe> 
 
 /// Builds the probe for a readiness check. `None` if the task lacks the named port, or its address
 /// is unknown.
+///
+/// A probe is one HTTP request that the driver sends to the task. Its response shows whether a new
+/// task is ready for traffic, so that a deployment can continue.
 fn readiness_probe(id: ProbeId, task: &Task, check: &ReadinessCheck) -> Option<Probe> {
     let mut ports = task.definition.app.ports.iter();
     let index = ports.position(|port| port.name.as_ref() == Some(&check.port_name))?;

@@ -95,6 +95,9 @@ pub struct Shared {
 
 impl Shared {
     /// Creates the state that all apps share, empty, for the leader of `term`.
+    ///
+    /// The term is the number of a leadership period. A scheduler calls this when it becomes the
+    /// leader.
     pub fn new(config: &Config, term: u64, rng: &Rng) -> Shared {
         // Ids must differ from those of earlier leaders, even if the driver repeats its seed.
         let rng = rng.fork(&format!("term-{term}"));

@@ -137,6 +137,9 @@ impl Service {
 
     /// Kills tasks that are to be replaced, as long as `min_healthy` tasks remain. Does nothing
     /// while a rolling update waits for approval.
+    ///
+    /// This is the step of a rolling update, or of a move to another agent, that frees capacity for
+    /// the replacements. `order` selects whether the oldest or the youngest tasks go first.
     pub(super) fn kill_old(
         &mut self,
         min_healthy: usize,
@@ -150,6 +153,9 @@ impl Service {
 
     /// Kills up to `limit` of the tasks that `is_old` accepts, as long as `min_healthy` tasks
     /// remain. Tasks that are not running go first, then those that are not ready, then ready ones.
+    ///
+    /// This frees capacity for replacements during a rolling update or a move, without taking the
+    /// app below its minimum of ready tasks.
     pub(super) fn kill_replaced(
         &mut self,
         is_old: impl Fn(Class) -> bool + Copy,
@@ -185,6 +191,10 @@ impl Service {
 
     /// Kills up to `count` of the tasks that `filter` accepts, least useful first, within the
     /// step's budget. Returns how many it killed.
+    ///
+    /// A task is less useful the further it is from being ready, and `order` breaks ties by age.
+    /// The budget limits the launches and kills of one scheduler step, so that the step stays
+    /// small.
     pub(super) fn kill_some(
         &mut self,
         count: usize,
@@ -205,6 +215,9 @@ impl Service {
 
     /// Scales down by `count` tasks, least useful first. Among equally useful tasks, it keeps
     /// `GROUP_BY` groups balanced, and then follows the app's kill selection.
+    ///
+    /// Only tasks that `filter` accepts are killed. A task is less useful the further it is from
+    /// being ready.
     fn kill_surplus(
         &mut self,
         count: usize,

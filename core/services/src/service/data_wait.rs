@@ -87,7 +87,11 @@ impl Service {
 
     /// Returns a warning if the app's data prevents a task from starting or being replaced: either
     /// a [`DataHold`] applies, or the agent of a needed volume is absent.
+    ///
+    /// The warning tells operators why an app with persistent volumes is stuck, and what to do.
+    /// `None` means that the app does not wait for its data.
     pub fn data_wait(&self, shared: &Shared) -> Option<DataWarning> {
+        // A hold matters only if the app has a task to launch or to replace.
         let is_blocked = self.missing > 0 || self.action() == Some(ActionKind::Restart);
         if let Some(hold) = &self.data_hold
             && is_blocked
@@ -118,6 +122,8 @@ impl Service {
     /// Returns the key and agent of each volume that the app needs: the idle ones on which missing
     /// tasks will start, and those of existing tasks. The volume of a task that is killed by a
     /// scale-down or by the app's removal is not needed.
+    ///
+    /// [`Self::data_wait`] uses the list to warn operators if one of these agents is absent.
     fn needed_volumes(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
         let mut needed = self.next_idle();
         for task in self.tasks.all().values() {
@@ -133,6 +139,8 @@ impl Service {
     }
 
     /// Explains that the agent of the volume `key` is absent, and what the user can do.
+    ///
+    /// This is the text of the warning for an app that cannot run without the data on that agent.
     fn explain_absence(&self, key: &str, agent: &Agent, absence: Absence) -> String {
         let since = Version(absence.since);
         let state = match absence.kind {
@@ -149,6 +157,8 @@ impl Service {
     }
 
     /// Returns advice on the commands that let the app run without the volume `key`.
+    ///
+    /// It ends the messages that tell users that the app waits for an unavailable volume.
     pub(super) fn recovery_advice(&self, key: &str) -> String {
         // With several volumes, the command must specify which one to replace.
         let replace = match self.reservations().nth(1) {

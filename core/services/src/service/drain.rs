@@ -81,6 +81,8 @@ impl Shared {
 
     /// Schedules the kill of a task, unless it is already scheduled. For a running task with ports,
     /// the kill is delayed so that load balancers can drain it.
+    ///
+    /// To drain a task is to stop sending it new requests, and to let the open ones finish.
     pub(super) fn schedule_kill(&mut self, task: &Task, now: Now) {
         if self.kills.contains(&task.id) {
             return;
@@ -131,6 +133,9 @@ impl Shared {
     }
 
     /// Unregisters an unresponsive load balancer, and stops waiting for its confirmations.
+    ///
+    /// Called when the registration times out, so that a broken load balancer does not keep
+    /// delaying the kills of tasks that wait to be removed from its configuration.
     pub fn expire_balancer(&mut self, name: &str, now: Now, step: &mut Writes) {
         self.balancers.names.remove(name);
         step.delete(key(BALANCER, name));

@@ -26,6 +26,7 @@ impl Service {
     /// no replacement yet. Returns whether the deployment's action is finished: all agents have had
     /// time to send offers, and all tasks are up to date and ready.
     pub(super) fn converge_every_agent(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
+        assert!(app.every_agent, "the app must run on every agent");
         let is_old = self.old_task_filter();
         let order = app.kill_selection;
         if cx.shared.is_reconciled {
@@ -67,6 +68,9 @@ impl Service {
     /// Marks the agent of a task that has just ended as *vacant*, if the app runs on every agent
     /// and is in a rolling update. The update then waits for a replacement on that agent, until the
     /// launch timeout. An agent that is unreachable or fails the constraints is not waited for.
+    ///
+    /// A vacant agent counts as an instance that is not ready. A new version that cannot start
+    /// therefore stops the update, instead of taking the app down on every agent.
     pub(super) fn record_vacancy(&mut self, task: &Task, cx: &mut Context<'_>) {
         let is_every_agent = self
             .active
@@ -105,6 +109,8 @@ impl Service {
 
     /// Stops a rolling update of an every-agent app from waiting for *vacant* agents (whose old
     /// task has no replacement yet) that have timed out, or no longer satisfy the constraints.
+    ///
+    /// Without this, an agent that never returns would block the deployment forever.
     pub fn expire_vacancies(&mut self, cx: &mut Context<'_>) {
         let is_ruled_out =
             |agent_id: &AgentId| match (self.tasks.census(), cx.shared.pool.agent(agent_id)) {

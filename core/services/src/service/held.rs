@@ -27,6 +27,9 @@ fn is_abandoned(class: Class) -> bool {
 impl Service {
     /// Whether the app's rolling update waits for approval: it is paused, or its canaries are not
     /// promoted yet. Until then, outdated tasks keep running, and are relaunched if they exit.
+    ///
+    /// Canaries are the first few tasks of the new version. Promoting them lets the update
+    /// continue.
     pub fn awaits_approval(&self) -> bool {
         match self.action() {
             Some(ActionKind::Restart) => self.is_paused() || self.canaries() > 0,
@@ -64,6 +67,9 @@ impl Service {
 
     /// How many tasks the new version should have while its rolling update waits for approval: its
     /// canaries, or as many as it already has.
+    ///
+    /// Canaries are the first few tasks of a new version, which are tried before the rest is
+    /// replaced. The result limits the launches of the new version until the approval.
     fn new_version_target(&self) -> usize {
         let canaries = if self.is_paused() { 0 } else { self.canaries() };
         // Idle volumes that the new version has used count too. It may have changed their data, so
@@ -119,6 +125,7 @@ impl Service {
     /// its share does not rise.
     fn kill_surplus_until_approval(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
         let wanted = self.wanted();
+        assert!(cx.shared.is_reconciled, "task states must be current");
         // The outdated tasks that keep running until the approval.
         let is_staying = self.staying_task_filter(app);
         let order = app.kill_selection;
@@ -204,7 +211,10 @@ impl Service {
     /// `capacity`. If that equals `min_healthy` and no task is about to stop or become ready, no
     /// task could be replaced, so one more is allowed. Starting tasks of the old version do not
     /// count as about to become ready, because they may never be.
+    ///
+    /// The caller subtracts the existing tasks from the result, to see how many it may launch.
     fn task_limit(&self, min_healthy: usize, capacity: usize) -> usize {
+        // A pending task will free a slot or become ready without any further launch.
         let is_pending = |c: Class| match c.condition {
             Condition::Ending => true,
             condition => is_new(c) && condition != Condition::Ready,

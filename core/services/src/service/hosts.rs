@@ -70,6 +70,9 @@ pub fn is_same_host(one: &Agent, other: &Agent) -> bool {
 impl Hosts {
     /// Loads the stored records of absent agents, and of cloned agents that have a copy of a
     /// volume.
+    ///
+    /// A new leader calls this, so that it can still explain why an app waits for its volume, and
+    /// does not start the app on a clone's older data.
     pub fn restore(entries: &Entries) -> Result<Hosts, DecodeError> {
         let mut hosts = Hosts::default();
         for (name, bytes) in keys::with_prefix(entries, ABSENT) {
@@ -103,6 +106,9 @@ impl Hosts {
 
     /// Adds the records of all absent agents and all copied volumes to `writes`, for
     /// [`crate::Services::entries`].
+    ///
+    /// An absent agent is one with volumes that is unreachable or gone. A copied volume is one that
+    /// a clone of its host also offers. [`Self::restore`] reads these records.
     pub fn store_all(&self, writes: &mut Writes) {
         for (agent_id, absence) in &self.absent {
             writes.put(key(ABSENT, agent_id), wire::encode(absence));
@@ -115,6 +121,9 @@ impl Hosts {
     /// Records that an agent is absent. Returns false if it was already absent for the same reason.
     /// Also removes the agent from `withholding`, the set of agents that were registered at the
     /// last query but have sent no offer since.
+    ///
+    /// Absent means unreachable, gone or removed. The record is stored, and is used to warn
+    /// operators that an app waits for a volume on that agent.
     pub fn set_absent(&mut self, agent_id: &AgentId, absence: Absence, step: &mut Writes) -> bool {
         self.withholding.remove(agent_id);
         if self
@@ -141,6 +150,8 @@ impl Hosts {
     /// Records that `agent` offers a volume that stays assigned to the agent `home`. It is either
     /// the same host under a new id or a clone, which the state of `home` will show later.
     /// `has_moved` says whether the two agents have different addresses.
+    ///
+    /// The record is used to warn operators, and to recognize a clone, whose data may be old.
     pub fn record_duplicate(
         &mut self,
         volume: &Arc<str>,
@@ -186,6 +197,10 @@ impl Hosts {
     ///
     /// Also marks as a clone each agent at another address that has been offering the same volumes
     /// for longer than a dead agent can stay registered.
+    ///
+    /// The scheduler asks the master about an agent while an app waits for a volume on that agent.
+    /// A clone is a copy of the agent's host. Its data may be old, so it must not take over the
+    /// volume.
     pub fn on_registered(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
         self.set_present(agent_id, step);
         self.withholding.insert(agent_id.clone());
@@ -200,6 +215,9 @@ impl Hosts {
 
     /// Finds the other agents that offer duplicates of the volumes of the agent `home`, and marks
     /// them as clones. Only duplicates for which `is_copy` returns true are considered.
+    ///
+    /// Call this when `home` is known to be alive: the other agents then cannot be the same host
+    /// under a new id. A clone's data may be old, so the mark keeps it from taking over the volume.
     fn mark_copies(
         &mut self,
         home: &AgentId,
@@ -261,6 +279,10 @@ impl Hosts {
     /// Returns a made-up task id for learning an agent's state: the master's answer to reconciling
     /// that id shows whether the agent is registered, unreachable or gone. The id is reused until
     /// it gets a final answer.
+    ///
+    /// The scheduler has no direct query for an agent's state, and needs that state when an app
+    /// waits for a volume on the agent. The leader's `term` keeps the ids of different leaders
+    /// apart.
     pub fn probe(&mut self, agent_id: &AgentId, term: u64) -> TaskId {
         let serial = &mut self.probe_serial;
         let probe = self.probes.entry(agent_id.clone()).or_insert_with(|| {
@@ -292,6 +314,9 @@ impl Hosts {
 
     /// Drops the records about volumes and agents that are no longer in use. `volumes` maps the key
     /// of each remaining volume to its agent.
+    ///
+    /// This keeps the stored records of absent agents and of clones from accumulating after their
+    /// volumes are deleted.
     pub fn retain(&mut self, volumes: &BTreeMap<Arc<str>, AgentId>, step: &mut Writes) {
         let agents: BTreeSet<&AgentId> = volumes.values().collect();
         self.withholding.retain(|id| agents.contains(id));

@@ -34,6 +34,8 @@ impl Service {
     }
 
     /// Adds a stored task under a new leader, and resumes its kill or its checks.
+    ///
+    /// After a failover, timers and pending kills are gone, because they exist only in memory.
     pub(super) fn restore_task(&mut self, task: Arc<Task>, now: Now, shared: &mut Shared) {
         if task.kill.is_some() {
             // Drain the task again: the previous leader may have failed before the load balancers
@@ -102,6 +104,7 @@ impl Service {
     /// updates its timers, checks and reservation, and emits an event if users can see a
     /// difference.
     fn on_change(&mut self, before: &Task, task: Arc<Task>, message: &str, cx: &mut Context<'_>) {
+        assert_eq!(before.id, task.id, "both states must be of the same task");
         // One launch timeout covers both `Staging` and `Starting`, so it is not restarted between
         // them.
         if !(before.reported == TaskState::Staging && task.reported == TaskState::Starting) {
@@ -137,6 +140,7 @@ impl Service {
     /// (backoff) if the app itself caused the exit.
     fn on_end(&mut self, status: &TaskStatus, cx: &mut Context<'_>) {
         use TaskState as S;
+        assert!(status.state.is_over(), "the task must have ended");
         let Some(task) = self.remove_task(&status.task_id, status.state, cx) else {
             return;
         };
@@ -185,6 +189,7 @@ impl Service {
         if let Some(message) = &failure {
             self.record_failure(&task, message, cx.now);
         }
+        // The app did not cause these exits, so they do not delay its next launch.
         let is_external = matches!(status.state, S::Killed | S::Unknown | S::GoneByOperator);
         // Back off only if this version is launched again. While a rolling update waits for
         // approval, that includes outdated tasks.
@@ -205,6 +210,9 @@ impl Service {
 
     /// Removes a task that cannot be running, without waiting for a status. It is replaced without
     /// backoff.
+    ///
+    /// This happens if its launch was never sent, or its agent has registered under a new id.
+    /// `state` and `why` are the final state and the message in the status event that users see.
     pub fn give_up(&mut self, task_id: &TaskId, state: TaskState, why: &str, cx: &mut Context<'_>) {
         cx.shared.kills.remove(task_id);
         if let Some(task) = self.remove_task(task_id, state, cx) {
@@ -276,6 +284,9 @@ impl Service {
 
     /// Sets or cancels the task's timer for its current state: the launch timeout, the minimum
     /// uptime, or the next stage of the unreachable strategy.
+    ///
+    /// Call this when the task's state changes. [`Self::on_task_timer`] then kills a task that did
+    /// not start in time, counts a running task as ready, or replaces an unreachable task.
     pub(super) fn set_deadline(&self, task: &Task, now: Now, shared: &mut Shared) {
         let after = match task.state() {
             TaskState::Staging | TaskState::Starting => Some(shared.config.launch_timeout),
@@ -369,6 +380,9 @@ impl Service {
     /// Marks a task to be moved to another agent if `is_due` says that maintenance of its agent is
     /// near, and unmarks it otherwise. Returns whether the task can leave the agent without loss,
     /// which a task with persistent volumes cannot.
+    ///
+    /// The scheduler uses the result to accept or decline the master's request to vacate the agent
+    /// (an inverse offer).
     pub fn evacuate(&mut self, task_id: &TaskId, is_due: bool) -> bool {
         let Some(task) = self.tasks.get(task_id) else {
             return true;
