@@ -31,7 +31,9 @@ impl Problem {
         }
     }
 
-    /// Prepends `prefix` to the path, for an object that is nested in another one.
+    /// Prepends `prefix` to the path, for an object that is nested in another one. The path locates
+    /// the invalid field in the request's JSON. For example, `/name` under `/containers(0)` becomes
+    /// `/containers(0)/name`.
     #[must_use]
     pub fn under(mut self, prefix: &str) -> Problem {
         if self.path == "/" && !prefix.is_empty() {

@@ -28,6 +28,8 @@ pub struct ContainerStatus {
 impl Task {
     /// Maps the Mesos task id of a pod's container to the id of its instance, and returns any other
     /// id unchanged. The container `db` of the instance `shop.UUID` has the task id `shop.UUID_db`.
+    /// The master reports statuses by container, but the scheduler tracks a pod instance as one
+    /// task, which it finds by this id.
     #[must_use]
     pub fn instance_of(task_id: &TaskId) -> TaskId {
         let text = task_id.as_str();
@@ -63,7 +65,8 @@ impl Task {
     }
 
     /// Returns the ids of the live Mesos tasks: this task's own id, or those of a pod's containers
-    /// that have not stopped.
+    /// that have not stopped. The master tracks each container as a separate task, so kills and
+    /// reconciliation must use these ids.
     #[must_use]
     pub fn mesos_ids(&self) -> Vec<TaskId> {
         if self.containers.is_empty() {

@@ -165,7 +165,8 @@ impl Task {
     }
 
     /// Returns the host and port at which the app's port `index` is reachable from outside. `None`
-    /// if that requires the task's own IP address, and the agent has not reported one.
+    /// if that requires the task's own IP address, and the agent has not reported one. The
+    /// scheduler sends its health and readiness probes to this address.
     #[must_use]
     pub fn endpoint(&self, index: usize) -> Option<(&str, u16)> {
         let ports = &self.definition.app.ports;

@@ -247,7 +247,9 @@ impl App {
     }
 
     /// Whether this app can run on the persistent volumes of `other`: both define the same volumes.
-    /// The sizes of volumes on the root disk are ignored, because those can grow.
+    /// The sizes of volumes on the root disk are ignored, because those can grow. Validation uses
+    /// this to reject a change of an app's volumes, and the scheduler to decide whether the volumes
+    /// of a removed app can be attached to this one.
     pub(crate) fn can_use_volumes_of(&self, other: &App) -> bool {
         let outline = |app: &App| {
             let mut volumes = app.persistent_volumes();
@@ -280,7 +282,8 @@ impl App {
         self.container.as_ref()?.image.as_deref()
     }
 
-    /// The role to which tasks are allocated, if that is not the scheduler's.
+    /// The role to which tasks are allocated, if that is not the scheduler's. It is the role of the
+    /// app's top-level group. With `None`, callers use the scheduler's own role.
     #[must_use]
     pub fn group_role(&self) -> Option<&Role> {
         if self.has_group_role {
@@ -300,6 +303,7 @@ impl App {
     }
 
     /// Converts equivalent definitions to one canonical form, so that they compare as equal.
+    /// Submitting an unchanged app in another spelling then causes no restart.
     pub(crate) fn normalise(&mut self) {
         // Treat empty strings as missing values, because web forms send them for fields that were
         // not filled in.
@@ -391,7 +395,8 @@ impl App {
     }
 
     /// Whether tasks of both apps get the same ports. Service ports matter only on the host's
-    /// network, where tasks see them in variables such as `PORT_8080`.
+    /// network, where tasks see them in variables such as `PORT_8080`. If not, a change from one
+    /// app to the other must replace the running tasks.
     fn same_ports(&self, other: &App) -> bool {
         if self.network == Network::Host {
             return self.ports == other.ports && self.require_ports == other.require_ports;

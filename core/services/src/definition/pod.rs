@@ -136,7 +136,9 @@ impl Pod {
         }
     }
 
-    /// What the containers and the executor of one instance need together.
+    /// What the containers and the executor of one instance need together. These totals become the
+    /// resources of the pod's app, so that an offer must fit the whole instance. The sums saturate
+    /// instead of overflowing.
     #[must_use]
     pub fn total_amounts(&self) -> TaskAmounts {
         let all = || {
@@ -163,7 +165,9 @@ impl Pod {
         start..start + self.containers[index].port_count
     }
 
-    /// The index of a container's health check among those of the app.
+    /// The index of a container's health check among those of the app. The app lists the health
+    /// checks of all containers in their order, and a task lists its results in the same way.
+    /// Returns `None` if the container `index` has no health check.
     #[must_use]
     pub fn health_check_of(&self, index: usize) -> Option<usize> {
         let before = self.containers[..index].iter();
@@ -190,7 +194,8 @@ impl Pod {
     }
 
     /// Returns the directories in the executor's sandbox that a container mounts: its ephemeral and
-    /// persistent volumes.
+    /// persistent volumes. They are passed to the agent at the launch, so that the containers of
+    /// one instance can share files. Host and secret volumes are mounted separately.
     pub(crate) fn directories_of(&self, index: usize) -> Vec<SharedDirectory> {
         let directory = |(mount, source): (&PodMount, &PodVolumeSource)| {
             let name = match source {
@@ -211,7 +216,9 @@ impl Pod {
 }
 
 impl App {
-    /// The names of the secrets that tasks receive, with those of all containers of a pod.
+    /// The names of the secrets that tasks receive, with those of all containers of a pod. The
+    /// scheduler uses them to wait for missing secrets before a launch, and to notice when a value
+    /// changes. A definition refers to a secret by an *alias*, which is resolved here.
     #[must_use]
     pub fn secret_names(&self) -> BTreeSet<&str> {
         let mut names = self.secrets.names();
@@ -230,6 +237,8 @@ impl App {
     }
 
     /// Normalises the containers of a pod, and sets the app's resources to the pod's totals.
+    /// Equivalent pods then compare as equal, and the scheduler can place an instance like the task
+    /// of an ordinary app. Does nothing for an ordinary app.
     pub(super) fn normalise_pod(&mut self) {
         let Some(pod) = &mut self.pod else { return };
         for own in &mut pod.containers {

@@ -192,7 +192,8 @@ impl Service {
     }
 
     /// Returns each version that this app keeps alive in the archive of definitions, once for each
-    /// reference: those of its tasks, the active version, and the last approved one.
+    /// reference: those of its tasks, the active version, and the last approved one. An invariant
+    /// check compares these with the archive's reference counts.
     pub fn references(&self) -> impl Iterator<Item = Version> {
         let tasks = self.tasks.all().values().map(|task| &task.definition);
         let approved = self
@@ -273,7 +274,8 @@ impl Service {
 
     /// Handles the activation of a version that launches different tasks than `before`. Emits the
     /// events for changed health checks, resets the backoff and the cached placement state, and
-    /// recomputes which tasks are outdated or break a constraint.
+    /// recomputes which tasks are outdated or break a constraint. The *census* is that cached
+    /// state: the counts of tasks by agent for placement constraints.
     fn on_new_config(&mut self, before: Option<Arc<Definition>>, cx: &mut Context<'_>) {
         let has_checks = |definition: &Arc<Definition>| !definition.app.health_checks.is_empty();
         if let Some(before) = before.filter(has_checks) {
@@ -346,8 +348,10 @@ impl Service {
 
     /// Whether the task's agent breaks a placement constraint, given the app's other tasks. It is a
     /// cheap test for whether [`Self::mark_misplaced`] must run, which matters when many
-    /// unreachable tasks return at once. The counts are the same afterwards.
+    /// unreachable tasks return at once. The counts are the same afterwards. Call this for a task
+    /// that counts as an instance again after it was unreachable.
     fn breaks_constraint(&mut self, task: &Task) -> bool {
+        assert!(!task.is_inactive, "an inactive task is not in the census");
         let is_counted = !task.is_outdated && task.reservation.is_none();
         let Some(census) = self.census() else {
             return false;
@@ -375,7 +379,8 @@ impl Service {
         self.tasks.census_mut()
     }
 
-    /// Changes a task and stores it.
+    /// Changes a task and stores it. Returns the changed task, or `None` if the app has no such
+    /// task. Unlike a plain `TaskSet::modify`, the change survives a failover.
     fn update(
         &mut self,
         task_id: &TaskId,
@@ -388,7 +393,8 @@ impl Service {
     }
 
     /// Deletes what is stored about a removed app whose last task has ended, and which has no
-    /// volumes any more.
+    /// volumes any more. Also cancels its timers and emits the final event. The scheduler then
+    /// forgets the app.
     pub fn terminate(mut self, cx: &mut Context<'_>) {
         assert!(
             self.reservations().next().is_none(),

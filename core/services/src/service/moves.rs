@@ -28,7 +28,8 @@ pub(super) struct Move {
 impl Service {
     /// Starts moving a task to another agent at a user's request. The move is a lease that expires
     /// unless it is requested again; a repeated request only extends the lease. `to` is the
-    /// preferred agent for the replacement.
+    /// preferred agent for the replacement. This only marks the task. When the app next converges,
+    /// it launches the replacement, and kills the old task afterwards.
     pub fn start_move(&mut self, task_id: &TaskId, to: Option<AgentId>, cx: &mut Context<'_>) {
         let until = cx.now.mono + LEASE;
         let target = to.map(|agent_id| (agent_id, cx.now.mono + TARGET_TIMEOUT));

@@ -109,7 +109,9 @@ impl Service {
     }
 
     /// Returns all tasks in the order in which they would be killed: the least useful class first,
-    /// and within a class the youngest or the oldest first, as `selection` says.
+    /// and within a class the youngest or the oldest first, as `selection` says. Nothing is killed
+    /// here: predictions use the order to tell which instances a scale-down or a rolling update
+    /// would stop.
     fn tasks_in_kill_order(&self, selection: KillSelection) -> Vec<Arc<Task>> {
         let mut tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
         tasks.sort_by_key(|task| task.staged_at);
@@ -121,7 +123,8 @@ impl Service {
     }
 
     /// Returns the reservations that will be idle once the `ending` tasks have stopped, in the
-    /// order in which they will be used.
+    /// order in which they will be used. A reservation holds the persistent volumes of one
+    /// instance. Predictions use the list to tell on which agents the app's next tasks would start.
     fn idle_after(&self, ending: &[Arc<Task>]) -> Vec<Reservation> {
         let mut ending: Vec<&Arc<Task>> = ending.iter().collect();
         // Sort the tasks that are killed by a scale-down to the end, so that their reservations are

@@ -31,7 +31,8 @@ pub(super) fn staged(app: &App, now: Wall) -> Vec<ContainerStatus> {
 }
 
 /// Returns the task specs against which permissions are checked: one for an app, or one for each
-/// container of a pod. They lack everything that differs between tasks.
+/// container of a pod. They lack everything that differs between tasks. They are never launched:
+/// they only show what the app would run, so that a user's change can be authorized.
 pub fn outlines(app: &App, config: &Config) -> Vec<TaskSpec> {
     let Some(pod) = &app.pod else {
         return vec![spec::outline(app, config)];
@@ -46,7 +47,8 @@ pub fn outlines(app: &App, config: &Config) -> Vec<TaskSpec> {
     (0..pod.containers.len()).map(outline).collect()
 }
 
-/// Returns the container `index` of a pod as a standalone app.
+/// Returns the container `index` of a pod as a standalone app. The code that builds the task spec
+/// of an ordinary app can then build that of the container.
 fn member(app: &App, pod: &Pod, index: usize, config: &Config) -> App {
     let mut member = app.member(pod, index);
     // Set the user that is configured to run tasks instead of root. Agents substitute that user
@@ -58,7 +60,9 @@ fn member(app: &App, pod: &Pod, index: usize, config: &Config) -> App {
     member
 }
 
-/// Builds the task group for a pod instance. Returns `None` for the task of an ordinary app.
+/// Builds the task group for a pod instance. Returns `None` for the task of an ordinary app. A task
+/// group is what the agent is told to launch: one Mesos task for each container, under a shared
+/// executor and network.
 pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
     let app = &task.definition.app;
     let pod = app.pod.as_deref()?;
@@ -235,7 +239,8 @@ impl Service {
 
     /// Records the state, check result and health from a status of the container `index` of a pod
     /// instance, and returns the updated instance. Returns `None` if that container had already
-    /// stopped.
+    /// stopped. `before` is the instance without this status. The caller then derives the state of
+    /// the whole instance from its containers.
     fn record_container_status(
         &mut self,
         before: &Arc<Task>,
@@ -333,6 +338,7 @@ impl Service {
         message: String,
         cx: &mut Context<'_>,
     ) {
+        assert!(state.is_over(), "an exited container has a terminal state");
         let Some(task) = self.tasks.get(id).cloned() else {
             return;
         };

@@ -202,7 +202,8 @@ impl Service {
     }
 
     /// Writes all records of the app: its own, and those of its tasks, reservations and vacant
-    /// agents. [`crate::Services::entries`] uses this to regenerate the stored entries.
+    /// agents. [`crate::Services::entries`] uses this to regenerate the stored entries. The entries
+    /// become part of an export of the scheduler's state.
     pub fn store_all(&self, writes: &mut Writes) {
         self.store_record(writes);
         for task in self.tasks.all().values() {

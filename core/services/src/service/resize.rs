@@ -33,7 +33,9 @@ pub(super) struct ResizeState {
 }
 
 /// Returns the space that an instance needs on the agent's root disk, for its sandbox and its
-/// volumes. Volumes never shrink, so each counts with at least its current size in `sizes`.
+/// volumes. Volumes never shrink, so each counts with at least its current size in `sizes`. `sizes`
+/// has the actual size of each persistent volume, in MiB. A rolling update compares the results for
+/// the old and the new version, to find how much more disk it must reserve.
 fn root_disk(app: &App, sizes: &[Scalar]) -> Scalar {
     let mut total = app.disk;
     for (index, (_, space)) in app.persistent_volumes().into_iter().enumerate() {
@@ -52,7 +54,8 @@ fn is_nothing(needs: &Needs) -> bool {
 }
 
 /// Returns `more` plus the resources of the stopped containers of a pod instance. Agents offer
-/// those as unused parts of the reservation, but they must stay reserved for the next instance.
+/// those as unused parts of the reservation, but they must stay reserved for the next instance. The
+/// result is the amount to keep reserved beside the running `task` when its reservation is resized.
 fn with_stopped_containers(task: &Task, mut more: Needs) -> Needs {
     let all = task.members().zip(&task.containers);
     for ((own, _), _) in all.filter(|(_, status)| status.state.is_over()) {
@@ -269,7 +272,8 @@ impl Service {
     }
 
     /// Returns a message for users if a rolling update waits for more resources on the agent that
-    /// has a task's volume. Only the first such agent is named.
+    /// has a task's volume. Only the first such agent is named. The message explains why the
+    /// deployment makes no progress.
     pub fn why_undersized(&self) -> Option<String> {
         let (_, agent, more) = self.undersized_reservations().into_iter().next()?;
         let amounts = [

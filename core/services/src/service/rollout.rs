@@ -110,7 +110,8 @@ impl RolloutTracker {
     }
 
     /// Returns why the deployment has failed, if it has. Only a deployment with a deadline can
-    /// fail.
+    /// fail. `wanted` is the app's number of instances: a larger app tolerates more crashes. The
+    /// text ends the failure message that users see.
     fn failure(&self, wanted: usize, now: Time) -> Option<String> {
         let seconds = self.plan.rules.deadline?.as_secs_f64();
         if self.lapses >= LAPSES_MAX {
@@ -208,7 +209,9 @@ impl Service {
     }
 
     /// Counts the ready tasks that will stay, and compares them with the canaries and the wanted
-    /// instances.
+    /// instances. The result decides whether the deployment's deadline restarts or stops, and
+    /// whether the time until automatic promotion runs. *Canaries* are the first tasks of a new
+    /// version, which must be ready before the other tasks are replaced.
     fn progress(&self) -> Progress {
         let is_old = self.old_task_filter();
         let ready = self
@@ -263,7 +266,8 @@ impl Service {
     }
 
     /// Describes the app's deployment for users. `None` for a plain deployment without `rollout`
-    /// settings.
+    /// settings. The view contains the phase, the number of ready canaries, and the time until the
+    /// deployment fails or is promoted. Also `None` if the app is not being deployed.
     pub fn rollout(&self, now: Now) -> Option<RolloutView> {
         let rollout = self.rollout_tracker.as_ref()?;
         let canaries = self.canaries();
@@ -289,7 +293,9 @@ impl Service {
         })
     }
 
-    /// Explains that the deployment is paused or waits for a promotion, if it does.
+    /// Explains that the deployment is paused or waits for a promotion, if it does. The sentence is
+    /// shown to users as the reason why the app's deployment is not finished, with the command that
+    /// continues it, if one is needed.
     pub fn why_on_hold(&self, now: Now) -> Option<String> {
         let view = self.rollout(now)?;
         let id = &self.id;

@@ -72,7 +72,8 @@ impl SecretState {
 
 impl Service {
     /// Returns the labels that make the masters give a task of `definition` the previous values of
-    /// secrets whose new values were rolled back. Usually there are none.
+    /// secrets whose new values were rolled back. Usually there are none. The caller adds them to
+    /// the task at its launch. `known` has the versions that the masters store.
     pub(super) fn secret_pins(
         &self,
         definition: &Definition,
@@ -159,7 +160,9 @@ impl Service {
     }
 
     /// Whether all instances are ready with the recorded secret versions, and no secret restart or
-    /// failure is pending.
+    /// failure is pending. If so, the caller remembers those versions as the last ones that worked,
+    /// to which a later rollback can return. `known` has the masters' current version of each
+    /// secret.
     fn is_ready_with_recorded_secrets(&self, known: &SecretVersions) -> bool {
         let state = &self.secret_state;
         let ready = self
@@ -189,6 +192,7 @@ impl Service {
 
     /// Returns the secrets that may have caused the failure of the active configuration: those with
     /// a newer version than the last one that worked, and those for which the app was restarted.
+    /// The names appear in the message of a failed deployment, and select the secrets to roll back.
     pub fn changed_secrets(&self) -> BTreeSet<String> {
         let state = &self.secret_state;
         let mut names = BTreeSet::new();

@@ -16,7 +16,8 @@ use tepui_workload::{
     variable_name,
 };
 
-/// Returns the resources that an offer must have for one task of `definition`.
+/// Returns the resources that an offer must have for one task of `definition`. Offers are matched
+/// against the result at a launch, and predictions use it too.
 pub fn needs(definition: &Definition, config: &Config) -> Needs {
     let app = &*definition.app;
     // No `..` here, so that adding a field forces a decision on whether it affects the needs.
@@ -245,6 +246,8 @@ pub(super) fn environment(
 }
 
 /// Converts a check to the form that agents run. Returns `None` for a check that the leader runs.
+/// The result is sent to the agent as part of the task's launch. The leading scheduler probes plain
+/// HTTP, HTTPS and TCP checks itself, over the network.
 fn agent_check(check: &HealthCheck) -> Option<workload::HealthCheck> {
     let index = CheckPort::Index(check.port_index.unwrap_or(0));
     let port = check.port.map_or(index, CheckPort::Number);

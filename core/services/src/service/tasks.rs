@@ -161,7 +161,9 @@ impl TaskSet {
     }
 
     /// Adds a task to the derived data: the set of its class, the counts by state, and the census
-    /// for placement constraints, if that has been built.
+    /// for placement constraints, if that has been built. Call this for each inserted task, so that
+    /// decisions need not iterate over all tasks. A *class* groups tasks by condition and by
+    /// whether they must be replaced.
     fn index(&mut self, task: &Task) {
         let class = self.classes.entry(Class::of(task)).or_default();
         class.insert((task.staged_at, task.id.clone()));
@@ -174,7 +176,9 @@ impl TaskSet {
     }
 
     /// Removes a task from the derived data: the set of its class, the counts by state, and the
-    /// census for placement constraints, if that has been built.
+    /// census for placement constraints, if that has been built. Call this for each removed task,
+    /// and before a task changes. `task` must be as it was when it was indexed, or the wrong counts
+    /// are decremented.
     fn unindex(&mut self, task: &Task) {
         let class = Class::of(task);
         if let Some(members) = self.classes.get_mut(&class) {
@@ -192,7 +196,8 @@ impl TaskSet {
     }
 
     /// Applies `change` to each counter that includes the task. The counters are by state and
-    /// health, and `change` increments or decrements one.
+    /// health, and `change` increments or decrements one. `index` and `unindex` call this, so that
+    /// the app's task counts can be reported without iterating over its tasks.
     fn tally(&mut self, task: &Task, change: impl Fn(&mut usize)) {
         let counts = &mut self.counts;
         match task.state() {
@@ -242,7 +247,9 @@ impl TaskSet {
         first.map(|(_, members)| members)
     }
 
-    /// Returns the task to kill first among the classes that `filter` accepts.
+    /// Returns the task to kill first among the classes that `filter` accepts. `order` chooses the
+    /// youngest or the oldest of the least useful tasks, for example for a scale-down. Returns
+    /// `None` if no task matches. The caller does the kill.
     pub fn victim(&self, filter: impl Fn(Class) -> bool, order: KillSelection) -> Option<TaskId> {
         let members = self.least_useful(filter)?;
         let (_, task_id) = match order {

@@ -147,7 +147,9 @@ impl Service {
 
     /// Records that `task` is being launched on the reservation `key`, which is either new or idle.
     /// Marks the reservation as occupied, and stores it with the task's version and the actual
-    /// sizes of the volumes in `resources`.
+    /// sizes of the volumes in `resources`. A reservation holds the persistent volumes of one
+    /// instance. It is stored so that the instance's later tasks return to the same agent and data,
+    /// even after a failover.
     pub(super) fn use_reservation(
         &mut self,
         key: &Arc<str>,
@@ -155,6 +157,11 @@ impl Service {
         resources: &Resources,
         cx: &mut Context<'_>,
     ) {
+        assert_eq!(
+            task.reservation.as_ref(),
+            Some(key),
+            "a task is launched on its own reservation"
+        );
         let is_new = !self.reservations.all.contains_key(key);
         // The constraints of an app with volumes count its reservations, not its tasks.
         if is_new && let Some(census) = self.tasks.census_mut() {
@@ -227,7 +234,9 @@ impl Service {
     }
 
     /// Sets and stores whether the record of a reservation is *unverified*: it comes from a backup
-    /// of the masters, and no offer or task has confirmed it since.
+    /// of the masters, and no offer or task has confirmed it since. An unverified reservation is
+    /// not given up as lost while its agent is absent, because it may have received data after the
+    /// backup.
     pub fn set_unverified(&mut self, key: &str, is_unverified: bool, cx: &mut Context<'_>) {
         if let Some(reservation) = self.reservations.all.get_mut(key)
             && reservation.is_unverified != is_unverified
@@ -238,7 +247,9 @@ impl Service {
     }
 
     /// Handles an offer of an attached reservation from its agent, which may have a new id.
-    /// Confirms the reservation, and releases resources that it no longer needs.
+    /// Confirms the reservation, and releases resources that it no longer needs. *Attached* means
+    /// that the reservation, with its persistent volumes, belongs to this app. The offer proves
+    /// that it exists.
     pub fn on_reservation_offered(
         &mut self,
         key: &Arc<str>,
@@ -415,7 +426,8 @@ impl Service {
         self.is_woken = true;
     }
 
-    /// Records that a task has started on a reservation, so its volumes exist.
+    /// Records that a task has started on a reservation, so its volumes exist. Later launches then
+    /// wait until those volumes are offered, and never create empty ones in their place.
     pub(super) fn record_task_started(&mut self, key: &str, cx: &mut Context<'_>) {
         if let Some(reservation) = self.reservations.all.get_mut(key)
             && !reservation.has_run
@@ -438,7 +450,9 @@ impl Service {
         }
     }
 
-    /// Marks the reservation `key` as confirmed to exist on its agent, and stores that change.
+    /// Marks the reservation `key` as confirmed to exist on its agent, and stores that change. The
+    /// request for it can then no longer time out as lost, which would make the app abandon the
+    /// reservation.
     fn confirm(&mut self, key: &str, cx: &mut Context<'_>) {
         if let Some(reservation) = self.reservations.all.get_mut(key)
             && !reservation.is_confirmed

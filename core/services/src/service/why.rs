@@ -26,7 +26,8 @@ fn tasks(count: usize) -> String {
 
 impl Service {
     /// Describes the tasks that wait to be launched, and why they wait. Examines the offers of at
-    /// most `agents_max` agents. Returns `None` if no task is waiting.
+    /// most `agents_max` agents. Returns `None` if no task is waiting. The result is the app's
+    /// entry in the launch queue that the API shows. Nothing is launched or changed.
     ///
     /// The *census* evaluates the app's placement constraints against its existing instances.
     pub fn queue_entry(&self, now: Now, shared: &Shared, agents_max: usize) -> Option<QueueEntry> {
@@ -102,7 +103,9 @@ impl Service {
         Some(format!("Its tasks kept ending (last: {}).", summary(last)))
     }
 
-    /// Explains the current backoff, with the last failure if there is one.
+    /// Explains the current backoff, with the last failure if there is one. The sentence tells
+    /// users why the app's missing tasks are not launched yet. `left` is the time until the next
+    /// launch is allowed.
     fn why_delayed(&self, left: Duration) -> String {
         let seconds = left.as_millis().div_ceil(1000);
         let start = format!("The next launch is delayed by {seconds} s, because tasks keep ending");
@@ -129,7 +132,8 @@ impl Service {
     }
 
     /// Returns one sentence for users that lists what the app's existing tasks are waiting for,
-    /// such as checks, kills and load balancers. `None` if they wait for nothing.
+    /// such as checks, kills and load balancers. `None` if they wait for nothing. It explains why
+    /// an app or its deployment is not finished when no launch is pending.
     pub fn why_unsettled(&self, balancers: &Balancers) -> Option<String> {
         let count = |condition| self.tasks.count(|class| class.condition == condition);
         let starting = count(Condition::Staging) + count(Condition::Starting);
@@ -185,6 +189,8 @@ fn summary(failure: &Failure) -> String {
 }
 
 /// Describes why a running task is not ready, as the end of a sentence such as "2 tasks are ...".
+/// The text tells users which health check, readiness check or minimum uptime the app is waiting
+/// for.
 fn why_not_ready(task: &Task) -> String {
     let failing = task
         .health

@@ -77,7 +77,8 @@ impl Rules<'_> {
         }
     }
 
-    /// Checks the path, mode and size of one persistent volume.
+    /// Checks the path, mode and size of one persistent volume. Problems are reported under
+    /// `place`, the volume's path in the submitted JSON.
     fn persistent(&mut self, volume: &Volume, space: &PersistentVolume, place: &str) {
         let name = &volume.container_path;
         self.require(
@@ -213,7 +214,9 @@ impl App {
     }
 }
 
-/// Whether both apps need the same host ports.
+/// Whether both apps need the same host ports. `before` is the stored definition. Validation uses
+/// this to reject a change of ports for an app with persistent volumes, whose reservation cannot
+/// change its ports.
 fn same_host_ports(app: &App, before: &App) -> bool {
     let are_required = |app: &App| app.require_ports && app.network == Network::Host;
     let mut numbers = app.service_ports().zip(before.service_ports());

@@ -33,7 +33,8 @@ impl Rules<'_> {
 }
 
 /// Returns a problem for each argument or variable that is too long for Linux, and one if their
-/// total is.
+/// total is. Validation rejects such an app when it is submitted, because each of its tasks would
+/// fail to start.
 fn problems(app: &App) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut limit = |bytes: usize, what: &str, path: &dyn Fn() -> String| {

@@ -89,7 +89,9 @@ impl Rules<'_> {
         count <= most
     }
 
-    /// Checks the app's id, role and number of dependencies.
+    /// Checks the app's id, role and number of dependencies. Ids that would be ambiguous in the
+    /// API's URLs are rejected. Each violation is added to the problems that are returned to the
+    /// user.
     fn identity(&mut self) {
         let app = self.app;
         let name = app.id.parts().next_back();
@@ -223,7 +225,7 @@ impl Rules<'_> {
     }
 
     /// Checks the upgrade strategy, the backoff, the unreachable strategy and the single-instance
-    /// label.
+    /// label. Each violation is added to the problems for which the submitted app is rejected.
     fn policies(&mut self) {
         let app = self.app;
         let minimum = app.upgrade.minimum_health_capacity;
