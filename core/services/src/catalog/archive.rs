@@ -61,7 +61,8 @@ impl Archive {
     }
 
     /// Loads all stored definitions with a reference count of zero. The caller restores the
-    /// references.
+    /// references. A new leader calls this. The definitions stay encoded until they are used,
+    /// because most old versions are never read again.
     pub fn restore(entries: &Entries) -> Result<Archive, DecodeError> {
         let mut apps: BTreeMap<PathId, BTreeMap<Version, Stored>> = BTreeMap::new();
         for (name, bytes) in keys::with_prefix(entries, DEFINITION) {
@@ -89,7 +90,9 @@ impl Archive {
         self.bytes
     }
 
-    /// Stores a new definition, with one reference.
+    /// Stores a new definition, with one reference. The archive contains every version of an app
+    /// that is still needed, so that tasks and deployments can refer to one by its version alone.
+    /// The first reference is that of the app's history.
     pub fn insert(&mut self, definition: &Arc<Definition>, writes: &mut Writes) {
         let id = &definition.app.id;
         let version = definition.version;
@@ -120,7 +123,9 @@ impl Archive {
     }
 
     /// Returns a definition, and caches its decoded form so that all users share it. Adds no
-    /// reference.
+    /// reference. A new leader uses this for the versions that its apps, tasks and deployments
+    /// refer to. Fails if the version is missing or cannot be decoded, which means that the stored
+    /// state is corrupt.
     pub fn load(&mut self, id: &PathId, version: Version) -> Result<Arc<Definition>, DecodeError> {
         let stored = self
             .stored(id, version)
@@ -141,7 +146,9 @@ impl Archive {
         }
     }
 
-    /// Removes a reference, and deletes the definition if this was the last one.
+    /// Removes a reference, and deletes the definition if this was the last one. Call this when an
+    /// app's history, a revision, a deployment, a task or an unattached volume no longer needs this
+    /// version, so that old definitions do not accumulate in storage.
     pub fn release(&mut self, id: &PathId, version: Version, writes: &mut Writes) {
         let Some(versions) = self.apps.get_mut(id) else {
             return;

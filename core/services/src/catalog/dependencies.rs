@@ -134,7 +134,9 @@ impl<'a> Graph<'a> {
     }
 }
 
-/// Builds the error for a cycle that was detected by reaching `again` a second time.
+/// Builds the error for a cycle that was detected by reaching `again` a second time. `stack` is the
+/// current path of the search through the dependencies. The error rejects the change, and lists the
+/// members of the cycle so that the user can break it.
 fn cycle(stack: &[Visit<'_>], again: &PathId) -> Error {
     let members: Vec<&str> = stack
         .iter()

@@ -92,7 +92,9 @@ impl<'a> Draft<'a> {
         self.catalog.ports.reclaim(earlier, current)
     }
 
-    /// Converts an earlier version of a group into the update that restores it.
+    /// Converts an earlier version of a group into the update that restores it. The update lists
+    /// all apps, pods and subgroups of that version, so applying it also removes the members that
+    /// were added since.
     fn prepare_group_revert(&mut self, group: &Group) -> GroupUpdate {
         let all = group.apps.iter().map(|app| self.prepare_revert(app));
         let (pods, apps) = all.partition(|app| app.pod.is_some());
@@ -249,7 +251,8 @@ impl<'a> Draft<'a> {
     }
 
     /// Multiplies the instances of all apps in a group by `factor`, rounded up and within each
-    /// app's limits.
+    /// app's limits. This implements the API's `scaleBy`. The changes are only added to the draft,
+    /// and take effect when it is committed.
     pub fn scale_group(&mut self, id: &PathId, factor: Ratio) -> Result<(), Error> {
         self.existing_group(id)?;
         for definition in self.catalog.apps(id) {
@@ -365,7 +368,9 @@ impl<'a> Draft<'a> {
         self.remove_unlisted(group);
     }
 
-    /// Whether `id` lies below `group`. Reports a problem if it does not.
+    /// Whether `id` lies below `group`. Reports a problem if it does not. This validates the apps
+    /// and subgroups that a request lists in a group. The caller skips a member if the result is
+    /// false. `place` is the member's JSON path in the request.
     fn require_member(&mut self, group: &PathId, id: &PathId, place: &str) -> bool {
         let is_member = group != id && group.contains(id);
         if !is_member {

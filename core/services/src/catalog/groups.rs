@@ -45,7 +45,8 @@ impl Catalog {
     }
 
     /// Reconstructs the group as it was at `version`, by undoing all later revisions. `version`
-    /// must be a version of this group or of the root.
+    /// must be a version of this group or of the root. The API uses the result to show a version of
+    /// the group, or to revert the group to it.
     pub fn group_at(&self, id: &PathId, version: Version) -> Result<Group, Error> {
         let missing = || Error::NoGroupVersion(id.clone(), version);
         let mut infos: BTreeMap<&PathId, &GroupInfo> = id.within(&self.groups).collect();
@@ -101,7 +102,8 @@ fn empty_group(id: &PathId, info: &GroupInfo) -> Group {
 }
 
 /// Moves each group into its parent, and returns the outermost group. A group sorts before its
-/// members, so the last one in the map already has all its subgroups.
+/// members, so the last one in the map already has all its subgroups. This turns the flat map in
+/// which groups are stored into the tree that the API returns. Returns `None` if the map is empty.
 fn nest(mut groups: BTreeMap<PathId, Group>) -> Option<Group> {
     loop {
         let (id, mut group) = groups.pop_last()?;

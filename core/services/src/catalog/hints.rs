@@ -50,7 +50,9 @@ impl Draft<'_> {
         self.apps.values().flatten().map(|wanted| &wanted.app)
     }
 
-    /// Returns a hint for each dependency in the draft that matches no app or group.
+    /// Returns a hint for each dependency in the draft that matches no app or group. Such a
+    /// dependency is ignored instead of rejected, so the response warns the user of a probable
+    /// typo.
     fn unknown_dependencies(&self) -> impl Iterator<Item = String> {
         let apps = self.wanted().map(|app| (&app.id, &app.dependencies));
         let groups = self
@@ -71,6 +73,8 @@ impl Draft<'_> {
     }
 
     /// Returns a hint for each app in the draft that has the same service port as another app.
+    /// Sharing a port is valid, as in blue-green deployments, but a load balancer can forward it to
+    /// only one app. So the response warns the user, unless the two apps may share ports.
     fn shared_ports(&self) -> Vec<Hint> {
         let catalog = self.catalog;
         let is_contested = |app: &App| {

@@ -77,7 +77,9 @@ impl Revision {
 }
 
 impl Catalog {
-    /// Loads the apps, groups and revisions, and restores their references in the archive.
+    /// Loads the apps, groups and revisions, and restores their references in the archive. The
+    /// catalog is the desired state, and a new leader rebuilds it from the stored `entries`. A
+    /// revision stores what one change replaced, so that groups can be reverted.
     pub fn restore(config: &Config, entries: &Entries) -> Result<Catalog, DecodeError> {
         let mut catalog = Catalog {
             apps: BTreeMap::new(),
@@ -233,7 +235,8 @@ impl Catalog {
     }
 
     /// Adds `after` as the app's newest version, or removes the app if it is `None`. Drops versions
-    /// beyond the history's limit.
+    /// beyond the history's limit. This is the part of `commit` for one app. It also updates the
+    /// service ports in use and the total number of instances.
     fn set_app(&mut self, id: &PathId, after: Option<&Arc<Definition>>, writes: &mut Writes) {
         let mut versions = Vec::new();
         if let Some(before) = self.apps.remove(id) {

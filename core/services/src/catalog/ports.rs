@@ -32,7 +32,9 @@ impl ServicePorts {
         }
     }
 
-    /// Releases the app's service ports. A port becomes free when no app uses it any more.
+    /// Releases the app's service ports. A port becomes free when no app uses it any more. Call
+    /// this when the app's definition is replaced or removed, so that its ports can be assigned to
+    /// other apps. Uses are counted because users may give one port to several apps.
     pub fn remove(&mut self, app: &App) {
         for port in app.service_ports() {
             let count = self.used.entry(port).or_insert(1);
@@ -86,6 +88,8 @@ impl ServicePorts {
 
 /// Replaces each service port 0 of `app`. In order of preference, it uses the port that `before`
 /// had at the same index, another port that was assigned to `before`, or the next one from `free`.
+/// A service port is the port on which load balancers offer the app, and 0 requests any free one.
+/// Reusing previous ports keeps the app's address stable across updates.
 ///
 /// Returns all assigned ports of the app, or `None` if too few are free. `reclaimed` contains the
 /// assigned ports of the version that `app` reverts to.

@@ -120,7 +120,8 @@ impl Draft<'_> {
         drafted.unwrap_or_else(|| self.catalog.app(id).is_some())
     }
 
-    /// Adds the missing ancestor groups of all apps and groups in the draft.
+    /// Adds the missing ancestor groups of all apps and groups in the draft. This lets a user
+    /// create `/a/b/app` without creating the groups `/a` and `/a/b` first.
     fn add_parents(&mut self) {
         let members = drafted_ids(&self.apps).chain(drafted_ids(&self.groups));
         let mut parents: BTreeSet<PathId> = members.filter_map(PathId::parent).collect();
@@ -133,7 +134,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Reports each id that would be both an app and a group.
+    /// Reports each id that would be both an app and a group. Apps and groups share one tree of
+    /// paths, so such an id would be ambiguous. Any reported problem rejects the whole request.
     fn check_collisions(&mut self) {
         let members = drafted_ids(&self.apps).chain(drafted_ids(&self.groups));
         let both = members.filter(|id| !id.is_root() && self.has_app(id) && self.has_group(id));
@@ -188,7 +190,8 @@ fn drafted_ids<V>(map: &BTreeMap<PathId, Option<V>>) -> impl Iterator<Item = &Pa
 }
 
 /// Builds the next definition of each app in a draft, and returns the apps that change. New service
-/// ports are assigned here.
+/// ports are assigned here. In `apps`, the value `None` removes the app. Unchanged apps are left
+/// out, so that they get no new version and no deployment.
 fn differences(
     catalog: &Catalog,
     apps: BTreeMap<PathId, Option<Wanted>>,

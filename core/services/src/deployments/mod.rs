@@ -129,6 +129,7 @@ impl Running {
     /// Makes `step` the deployment's current step, and records the apps whose actions it must wait
     /// for.
     fn enter(&mut self, step: usize) {
+        assert!(step < self.plan.steps.len(), "the step must be in the plan");
         self.step = step;
         // A `Start` action only creates the app, so it is finished immediately.
         let actions = self.actions().iter();
@@ -180,7 +181,10 @@ impl Deployments {
         Ok(deployments)
     }
 
-    /// Adds a deployment at `step`, locks its apps, and keeps its definitions in the archive.
+    /// Adds a deployment at `step`, locks its apps, and keeps its definitions in the archive. This
+    /// changes only the state in memory, and is used for both new and restored deployments. The
+    /// locks reject other changes to those apps unless they are forced, and a rollback needs the
+    /// definitions and the groups' previous settings.
     fn insert(
         &mut self,
         plan: Arc<Deployment>,
@@ -248,7 +252,9 @@ impl Deployments {
         }
     }
 
-    /// Updates and stores the rollout state of a deployment. Returns whether it changed.
+    /// Updates and stores the rollout state of a deployment. Returns whether it changed. That state
+    /// says whether the deployment is paused or is a rollback, and which apps were promoted. It is
+    /// stored so that a new leader respects it. The default value has no entry.
     pub fn set_rollout_state(
         &mut self,
         id: &DeploymentId,
@@ -271,7 +277,7 @@ impl Deployments {
     }
 
     /// Records that an app's action is finished. Returns the deployment's id if this was the last
-    /// open action of the current step.
+    /// open action of the current step. The caller then advances that deployment to its next step.
     pub fn finish_action(&mut self, app: &PathId) -> Option<DeploymentId> {
         let (id, _) = self.locks.get(app)?;
         let running = self.running.get_mut(id)?;
@@ -283,7 +289,9 @@ impl Deployments {
         }
     }
 
-    /// Moves the deployment to its next step. Returns false if there is none.
+    /// Moves the deployment to its next step. Returns false if there is none. The caller then ends
+    /// the deployment as succeeded. Otherwise the new step is stored, so that a new leader resumes
+    /// there.
     pub fn advance(&mut self, id: &DeploymentId, writes: &mut Writes) -> bool {
         let Some(running) = self.running.get_mut(id) else {
             return false;

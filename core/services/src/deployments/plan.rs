@@ -16,6 +16,11 @@ pub fn plan(
     proposal: &Proposal,
     is_restarting: impl Fn(&PathId) -> bool,
 ) -> Deployment {
+    assert_eq!(
+        proposal.apps.len(),
+        proposal.ranks.len(),
+        "each changed app must have a dependency rank"
+    );
     let mut stops = Vec::new();
     let mut starts = Vec::new();
     let mut ranks: BTreeMap<u32, Vec<Action>> = BTreeMap::new();

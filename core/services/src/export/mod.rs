@@ -192,7 +192,9 @@ pub fn assume_healthy(
     Ok(())
 }
 
-/// The settings that the leader of `term` has stored with [`crate::Request::StoreSettings`].
+/// The settings that the leader of `term` has stored with [`crate::Request::StoreSettings`]. An
+/// export includes them, so that prediction tools use the same settings as the real scheduler.
+/// Returns `None` if they are absent, invalid or from another term.
 #[must_use]
 pub fn stored_settings(entries: &Entries, term: u64) -> Option<Config> {
     let (stored_in, config): (u64, Config) = wire::decode(entries.get(keys::SETTINGS)?).ok()?;

@@ -39,7 +39,9 @@ impl Program {
     }
 
     /// Moves a check's command and path, which may contain secrets, out of the check and into this
-    /// program. Leaves placeholders that keep the check valid.
+    /// program. Leaves placeholders that keep the check valid. This keeps them out of an export. A
+    /// `Program` collects the removed values only so that two versions of an app can still be
+    /// compared.
     fn take_of_check(&mut self, check: &mut HealthCheck) {
         self.take(&mut check.arguments);
         self.take(&mut check.command);
@@ -57,7 +59,9 @@ impl Program {
         }
     }
 
-    /// Moves the labels of networks and ports, which may contain secrets, into this program.
+    /// Moves the labels of networks and ports, which may contain secrets, into this program. This
+    /// keeps them out of an export. A `Program` collects the removed values only so that two
+    /// versions of an app can still be compared.
     fn take_labels(&mut self, network: &mut Network, ports: &mut [Port]) {
         if let Network::Named(networks) = network {
             for network in networks {
@@ -70,7 +74,9 @@ impl Program {
     }
 
     /// Moves a container's image, parameters and host paths, which may contain secrets, into this
-    /// program. Leaves placeholders that keep the container valid.
+    /// program. Leaves placeholders that keep the container valid. This keeps them out of an
+    /// export. A `Program` collects the removed values only so that two versions of an app can
+    /// still be compared.
     fn take_of_container(&mut self, container: &mut Container) {
         let Container {
             kind: _,
@@ -91,7 +97,9 @@ impl Program {
     }
 
     /// Moves the host paths of a pod and everything that its containers run, which may contain
-    /// secrets, into this program. Leaves placeholders where the pod needs a value.
+    /// secrets, into this program. Leaves placeholders where the pod needs a value. This keeps them
+    /// out of an export. A `Program` collects the removed values only so that two versions of an
+    /// app can still be compared.
     fn take_of_pod(&mut self, pod: &mut Pod) {
         for volume in &mut pod.volumes {
             if let PodVolumeSource::Host(path) = &mut volume.source {
@@ -213,7 +221,9 @@ impl App {
         program
     }
 
-    /// Sets the command of the app, or of each container of a pod.
+    /// Sets the command of the app, or of each container of a pod. Exports and prediction tools
+    /// pass a placeholder such as `program 2`, which makes the app valid again after
+    /// [`App::take_program`] has removed its real command.
     pub fn set_program(&mut self, command: &str) {
         match &mut self.pod {
             Some(pod) => {

@@ -57,7 +57,9 @@ impl Services {
     }
 }
 
-/// Whether the app exists, and `after` differs from it only in the number of instances.
+/// Whether the app exists, and `after` differs from it only in the number of instances. The
+/// permission check uses this: a caller who only scales an app does not choose what its tasks run,
+/// so their user, secrets and host paths are not checked again.
 fn only_scales(before: Option<&App>, after: &App) -> bool {
     let Some(before) = before else {
         return false;

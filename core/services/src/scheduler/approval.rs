@@ -17,7 +17,8 @@ impl Services {
     }
 
     /// Whether the app's deployment is replacing its tasks in a rolling update, or will do so in a
-    /// later step.
+    /// later step. When a deployment is cancelled or superseded, only such an app has a pause or a
+    /// pending promotion that must be carried over.
     fn is_upgrade_pending(&self, id: &PathId) -> bool {
         let Some(service) = self.services.get(id) else {
             return false;
@@ -103,7 +104,8 @@ impl Services {
 
     /// Returns the record that the rolling update of `app` is not approved yet, with the last good
     /// version, if the update is paused or awaits a promotion. Returns `None` if it needs no
-    /// approval.
+    /// approval. The app keeps this record after its deployment has ended, so that it goes on
+    /// launching the last good version instead of one that no user approved.
     fn unapproved(
         &self,
         app: &AppDifference,

@@ -51,7 +51,8 @@ impl Services {
 
     /// Starts the current step of a deployment, by activating the new version and the action in
     /// each app of the step. Returns true if the step is already finished, because it has nothing
-    /// to wait for.
+    /// to wait for. The caller must then call `end_steps`, because no app will report the end of
+    /// that step.
     fn begin_step(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) -> bool {
         let Some(running) = self.deployments.get(id) else {
             return false;

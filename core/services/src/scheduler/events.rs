@@ -101,7 +101,9 @@ impl Services {
     }
 
     /// Stops rolling updates of every-agent apps from waiting to launch a replacement on an agent
-    /// that was lost. The agent's tasks get their own statuses.
+    /// that was lost. The agent's tasks get their own statuses. Such an app runs one task on each
+    /// agent. A *vacancy* is an agent whose old task was killed and whose new task is not launched
+    /// yet. On a lost agent, it would stall the deployment.
     fn on_agent_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
         let waiting = self.deployments.iter().flat_map(Running::open);
         let is_vacant = |id: &&PathId| {
@@ -117,7 +119,8 @@ impl Services {
     }
 
     /// Handles the end of reconciliation, or its timeout. All apps then converge, because they may
-    /// now kill tasks.
+    /// now kill tasks. Reconciliation follows each subscription: the master reports the current
+    /// state of all tasks, which the scheduler's records may lack until then.
     fn on_reconciled(&mut self) {
         self.shared.timers.cancel(&Timer::Reconciliation);
         if !self.shared.is_reconciled {
@@ -194,7 +197,9 @@ impl Services {
     }
 
     /// Marks the tasks on an agent to be moved away because its maintenance is near, or unmarks
-    /// them if `is_due` is false. Returns whether all of them can leave the agent without loss.
+    /// them if `is_due` is false. Returns whether all of them can leave the agent without loss. The
+    /// caller accepts the master's inverse offer, which requests the agent back, only if the result
+    /// is true.
     fn evacuate(&mut self, agent_id: &AgentId, is_due: bool, turn: &mut Turn<'_>) -> bool {
         let tasks: Vec<TaskId> = self
             .shared

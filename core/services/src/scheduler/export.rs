@@ -45,7 +45,8 @@ impl Services {
     }
 
     /// Regenerates the stored entries that an export needs from the in-memory state. A flight
-    /// recording contains the state, but only placeholders for the entries.
+    /// recording contains the state, but only placeholders for the entries. The result is a map of
+    /// storage keys to encoded values, from which tools can restore a scheduler.
     #[must_use]
     pub fn entries(&self) -> Entries {
         let mut writes = Writes::default();

@@ -56,7 +56,7 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
 
 /// Checks that each deployment holds the locks of its apps and deploys their latest versions, and
 /// that there are no other locks. Also checks that each app for which a deployment waits has an
-/// action in progress.
+/// action in progress. This invariant lets the simulator detect conflicting or stuck deployments.
 fn one_deployment_per_app(state: &Services) -> Result<(), String> {
     let mut locked = 0;
     for running in state.deployments.iter() {
@@ -92,7 +92,8 @@ fn one_deployment_per_app(state: &Services) -> Result<(), String> {
 }
 
 /// Checks that each app has a service, and that an unlocked app launches its latest version. Also
-/// checks that an app with an action has no active version exactly if that action is `Stop`.
+/// checks that an app with an action has no active version exactly if that action is `Stop`. This
+/// invariant lets the simulator detect an accepted change that would never take effect.
 fn wanted_is_deployed(state: &Services) -> Result<(), String> {
     for wanted in state.catalog.apps(&PathId::root()) {
         if !state.services.contains_key(&wanted.app.id) {
@@ -115,7 +116,8 @@ fn wanted_is_deployed(state: &Services) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that all tasks of removed apps are being killed.
+/// Checks that all tasks of removed apps are being killed. This invariant lets the simulator detect
+/// tasks that would run forever without an app.
 fn tasks_have_owners(state: &Services) -> Result<(), String> {
     for (id, service) in &state.services {
         // Skip apps that still exist. Also skip a removed app that is still in `touched`: the tasks
@@ -133,7 +135,8 @@ fn tasks_have_owners(state: &Services) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that a reachable task has a pending kill if and only if it has a kill cause.
+/// Checks that a reachable task has a pending kill if and only if it has a kill cause. This
+/// invariant lets the simulator detect kills that are forgotten, or sent without a reason.
 fn kills_are_sent(state: &Services) -> Result<(), String> {
     let services = state.services.values();
     for task in services.flat_map(|service| service.tasks().all().values()) {
@@ -151,7 +154,8 @@ fn kills_are_sent(state: &Services) -> Result<(), String> {
 
 /// Checks that the archive's reference counts match the actual references. The archive stores each
 /// version of an app for as long as the catalog, a deployment, a task or an unattached ("kept")
-/// volume refers to it.
+/// volume refers to it. A count that is too low would delete a definition in use, and one that is
+/// too high would leak it.
 fn versions_are_kept(state: &Services) -> Result<(), String> {
     let mut needed: BTreeMap<_, u32> = BTreeMap::new();
     let services = state.services.iter();
@@ -175,7 +179,8 @@ fn versions_are_kept(state: &Services) -> Result<(), String> {
     }
 }
 
-/// Checks the cached counts, reservations and per-agent index against the tasks.
+/// Checks the cached counts, reservations and per-agent index against the tasks. The scheduler
+/// updates these incrementally, so this invariant lets the simulator detect a missed update.
 fn counts_are_exact(state: &Services) -> Result<(), String> {
     let mut tasks = 0;
     for (id, service) in &state.services {

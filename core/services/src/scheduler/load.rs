@@ -13,7 +13,8 @@ use tepui_core::ids::{AgentId, TaskId};
 const MOVES_MAX: usize = 1_000;
 
 impl Services {
-    /// The tasks whose CPU usage the driver must report with [`crate::Request::CpuUse`].
+    /// The tasks whose CPU usage the driver must report with [`crate::Request::CpuUse`]. These are
+    /// the ready tasks of the apps that autoscale by CPU usage.
     #[must_use]
     pub fn measured_tasks(&self) -> Vec<Arc<Task>> {
         let services = self

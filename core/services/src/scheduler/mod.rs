@@ -87,7 +87,9 @@ impl Turn<'_> {
 }
 
 impl Services {
-    /// Calls `act` with an app's service, if there is one.
+    /// Calls `act` with an app's service, if there is one. A `Service` is the runtime state of one
+    /// app, including its tasks. This helper builds the `Context` through which its methods reach
+    /// shared state and record writes. Returns the result of `act`, or `None` for an unknown app.
     fn with_service<T>(
         &mut self,
         id: &PathId,
@@ -106,6 +108,8 @@ impl Services {
     }
 
     /// Like [`Self::with_service`], and also schedules the app to converge at the end of the step.
+    /// To converge is to launch and kill tasks until they match the app's definition, so use this
+    /// whenever `act` may change what the app needs. Returns `None` for an unknown app.
     fn touch_service<T>(
         &mut self,
         id: &PathId,
@@ -261,7 +265,8 @@ impl Services {
         }
     }
 
-    /// Launches an app's missing tasks on `offers`. Returns whether it used any of them.
+    /// Launches an app's missing tasks on `offers`. Returns whether it used any of them. If so, the
+    /// app is marked to converge again, because its tasks or reservations have changed.
     fn place(&mut self, id: &PathId, offers: &[Arc<Offer>], turn: &mut Turn<'_>) -> bool {
         let has_acted =
             self.with_service(id, turn, |service, cx| service.place(offers, cx)) == Some(true);

@@ -60,7 +60,8 @@ impl Services {
     }
 
     /// Returns the version that keeps running beside an app's canaries until they are promoted, or
-    /// `None` if the planned `deployment` of `change` has no canaries for that app.
+    /// `None` if the planned `deployment` of `change` has no canaries for that app. Capacity
+    /// predictions use this, because both versions need resources until the promotion.
     #[must_use]
     pub fn version_beside_canaries(
         &self,
@@ -91,7 +92,8 @@ impl Services {
     }
 
     /// Estimates whether new tasks of `app` would work. `is_connected` returns whether an agent is
-    /// connected.
+    /// connected. The estimate is based on the app's tasks so far. Prediction tools use it so that
+    /// they do not assume that a crashing version becomes ready.
     #[must_use]
     pub fn reliability(
         &self,
@@ -107,6 +109,7 @@ impl Services {
 
     /// Returns the versions from which tasks of an app may be launched: the latest one, the active
     /// one, and the last working one, which is used while a rolling update waits for approval.
+    /// Prediction tools check the reliability of each, to model versions whose tasks crash.
     #[must_use]
     pub fn launched_versions(&self, id: &PathId) -> Vec<Arc<Definition>> {
         let service = self.services.get(id);
@@ -153,7 +156,8 @@ impl Services {
         }
     }
 
-    /// Returns the deployment that a change would start, without changing anything.
+    /// Returns the deployment that a change would start, without changing anything. Prediction
+    /// tools use this to show the effect of a change before a user makes it.
     ///
     /// # Errors
     /// The same as for the real request. Unlike a dry run, this checks the limit on deployments,

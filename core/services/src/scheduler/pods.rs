@@ -9,6 +9,7 @@ impl Services {
     /// containers. A single kill would also stop the whole group, but the grace periods of two
     /// containers would then add up.
     pub(super) fn kill_containers(&self, first: usize, calls: &mut Vec<Call>) {
+        assert!(first <= calls.len(), "the kills must start within `calls`");
         for call in calls.split_off(first) {
             let task = match &call {
                 Call::Kill { task_id, .. } => self.task(task_id),

@@ -38,7 +38,7 @@ impl Services {
     }
 
     /// Builds a read-only view of an app from its latest definition and its runtime state (its
-    /// `Service`).
+    /// `Service`). The API's responses about apps are built from this view.
     fn view(&self, definition: &Arc<Definition>) -> Option<AppView> {
         let id = &definition.app.id;
         let service = self.services.get(id)?;
@@ -73,7 +73,8 @@ impl Services {
     }
 
     /// Reports which of the app's newest 100 versions never had a ready task, and which version a
-    /// rollback would deploy.
+    /// rollback would deploy. The API shows this with the app's versions, so that users can choose
+    /// one to roll back to.
     #[must_use]
     pub fn app_history(&self, now: Now, id: &PathId) -> Option<AppHistory> {
         let current = self.catalog.app(id)?;
@@ -132,7 +133,8 @@ impl Services {
         service.tasks().all().get(task_id)
     }
 
-    /// The deployments that have not ended, oldest first.
+    /// The deployments that have not ended, oldest first. Each view has the current step and the
+    /// results of readiness checks, so that the API can show the deployment's progress.
     #[must_use]
     pub fn deployments(&self) -> Vec<DeploymentView> {
         let mut views = Vec::new();
@@ -172,7 +174,8 @@ impl Services {
     }
 
     /// Returns the queue entry of an app that lacks tasks because its deployment step has not
-    /// started.
+    /// started. Such an app requests no offers yet. The entry exists so that users who read the
+    /// launch queue see why its tasks are missing.
     fn waiting_for_step_entry(&self, id: &PathId, service: &Service) -> Option<QueueEntry> {
         let sentence = self.why_waiting_for_step(id)?;
         let definition = self.catalog.app(id)?;
@@ -193,7 +196,8 @@ impl Services {
         })
     }
 
-    /// Explains that an app waits for an earlier step of its deployment, if it does.
+    /// Explains that an app waits for an earlier step of its deployment, if it does. The sentence
+    /// is shown to users who ask why the app's new version has not started.
     fn why_waiting_for_step(&self, id: &PathId) -> Option<String> {
         let running = self.deployments.locking(id)?;
         let active = self.services.get(id)?.active().map(|active| active.version);
@@ -269,7 +273,9 @@ impl Services {
         self.services.get(id)?.load(now)
     }
 
-    /// Explains what an app's tasks are waiting for. Returns the first reason that applies.
+    /// Explains what an app's tasks are waiting for. Returns the first reason that applies. The
+    /// text is for users: it appears in the app's status, and in the message of a failed
+    /// deployment. `None` means that no reason was found.
     pub(super) fn why_pending(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
         let entry = || service.queue_entry(now, &self.shared, EXAMINED_MAX);

@@ -24,7 +24,9 @@ const CALLBACKS_MAX: usize = 100;
 const URL_BYTES_MAX: usize = 2_048;
 
 impl Services {
-    /// Dispatches one request.
+    /// Dispatches one request. Requests come from the HTTP API and from the driver, and `turn`
+    /// collects the resulting writes, calls and events. The answer is `Reply::Done` unless the
+    /// request has a result.
     pub(super) fn handle_request(&mut self, request: Request, turn: &mut Turn<'_>) -> Answer {
         match request {
             Request::Change {
@@ -106,7 +108,8 @@ impl Services {
         }
     }
 
-    /// Stores a callback URL that receives all events.
+    /// Stores a callback URL that receives all events. This implements Marathon's event
+    /// subscriptions. Fails if the URL is too long, or if too many are subscribed.
     fn subscribe(&mut self, url: String, turn: &mut Turn<'_>) -> Result<(), Error> {
         let is_full = self.callbacks.len() >= CALLBACKS_MAX;
         if url.len() > URL_BYTES_MAX || (is_full && !self.callbacks.contains(&url)) {
@@ -240,6 +243,8 @@ impl Services {
     }
 
     /// Validates a change, and computes its differences from the catalog without applying them.
+    /// This is the first stage of every change to apps or groups. The result is then committed and
+    /// deployed, or only examined for a dry run or a permission check.
     pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
         let version = self.catalog.next_version(now.wall);
         // The actual sizes of an app's volumes, which a new definition must not go below.

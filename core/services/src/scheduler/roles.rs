@@ -70,7 +70,9 @@ impl Roles {
         self.all.values().any(|has_volumes| *has_volumes)
     }
 
-    /// Rejects a proposal that would exceed the limit on group roles.
+    /// Rejects a proposal that would exceed the limit on group roles. Each top-level group can have
+    /// a Mesos role of its own, which the scheduler must store and subscribe to. The limit bounds
+    /// the size of that list.
     pub fn check(&self, proposal: &Proposal) -> Result<(), Error> {
         let roles = apps_after(proposal).filter_map(App::group_role);
         let new: BTreeSet<_> = roles.filter(|role| !self.all.contains_key(*role)).collect();
@@ -84,7 +86,10 @@ impl Roles {
 
 impl Services {
     /// Adds the group roles that the proposal's apps use, and drops roles whose groups are gone and
-    /// that never had volumes. Call this after the proposal was committed.
+    /// that never had volumes. Call this after the proposal was committed. A group role is the
+    /// Mesos role of a top-level group, and the scheduler receives offers only for the listed
+    /// roles. A role with volumes stays, because its reservations can only be released through
+    /// offers to it.
     pub(super) fn update_roles(&mut self, proposal: &Proposal, step: &mut Writes) {
         let all = &mut self.roles.all;
         let mut has_changed = false;

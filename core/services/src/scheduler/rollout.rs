@@ -15,7 +15,9 @@ use alloc::vec::Vec;
 use tepui_core::time::Now;
 
 impl Services {
-    /// Gives an app the rollout plan of its current deployment, unless it already has one.
+    /// Gives an app the rollout plan of its current deployment, unless it already has one. The plan
+    /// contains the deadline, the canaries and the pause that limit how the app's tasks are
+    /// replaced. It is not stored, so call this before the app converges.
     pub(super) fn load_rollout_plan(&mut self, id: &PathId, now: Now) {
         if self
             .services
@@ -103,7 +105,8 @@ impl Services {
 
     /// Returns the newest version from before the change `app` that is known to work: it has had a
     /// ready task, and has neither failed nor been left unapproved ("distrusted"). Versions with
-    /// the configuration `skipped` are ignored too.
+    /// the configuration `skipped` are ignored too. A rollback restores the result, and a paused
+    /// rolling update relaunches lost tasks from it.
     fn last_good_version_except(
         &self,
         app: &AppDifference,
@@ -224,7 +227,8 @@ impl Services {
     }
 
     /// Promotes or fails an app's deployment if that is due. Call this after [`Service::converge`]
-    /// if the app's action is not finished.
+    /// if the app's action is not finished. This implements automatic promotion, and the failure of
+    /// a deployment that misses its deadline or whose tasks keep crashing.
     pub(super) fn evaluate_rollout(&mut self, app: &PathId, turn: &mut Turn<'_>) {
         let Some(verdict) = self
             .with_service(app, turn, Service::evaluate_rollout)
@@ -336,7 +340,8 @@ impl Services {
     }
 
     /// Dismisses the warning about a failed deployment for each app whose current definition
-    /// `change` submits again.
+    /// `change` submits again. Submitting the definition again shows that the user accepts the
+    /// app's present state.
     pub(super) fn dismiss_failed_deployments(&mut self, change: &Change, turn: &mut Turn<'_>) {
         let mut ids = Vec::new();
         let mut groups = Vec::new();
@@ -364,7 +369,8 @@ impl Services {
 }
 
 /// Builds the record of a deployment that did not succeed. `successor` is the deployment that
-/// replaced it or rolled it back.
+/// replaced it or rolled it back. Each app of the deployment stores this record, so that users can
+/// see later why it ended.
 pub(super) fn failed_deployment(
     plan: &Deployment,
     successor: Option<&Deployment>,

@@ -16,7 +16,8 @@ const HINTS_MAX: usize = 100;
 
 impl Services {
     /// Handles a new list of secret versions from the masters, and schedules all apps that use
-    /// secrets to converge.
+    /// secrets to converge. This lets apps that wait for a missing secret launch, and finds the
+    /// apps that must restart because a secret has changed.
     pub(super) fn on_secrets(&mut self, versions: SecretVersions, turn: &mut Turn<'_>) {
         self.shared.secrets = versions;
         let users = self
@@ -100,6 +101,8 @@ impl Services {
     }
 
     /// Returns a hint for each app in the proposal that refers to a secret which does not exist.
+    /// The change is still accepted, and the hints warn the user in its response: the app's tasks
+    /// will wait until the secret is created.
     pub(super) fn missing_secrets(&self, proposal: &Proposal) -> impl Iterator<Item = String> {
         let apps = proposal.apps.iter().filter_map(|app| app.after.as_ref());
         let known = &self.shared.secrets;

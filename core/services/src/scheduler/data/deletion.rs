@@ -58,7 +58,9 @@ impl Deletions {
         }
     }
 
-    /// Loads the stored deletions, and sets the timers at which their records expire.
+    /// Loads the stored deletions, and sets the timers at which their records expire. A new leader
+    /// calls this, so that it continues to destroy the volumes whose deletion no agent has
+    /// confirmed yet.
     pub(super) fn restore(
         now: Now,
         entries: &Entries,
@@ -75,6 +77,8 @@ impl Deletions {
     }
 
     /// Adds or replaces a deletion record in memory, and keeps the set of pending ones up to date.
+    /// A deletion is pending while its volume is known to still exist on the agent. The scheduler
+    /// keeps requesting offers until none is pending, because it can destroy only offered volumes.
     fn insert(&mut self, record: DeletionRecord) {
         let key = Arc::clone(&record.deletion.key);
         if record.is_pending {
@@ -271,7 +275,8 @@ impl Services {
     }
 
     /// Acknowledges the status of an operation, and forgets a volume once its `DESTROY` has
-    /// finished.
+    /// finished. The agent resends a status until it is acknowledged. The deletion's record exists
+    /// only to retry the `DESTROY`, so it is not needed after that has succeeded.
     pub(in super::super) fn on_operation_status(
         &mut self,
         status: &OperationStatus,

@@ -20,7 +20,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Services {
     /// Schedules the next query to the master about the agents of awaited volumes for `after` from
-    /// now, unless an earlier one is scheduled.
+    /// now, unless an earlier one is scheduled. The answers show whether an agent is unreachable or
+    /// gone, which decides whether another agent may take its volumes over. Keeping the earlier
+    /// time prevents frequent calls from postponing the query forever.
     fn plan_probes(&mut self, after: Duration, now: Now) {
         let at = now.mono + after;
         if self
@@ -158,7 +160,9 @@ impl Services {
     }
 
     /// Records that an agent with volumes is not in the cluster, since the time in `status` or else
-    /// since now.
+    /// since now. `kind` says whether it is unreachable, gone or removed. The record explains to
+    /// users why an app waits, and allows the same host to take the volumes over under a new agent
+    /// id.
     fn record_absence(
         &mut self,
         agent_id: &AgentId,

@@ -116,7 +116,9 @@ impl Services {
     }
 
     /// Stores the record of a volume that is no longer attached to its app, and sets a timer so
-    /// that the volume expires after `time`.
+    /// that the volume expires after `time`. Until then, a user can attach the volume again. The
+    /// app's definition is retained in the archive for that purpose, and offers are requested so
+    /// that the reservation is seen in its new state.
     fn add_kept(&mut self, key: &Arc<str>, kept: Kept, time: Duration, turn: &mut Turn<'_>) {
         self.catalog.archive.retain(&kept.app, kept.version);
         self.shared

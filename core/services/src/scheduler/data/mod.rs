@@ -300,7 +300,7 @@ impl Services {
 
     /// Returns the reason to block an app's launches if it has a *disputed* volume: an unattached
     /// one that may have newer data than its own, so that a user must choose. The result describes
-    /// the one that was found last.
+    /// the one that was found last. Returns `None` if no volume of the app is disputed.
     ///
     /// A *kept* volume is not attached to an app, but has a stored definition. A *stray* was found
     /// on an agent, and has none.
@@ -327,7 +327,8 @@ impl Services {
         }
     }
 
-    /// Checks the invariant that no volume has two records.
+    /// Checks the invariant that no volume has two records. With two records, a volume that an app
+    /// uses could expire or be destroyed.
     ///
     /// A volume is either attached to an app, *kept* (unattached, with a stored definition), a
     /// *stray* (found on an agent, without one), or scheduled for deletion.

@@ -35,7 +35,9 @@ const NO_PERMISSION: &[Rights] = &[Rights {
     acls: None,
 }];
 
-/// Loads, for each app, the stored permissions of the callers who last defined or scaled it.
+/// Loads, for each app, the stored permissions of the callers who last defined or scaled it. A new
+/// leader needs them to decide whose unattached volumes may be deleted early when an app lacks disk
+/// space.
 pub(super) fn restore(entries: &Entries) -> Result<BTreeMap<PathId, Authors>, DecodeError> {
     let mut all = BTreeMap::new();
     for (name, bytes) in keys::with_prefix(entries, AUTHORS) {

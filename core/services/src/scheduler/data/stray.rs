@@ -77,7 +77,10 @@ impl Services {
         self.touch_app_of(key, turn);
     }
 
-    /// Removes and returns the record of a stray. The volume itself is not deleted.
+    /// Removes and returns the record of a stray. The volume itself is not deleted. A stray is a
+    /// volume that was found on an agent, but has no stored definition. Call this when it is
+    /// attached to an app, scheduled for deletion or forgotten. Its app converges afterwards,
+    /// because the stray may have blocked its launches.
     pub(super) fn remove_stray(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Option<Stray> {
         let stray = self.data.strays.remove(key)?;
         turn.step.delete(keys::key(STRAY, key));

@@ -105,7 +105,9 @@ impl Services {
         warnings
     }
 
-    /// Returns the first warning about the volumes of an app, if it has persistent volumes.
+    /// Returns the first warning about the volumes of an app, if it has persistent volumes. The
+    /// warning says that several copies of the app's data exist, and is shown to users as part of
+    /// the app's status.
     pub(in super::super) fn why_data_conflict(&self, id: &PathId) -> Option<String> {
         if !self.catalog.app(id)?.app.is_resident() {
             return None;
