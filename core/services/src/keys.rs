@@ -10,6 +10,10 @@ use tepui_core::scheduler::replicated::Entries;
 
 /// The key prefix for records of agents that have volumes but are currently not in the cluster.
 pub const ABSENT: &str = "absent:";
+/// The key of the entry that stores the account at the ACME CA.
+pub const ACME: &str = "acme";
+/// The key prefix of an app's virtual address on the cluster network.
+pub const ADDRESS: &str = "address:";
 /// The key prefix for the list of an app's versions. The last version in the list is the current
 /// one.
 pub const APP: &str = "app:";
@@ -22,6 +26,8 @@ pub const BALANCER: &str = "balancer:";
 pub const ROLLOUT_STATE: &str = "brakes:";
 /// The key of the entry that stores all callback URLs.
 pub const CALLBACKS: &str = "callbacks";
+/// The key prefix for the state of a domain's automatic certificate.
+pub const CERTIFICATE: &str = "certificate:";
 /// The key prefix of the entries that list the agents with a copy of a volume. These agents are
 /// clones of the volume's host.
 pub const COPIES: &str = "copies:";
@@ -31,6 +37,14 @@ pub const DEFINITION: &str = "definition:";
 pub const DELETION: &str = "deletion:";
 /// The key prefix of the entries that each store the plan of one deployment.
 pub const DEPLOYMENT: &str = "deployment:";
+/// The key prefix for the owner of a published domain or TCP port.
+pub const DOMAIN: &str = "domain:";
+/// The key of the entry that the masters pass on to agents.
+pub const HOST_SERVICES: &str = "host-services";
+/// The key of the entry that stores the settings of the cluster network, if it is enabled.
+pub const NETWORK: &str = "network";
+/// The key prefix for the record of the host with a subnet of the cluster network.
+pub const NETWORK_HOST: &str = "network-host:";
 /// The key prefix of the entry that stores a group.
 pub const GROUP: &str = "group:";
 /// The key prefix of the entry that stores one instance's persistent volumes while they are not

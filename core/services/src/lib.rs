@@ -11,6 +11,7 @@
 //!   leader continues a rolling update from the stored tasks alone.
 //! - `scheduler`: [`Services`], which passes requests, events and timeouts to these modules. Its
 //!   `data` module decides when a volume is deleted, and when an app must wait for its data.
+//! - `network`, `ingress`: the addresses on the cluster network; domains and their certificates.
 //! - [`export`]: the stored entries without secrets, for prediction tools.
 //! - [`placement`]: what the tasks of an app need and where they may run, for the same tools.
 //!
@@ -35,12 +36,15 @@ extern crate alloc;
 extern crate std;
 
 mod api;
+pub mod balancer_labels;
 mod catalog;
 mod config;
 mod definition;
 mod deployments;
 pub mod export;
+mod ingress;
 mod keys;
+mod network;
 pub mod placement;
 mod scheduler;
 mod service;
@@ -61,6 +65,14 @@ fn corrupt(name: &str) -> DecodeError {
         expected: "state of the service scheduler",
         why: alloc::format!("the entry '{name}' is missing or has an invalid key"),
     }
+}
+
+/// Shortens text from another process and removes control characters, so that it can be stored and
+/// shown.
+fn plain_text(text: &str) -> alloc::string::String {
+    const CHARS_MAX: usize = 600;
+    let plain = |c: char| if c.is_control() { ' ' } else { c };
+    text.trim().chars().take(CHARS_MAX).map(plain).collect()
 }
 
 #[cfg(test)]

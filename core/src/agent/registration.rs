@@ -251,7 +251,12 @@ impl AgentNode {
             (Link::Asking(_) | Link::Registered(_), ToAgent::Shutdown { .. }) => {
                 self.on_shutdown(false, cx);
             }
-            (Link::Registered(_), ToAgent::Alive { interval, masters }) => {
+            (
+                Link::Registered(_),
+                ToAgent::Alive {
+                    interval, masters, ..
+                },
+            ) => {
                 self.on_alive(cx.now, interval, &masters);
             }
             // The master is alive but has not answered the registration yet.

@@ -105,7 +105,11 @@ impl Alive {
         fx.push(match listener {
             Listener::Agent => Effect::ToAgent {
                 peer,
-                message: agent::ToAgent::Alive { interval, masters },
+                message: agent::ToAgent::Alive {
+                    interval,
+                    masters,
+                    assignment: None,
+                },
             },
             Listener::Scheduler => Effect::ToScheduler {
                 peer,

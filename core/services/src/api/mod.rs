@@ -9,6 +9,7 @@ mod output;
 mod pod;
 mod probe;
 mod request;
+mod routing;
 mod task;
 mod views;
 mod volume;
@@ -24,6 +25,10 @@ pub use probe::{
 };
 pub use request::{
     Affected, Answer, AppChange, Change, Changed, GroupUpdate, Mode, Reply, Request, Selection,
+};
+pub use routing::{
+    ACME_SECRET_PREFIX, Acme, BalancerReport, CertificateOrder, NetworkHost, OrderStep, Route,
+    RoutingAlert, RoutingAlertKind, RoutingRequest, ServedCertificate, Validity,
 };
 pub use task::{Health, KillCause, Task, Tasks};
 pub use views::{AppHistory, AppView, Counts, Failure, QueueEntry, Statistics};

@@ -97,4 +97,9 @@ pub enum Event {
     /// `volume_deleted_event`, which Marathon does not have. If the agent is absent, it deletes the
     /// data when it returns.
     VolumeDeleted(Arc<Deletion>),
+    /// `routes_changed_event`, which Marathon does not have: load balancers must read this app
+    /// again, or all apps.
+    RoutesChanged(Option<PathId>),
+    /// [`crate::Services::network_update`] has new changes. It is not published to clients.
+    NetworkChanged,
 }

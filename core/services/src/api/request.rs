@@ -107,6 +107,8 @@ pub enum Request {
     /// Stores [`crate::Services::moving_tasks`], so that an export shows that their replacements
     /// need capacity. A new leader does not continue these moves.
     StoreMoves,
+    /// A request about the cluster network, the load balancers or certificates.
+    Routing(super::RoutingRequest),
 }
 
 /// A change to the desired state. It is applied atomically.

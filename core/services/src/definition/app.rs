@@ -1,7 +1,7 @@
 //! The definition of an app.
 
 use super::{
-    Autoscale, Backoff, HealthCheck, KillSelection, PathId, Pod, ReadinessCheck, Rollout,
+    Autoscale, Backoff, HealthCheck, KillSelection, PathId, Pod, ReadinessCheck, Rollout, Routing,
     UnreachableStrategy, UpgradeStrategy,
 };
 use alloc::boxed::Box;
@@ -128,6 +128,9 @@ pub struct App {
     /// Set if each instance consists of several containers.
     #[serde(default)]
     pub pod: Option<Box<Pod>>,
+    /// What the app publishes, and who may connect to it.
+    #[serde(default)]
+    pub routing: Routing,
 }
 
 impl App {
@@ -152,6 +155,11 @@ impl App {
     pub fn newest_settings(&self) -> Vec<&'static str> {
         let settings = [
             ("containers", self.pod.is_some()),
+            ("the cluster network", self.network.is_cluster()),
+            (
+                "publish, allowFrom or timeouts",
+                self.routing != Routing::default(),
+            ),
             ("check", self.check.is_some()),
             ("resourceLimits", self.limits != ResourceLimits::default()),
             ("constraints of volumes", !self.disk_constraints.is_empty()),
@@ -218,6 +226,7 @@ impl App {
             disk_constraints: Vec::new(),
             has_group_role: false,
             pod: None,
+            routing: Routing::default(),
         }
     }
 
@@ -328,6 +337,7 @@ impl App {
             check.normalise(self.ports.len());
         }
         self.normalise_pod();
+        self.routing.normalise();
         self.dependencies.sort();
         self.dependencies.dedup();
         self.accepted_roles.sort();
@@ -380,6 +390,7 @@ impl App {
             disk_constraints: _,
             has_group_role,
             pod,
+            routing: _,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)

@@ -7,6 +7,7 @@ mod path;
 mod pod;
 mod policies;
 mod ratio;
+mod routing;
 mod validate;
 mod version;
 
@@ -18,6 +19,7 @@ pub use path::{PATH_BYTES_MAX, PathError, PathId};
 pub use pod::{Pod, PodContainer, PodMount, PodVolume, PodVolumeSource};
 pub use policies::{Backoff, KillSelection, UnreachableStrategy, UpgradeStrategy};
 pub use ratio::Ratio;
+pub use routing::{DRAIN_TIMEOUT_MAX, Listener, Publication, Routing, Site, TargetPort, Tls};
 pub(crate) use validate::DEPENDENCIES_MAX;
 pub(crate) use version::GroupInfo;
 pub use version::{Definition, Group, Version};

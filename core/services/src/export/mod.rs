@@ -40,7 +40,9 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
     let end = name.find(':').map_or(name.len(), |colon| colon + 1);
     let (prefix, rest) = name.split_at(end);
     let owner = match prefix {
-        keys::APP | keys::SERVICE | keys::AUTHORS => PathId::parse(rest).ok().map(Owner::App),
+        keys::APP | keys::SERVICE | keys::AUTHORS | keys::ADDRESS => {
+            PathId::parse(rest).ok().map(Owner::App)
+        }
         keys::DEFINITION => {
             let (id, _) = rest.rsplit_once('@').ok_or_else(|| corrupt(name))?;
             PathId::parse(id).ok().map(Owner::App)
@@ -56,7 +58,14 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         keys::GROUP => PathId::parse(rest).ok().map(Owner::Group),
         keys::DEPLOYMENT | keys::STEP | keys::ROLLOUT_STATE => Some(Owner::Deployment(rest.into())),
         keys::ABSENT | keys::MISSING | keys::ROLES | keys::SEARCH => Some(Owner::Scheduler),
-        keys::MOVES => Some(Owner::NotExported),
+        keys::NETWORK | keys::NETWORK_HOST => Some(Owner::Scheduler),
+        keys::DOMAIN => {
+            let zone: tepui_network::Zone = wire::decode(value)?;
+            PathId::parse(zone.as_str()).ok().map(Owner::Group)
+        }
+        keys::MOVES | keys::ACME | keys::CERTIFICATE | keys::HOST_SERVICES => {
+            Some(Owner::NotExported)
+        }
         _ if name == RESCUED => Some(Owner::Scheduler),
         keys::BALANCER | keys::CALLBACKS | keys::REVISION | keys::SETTINGS => {
             Some(Owner::NotExported)

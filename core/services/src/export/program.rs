@@ -194,6 +194,7 @@ impl App {
             limits: _,
             disk_constraints: _,
             has_group_role: _,
+            routing: _,
             pod,
         } = self;
         program.take(cmd);

@@ -20,6 +20,7 @@ impl Services {
         if !proposal.is_empty() {
             self.catalog.commit(&proposal, turn.step);
             self.update_roles(&proposal, turn.step);
+            self.commit_routing(&proposal, turn);
         }
         if plan.steps.is_empty() {
             turn.emit(Event::DeploymentSucceeded(Arc::clone(plan)));

@@ -275,7 +275,11 @@ impl Services {
             Timer::Stay(agent_id) => {
                 self.evacuate(&agent_id, false, turn);
             }
-            Timer::Balancer(name) => self.shared.expire_balancer(&name, turn.now, turn.step),
+            Timer::Balancer(name) => {
+                self.shared.expire_balancer(&name, turn.now, turn.step);
+                self.ingress.forget_report(&name);
+            }
+            Timer::NetworkDrain(task_id) => self.end_network_drain(&task_id, turn.now),
             Timer::Reconciliation => self.on_reconciled(),
             // A sweep (a period of requesting offers to find leftover reservations) ends. The same
             // timer starts the next one.

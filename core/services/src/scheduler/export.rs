@@ -57,6 +57,8 @@ impl Services {
         }
         self.store_all_data(&mut writes);
         self.roles.store_all(&mut writes);
+        self.shared.network.store_all(&mut writes);
+        self.ingress.domains.store_all(&mut writes);
         let written = writes.writes.into_iter();
         written
             .filter_map(|(key, value)| Some((key, value?)))

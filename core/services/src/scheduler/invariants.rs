@@ -52,7 +52,51 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
         cost: Cost::Linear,
         holds: Services::volumes_have_one_owner,
     },
+    Invariant {
+        id: "services.network-matches-tasks",
+        why: "Only tasks that accept traffic are published as ready, and all of them are. No two \
+              apps have the same virtual address.",
+        cost: Cost::Linear,
+        holds: network_matches_tasks,
+    },
 ];
+
+/// Checks the incrementally published view of the cluster network against the tasks.
+fn network_matches_tasks(state: &Services) -> Result<(), String> {
+    let network = &state.shared.network;
+    let view = network.view();
+    // Apps that are still to converge publish their changes in a later step.
+    if view.settings().is_none() || !state.touched.is_empty() {
+        return Ok(());
+    }
+    let mut newest = BTreeMap::new();
+    let services = state.services.values();
+    for task in services.flat_map(|service| service.tasks().all().values()) {
+        if let Some(address) = network.address_of(task) {
+            let known = newest.entry(address).or_insert(task);
+            if (task.staged_at, &task.id) > (known.staged_at, &known.id) {
+                *known = task;
+            }
+        }
+    }
+    for (address, instance) in view.instances() {
+        let task = newest.remove(&address);
+        let actual = task.map(|task| (task.app_id().as_str(), task.accepts_traffic()));
+        if actual != Some((&*instance.app, instance.is_ready)) {
+            return Err(format!(
+                "{address} is published as {instance:?}, but is {actual:?}"
+            ));
+        }
+    }
+    if let Some((address, task)) = newest.first_key_value() {
+        return Err(format!("{} has {address}, and is not published", task.id));
+    }
+    let addresses: BTreeSet<u32> = view.apps().values().map(|app| app.address).collect();
+    if addresses.len() != view.apps().len() {
+        return Err("two apps have the same virtual address".into());
+    }
+    Ok(())
+}
 
 /// Checks that each deployment holds the locks of its apps and deploys their latest versions, and
 /// that there are no other locks. Also checks that each app for which a deployment waits has an

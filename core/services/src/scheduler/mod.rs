@@ -18,6 +18,8 @@ mod read;
 mod requests;
 mod roles;
 mod rollout;
+mod routing;
+mod routing_views;
 mod secrets;
 
 #[cfg(test)]
@@ -27,7 +29,9 @@ use crate::api::{ActionKind, Answer, Change, Output, Request};
 use crate::catalog::Catalog;
 use crate::definition::PathId;
 use crate::deployments::{Deployments, Running};
+use crate::ingress::Ingress;
 use crate::keys::CALLBACKS;
+use crate::network::ClusterNetwork;
 use crate::service::{self, Context, Service, Shared};
 use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -72,6 +76,11 @@ pub struct Services {
     budget: usize,
     #[serde(default)]
     data: data::Records,
+    #[serde(default)]
+    ingress: Ingress,
+    /// How many changes of the cluster network the driver has been told about.
+    #[serde(default)]
+    announced_changes: u64,
 }
 
 /// The current step: its time, and the writes, calls and outputs that it has produced.
@@ -137,6 +146,7 @@ impl Services {
             self.converge(turn);
         }
         self.restart_for_secrets(turn);
+        self.settle_network(turn);
         self.update_framework(&mut turn.step.calls);
         let awaits_volumes = self.awaits_volumes();
         let shared = &mut self.shared;
@@ -182,6 +192,7 @@ impl Services {
             // unclear.
             self.update_data_hold(&id);
             let is_finished = self.with_service(&id, turn, Service::converge) == Some(true);
+            self.publish_on_network(&id, turn.now, turn.step);
             if self.budget == 0 {
                 // The work budget of this step is used up. The app may have more to do, so queue it
                 // for the next step.
@@ -297,6 +308,9 @@ impl Replicated for Services {
         let mut catalog = Catalog::restore(config, entries)?;
         let mut shared = Shared::new(config, term, &rng);
         shared.restore_balancers(now, entries);
+        shared.network = ClusterNetwork::restore(now, term, entries)?;
+        let apps = catalog.apps(&PathId::root());
+        let ingress = Ingress::restore(now.mono, entries, apps.map(|one| &*one.app))?;
         let deployments = Deployments::restore(entries, &mut catalog.archive)?;
         let mut services = service::restore(now, entries, &mut catalog.archive, &mut shared)?;
         for action in deployments.iter().flat_map(Running::actions) {
@@ -315,7 +329,7 @@ impl Replicated for Services {
         let kept = data::restore_kept(now, entries, &mut catalog.archive, &mut shared)?;
         let data = data::Records::restore(now, entries, &kept, &mut shared)?;
         let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
-        Ok(Services {
+        let mut restored = Services {
             touched: services.keys().cloned().collect(),
             catalog,
             deployments,
@@ -328,7 +342,11 @@ impl Replicated for Services {
             shared,
             budget: TASKS_PER_STEP_MAX,
             data,
-        })
+            ingress,
+            announced_changes: 0,
+        };
+        restored.restore_network_view();
+        Ok(restored)
     }
 
     /// Handles one event from the master, and then finishes the step. If the event contains offers,

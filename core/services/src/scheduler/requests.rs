@@ -87,6 +87,7 @@ impl Services {
             Request::WipeRemoved(version) => self.wipe_removed(version, turn),
             Request::SetAside(key) => self.set_aside(&key, turn)?,
             Request::StoreSettings => self.store_settings(turn),
+            Request::Routing(request) => self.handle_routing(request, turn)?,
             Request::StoreMoves => self.store_moves(turn),
             Request::StoreMissingVolumes(keys) => super::export::store_missing(&keys, turn),
             // The simulator dictates the agents of the next launches.
@@ -185,6 +186,11 @@ impl Services {
         let mut proposal = self.propose(change, turn.now)?;
         let mut hints = core::mem::take(&mut proposal.hints);
         hints.extend(self.missing_secrets(&proposal).map(crate::Hint::from));
+        hints.extend(
+            self.routing_hints(&proposal)
+                .into_iter()
+                .map(crate::Hint::from),
+        );
         let locks = proposal
             .apps
             .iter()
@@ -297,6 +303,7 @@ impl Services {
         }
         let mut proposal = draft.propose()?;
         self.roles.check(&proposal)?;
+        self.check_routing(change, &proposal)?;
         if matches!(change, Change::KillAndScale(_)) {
             // Scale all apps in one step. The tasks are killed immediately, so an app that waited
             // for a later step would replace them.

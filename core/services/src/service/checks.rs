@@ -417,6 +417,7 @@ impl Service {
         })?;
         if ready {
             record::store_task(&task, cx.step);
+            cx.emit(Event::RoutesChanged(Some(self.id.clone())));
             return None;
         }
         Some(interval)

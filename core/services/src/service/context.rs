@@ -4,7 +4,8 @@ use super::drain::Balancers;
 use super::hosts::Hosts;
 use crate::api::{CheckId, Event, Output};
 use crate::catalog::Archive;
-use crate::definition::PathId;
+use crate::definition::{App, PathId};
+use crate::network::ClusterNetwork;
 use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -15,7 +16,8 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
 use tepui_core::timers::Timers;
-use tepui_workload::{Kills, Pool, SecretVersions};
+use tepui_network::Join;
+use tepui_workload::{Kills, Network, Pool, SecretVersions};
 
 /// For how long offers are requested in order to find reservations that no instance owns.
 const SWEEP: Duration = Duration::from_secs(30);
@@ -57,6 +59,8 @@ pub enum Timer {
     /// The timer of the search for volumes that follows a rescue of the masters. When it fires, the
     /// search is either stopped or extended.
     Search,
+    /// The kill of a task stops waiting for the hosts of the cluster network.
+    NetworkDrain(TaskId),
 }
 
 /// The state that all apps share. Only the names of load balancers and parts of `hosts` are stored.
@@ -91,6 +95,8 @@ pub struct Shared {
     pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
     #[serde(default)]
     pub hosts: Hosts,
+    #[serde(default)]
+    pub network: ClusterNetwork,
 }
 
 impl Shared {
@@ -121,7 +127,25 @@ impl Shared {
             with_old_secrets: BTreeSet::new(),
             prescribed: BTreeMap::new(),
             hosts: Hosts::default(),
+            network: ClusterNetwork::default(),
         }
+    }
+
+    /// The agents that cannot run `app`, because they cannot use the network that it needs.
+    pub fn excluded_agents(&self, app: &App) -> BTreeSet<AgentId> {
+        if app.network.is_cluster() {
+            self.network.unusable_agents()
+        } else {
+            BTreeSet::new()
+        }
+    }
+
+    /// The network in the launch of an app's task on the cluster network.
+    pub fn joining_network(&self, id: &PathId) -> Network {
+        Network::joining(&Join {
+            group: id.ancestors().next().unwrap_or("/").into(),
+            version: Some(self.network.feed().version()),
+        })
     }
 
     /// Starts a sweep: requests offers for [`SWEEP`], even if no app needs any. Offers are the only

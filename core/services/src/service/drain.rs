@@ -10,6 +10,7 @@
 use super::{Shared, Timer};
 use crate::Writes;
 use crate::api::{Error, KillCause, Task};
+use crate::definition::Definition;
 use crate::keys::{self, BALANCER, key};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -25,6 +26,10 @@ use tepui_core::time::Now;
 /// The longest wait for a confirmation. A load balancer that is unresponsive for this long is
 /// unregistered, so a broken one slows deployments down but cannot block them.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The name under which a kill waits for the hosts of the cluster network. No load balancer can
+/// register with an empty name.
+pub const NETWORK_BALANCER: &str = "";
+
 const BALANCERS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 300;
 
@@ -53,6 +58,16 @@ impl Balancers {
         self.unconfirmed.get(task_id)?.1.first()
     }
 
+    /// Whether the kill of a task waits for the load balancer `name`.
+    pub fn awaits(&self, task_id: &TaskId, name: &str) -> bool {
+        let waiting = self.unconfirmed.get(task_id);
+        waiting.is_some_and(|(_, names)| names.iter().any(|other| **other == *name))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.names.contains(name)
     }
@@ -79,23 +94,29 @@ impl Shared {
         self.balancers.names.insert(name.into())
     }
 
-    /// Schedules the kill of a task, unless it is already scheduled. For a running task with ports,
-    /// the kill is delayed so that load balancers can drain it.
-    ///
-    /// To drain a task is to stop sending it new requests, and to let the open ones finish.
-    pub(super) fn schedule_kill(&mut self, task: &Task, now: Now) {
+    /// Schedules the kill of a task, unless it is already scheduled. For a running task that can
+    /// get traffic, the kill is delayed so that load balancers and the cluster network can drain
+    /// it. `active` is the app's current version, whose drain timeout applies.
+    pub(super) fn schedule_kill(&mut self, task: &Task, active: Option<&Definition>, now: Now) {
         if self.kills.contains(&task.id) {
             return;
         }
         let mut at = now.mono;
-        if task.reported == TaskState::Running && !task.definition.app.ports.is_empty() {
+        let app = &task.definition.app;
+        let is_on_network = app.network.is_cluster();
+        if task.reported == TaskState::Running && (is_on_network || !app.ports.is_empty()) {
             at = at + self.config.drain;
             // Also wait until every load balancer confirms that it has removed the task. The last
             // confirmation ends that wait early. Load balancers do not see the tasks of a removed
             // app, so they cannot confirm those.
-            if !self.balancers.names.is_empty() && task.kill != Some(KillCause::Removed) {
-                at = at + CONFIRMATION_TIMEOUT;
-                let names = self.balancers.names.iter().cloned().collect();
+            let mut names: Vec<Arc<str>> = self.balancers.names.iter().cloned().collect();
+            if is_on_network {
+                names.push(NETWORK_BALANCER.into());
+            }
+            if !names.is_empty() && task.kill != Some(KillCause::Removed) {
+                // A load balancer confirms only after the task's open requests have finished.
+                let current = active.map_or(app, |definition| &definition.app);
+                at = at + CONFIRMATION_TIMEOUT + current.routing.drain_timeout.unwrap_or_default();
                 let entry = (task.agent.id.clone(), names);
                 self.balancers.unconfirmed.insert(task.id.clone(), entry);
             }
@@ -148,7 +169,7 @@ impl Shared {
     /// Records that the load balancer `name` no longer sends requests to a task that is being
     /// killed. Once all load balancers have confirmed that, the kill no longer waits for its
     /// timeout, and is sent one drain time from now.
-    fn confirm(&mut self, name: &str, task_id: &TaskId, now: Now) {
+    pub fn confirm(&mut self, name: &str, task_id: &TaskId, now: Now) {
         let unconfirmed = &mut self.balancers.unconfirmed;
         let Some((_, names)) = unconfirmed.get_mut(task_id) else {
             return;

@@ -3,7 +3,7 @@
 use super::tasks::empty_census;
 use super::{Context, Service, Shared, pod, record, spec};
 use crate::api::{Event, Health, Task};
-use crate::definition::{Definition, Version};
+use crate::definition::{App, Definition, Version};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -171,8 +171,16 @@ impl Service {
     ) -> usize {
         // Each launch spends one unit of the step's budget, so the difference is their number.
         let before = *cx.budget;
+        let excluded = cx.shared.excluded_agents(&definition.app);
+        let exclude = |agent: &Agent| {
+            if is_allowed(agent) && !excluded.contains(&agent.id) {
+                None
+            } else {
+                Some(Reason::UnfulfilledConstraint)
+            }
+        };
         let demand = Demand {
-            exclude: &|agent| (!is_allowed(agent)).then_some(Reason::UnfulfilledConstraint),
+            exclude: &exclude,
             ..Demand::new(&queued.needs, count.min(before))
         };
         let mut outdated_census = self.census_of_outdated(definition);
@@ -257,6 +265,14 @@ impl Service {
         idle.len()
     }
 
+    /// Whether a new task of `app` must pass a readiness check. As in Marathon, that is required
+    /// during a deployment. It is also required whenever Tepui scales the app or routes to it.
+    fn checks_readiness(&self, app: &App, shared: &Shared) -> bool {
+        let is_routed = app.is_routed() || !shared.balancers.is_empty();
+        !app.readiness_checks.is_empty()
+            && (self.action.is_some() || app.autoscale.is_some() || is_routed)
+    }
+
     fn new_task_id(&self, shared: &mut Shared) -> TaskId {
         let text = format!("{}.{}", self.id.flat(), UpdateId::draw(&mut shared.rng));
         TaskId::new(&text).expect("an app's id and a UUID form a valid task id")
@@ -283,9 +299,7 @@ impl Service {
             staged_at: cx.now.wall,
             started_at: None,
             health: vec![Health::default(); app.health_checks.len()],
-            // Readiness checks apply only during deployments and to autoscaled apps.
-            passed_readiness_check: (self.action.is_none() && app.autoscale.is_none())
-                || app.readiness_checks.is_empty(),
+            passed_readiness_check: !self.checks_readiness(app, cx.shared),
             readiness: None,
             awaits_min_uptime: self.needs_min_uptime(app, &cx.shared.config),
             kill: None,
@@ -313,11 +327,20 @@ impl Service {
             for member in &mut group.members {
                 member.spec.labels.extend_from_slice(&pins);
             }
+            if app.network.is_cluster() {
+                group.network = cx.shared.joining_network(&self.id);
+                for member in &mut group.members {
+                    member.spec.network.clone_from(&group.network);
+                }
+            }
             let (executor, tasks) = group.into_tasks(placement);
             cx.shared.pool.launch_group(placement, executor, tasks);
         } else {
             let mut spec = spec::task(&task, &cx.shared.config);
             spec.labels.extend(pins);
+            if app.network.is_cluster() {
+                spec.join_cluster_network(cx.shared.joining_network(&self.id));
+            }
             cx.shared
                 .pool
                 .launch(placement, spec.into_task(task_id, placement));

@@ -40,7 +40,7 @@ impl Service {
         if task.kill.is_some() {
             // Drain the task again: the previous leader may have failed before the load balancers
             // received its event.
-            shared.schedule_kill(&task, now);
+            shared.schedule_kill(&task, self.active.as_deref(), now);
         }
         self.start_checks(&task, now, shared);
         self.add_task(task, now, shared);
@@ -118,7 +118,8 @@ impl Service {
             cx.shared.pool.forget(&task.agent.id);
         } else if task.kill.is_some() {
             // Kills are not retried while a task is unreachable, so schedule the kill again.
-            cx.shared.schedule_kill(&task, cx.now);
+            cx.shared
+                .schedule_kill(&task, self.active.as_deref(), cx.now);
         }
         if matches!(task.reported, TaskState::Starting | TaskState::Running)
             && let Some(key) = &task.reservation
@@ -273,7 +274,8 @@ impl Service {
         let task = self.update(task_id, cx, |task| task.kill = Some(cause))?;
         self.stop_checks(&task, cx.shared);
         self.set_deadline(&task, cx.now, cx.shared);
-        cx.shared.schedule_kill(&task, cx.now);
+        cx.shared
+            .schedule_kill(&task, self.active.as_deref(), cx.now);
         if task.state() != before.state() {
             let task = Arc::clone(&task);
             let message = String::from(cause.explanation());

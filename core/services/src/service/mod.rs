@@ -35,6 +35,7 @@ mod why;
 pub use approval::Unapproved;
 pub use context::{Context, Shared, Timer};
 pub use data_wait::DataHold;
+pub use drain::NETWORK_BALANCER;
 pub use hosts::{Hosts, is_same_host};
 pub use pod::outlines;
 #[cfg(test)]

@@ -65,6 +65,7 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
         linux: _,
         tty: _,
         limits: _,
+        routing: _,
     } = app;
     Needs {
         cpus: *cpus,
@@ -211,7 +212,14 @@ pub(super) fn environment(
         .iter()
         .map(|port| (format!("PORT_{port}"), port.to_string()));
     let host = [("HOST".into(), task.agent.hostname.clone())];
-    let ports = port_variables(&app.ports, host_ports);
+    // Many servers listen on `$PORT`, so it must be the port inside the container. Marathon sets it
+    // to the host port for apps, which therefore keep that meaning on its kinds of networks.
+    let is_pod = task.definition.app.pod.is_some();
+    let ports = if !is_host && (is_pod || app.network.is_cluster()) {
+        port_variables(&Port::seen_from_inside(&app.ports, host_ports), &[])
+    } else {
+        port_variables(&app.ports, host_ports)
+    };
     for (name, value) in own.chain(ports).chain(host) {
         variables.insert(format!("{prefix}{name}"), value);
     }

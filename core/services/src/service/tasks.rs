@@ -109,6 +109,9 @@ pub struct TaskSet {
     /// when first needed, so that a new leader does not have to compile the constraints of all
     /// apps.
     census: Option<Box<(Census, Counted)>>,
+    /// The tasks on the cluster network that have changed since they were last published.
+    #[serde(default)]
+    unpublished: BTreeSet<TaskId>,
 }
 
 /// Returns a census (the counts that placement constraints are checked against) for the app's
@@ -120,6 +123,14 @@ pub fn empty_census(app: &App) -> Census {
         census.one_per_agent()
     } else {
         census
+    }
+}
+
+impl super::Service {
+    /// Returns the tasks on the cluster network that were added, changed or removed since the last
+    /// call.
+    pub fn take_network_changes(&mut self) -> BTreeSet<TaskId> {
+        core::mem::take(&mut self.tasks.unpublished)
     }
 }
 
@@ -142,13 +153,21 @@ impl TaskSet {
 
     pub fn insert(&mut self, task: Arc<Task>) {
         self.index(&task);
+        self.note_change(&task);
         Arc::make_mut(&mut self.all).insert(task.id.clone(), task);
     }
 
     pub fn remove(&mut self, task_id: &TaskId) -> Option<Arc<Task>> {
         let task = Arc::make_mut(&mut self.all).remove(task_id)?;
         self.unindex(&task);
+        self.note_change(&task);
         Some(task)
+    }
+
+    fn note_change(&mut self, task: &Task) {
+        if task.definition.app.network.is_cluster() {
+            self.unpublished.insert(task.id.clone());
+        }
     }
 
     /// Applies `change` to the task `id`, and returns the changed task. `None` if there is no such

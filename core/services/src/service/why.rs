@@ -50,7 +50,18 @@ impl Service {
         if count == 0 {
             return None;
         }
-        let demand = Demand::new(&queued.needs, count);
+        let excluded = shared.excluded_agents(&definition.app);
+        let exclude = |agent: &tepui_workload::Agent| {
+            if excluded.contains(&agent.id) {
+                Some(tepui_workload::Reason::UnfulfilledConstraint)
+            } else {
+                None
+            }
+        };
+        let demand = Demand {
+            exclude: &exclude,
+            ..Demand::new(&queued.needs, count)
+        };
         let mut explanation = pool.explain(now, &demand, census, &queued.waiting, agents_max);
         let delay_left = self.delay_left(now);
         // Replace the explanation about offers if there is a more specific cause.
@@ -169,7 +180,11 @@ impl Service {
             .into_iter()
             .flatten();
         if let Some(name) = ending.find_map(|(_, task_id)| balancers.awaited_by(task_id)) {
-            parts.push(format!("a kill waits for the load balancer {name}"));
+            if **name == *super::NETWORK_BALANCER {
+                parts.push("a kill waits for the hosts of the cluster network".into());
+            } else {
+                parts.push(format!("a kill waits for the load balancer {name}"));
+            }
         }
         if let Some(failure) = self.retried_failure() {
             parts.push(format!("the last attempt failed ({})", summary(failure)));

@@ -26,6 +26,7 @@ fn alive() -> ToAgent {
     ToAgent::Alive {
         interval: INTERVAL,
         masters: Arc::from(masters),
+        assignment: None,
     }
 }
 

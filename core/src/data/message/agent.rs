@@ -7,8 +7,8 @@
 use crate::ids::{AgentId, ExecutorId, FrameworkId, OperationId, OperationUuid, TaskId, UpdateId};
 use crate::log::Ballot;
 use crate::model::{
-    AgentInfo, DrainConfig, ExecutorInfo, FrameworkInfo, MasterInfo, OperationStatus,
-    ResourceOperation, StatusUpdate, TaskInfo, TaskState, TaskStatus,
+    AgentInfo, DrainConfig, ExecutorInfo, FrameworkInfo, HostAssignment, MasterInfo,
+    OperationStatus, ResourceOperation, StatusUpdate, TaskInfo, TaskState, TaskStatus,
 };
 use crate::resources::Resources;
 use crate::time::Wall;
@@ -300,6 +300,10 @@ pub enum ToAgent {
         /// The current list of all masters in the cluster, which the agent can ask if the leader
         /// becomes unresponsive.
         masters: Arc<[MasterInfo]>,
+        /// What the app scheduler asks hosts to run. The master's driver sets it, and the agent's
+        /// driver reads it. `None` means that it is unknown, so the host keeps what it runs.
+        #[serde(default)]
+        assignment: Option<Arc<HostAssignment>>,
     },
     /// The master rejects the agent.
     Refused {

@@ -9,6 +9,7 @@ mod command;
 mod convert;
 mod drain;
 mod framework;
+mod host_services;
 mod maintenance;
 mod master;
 mod offer;
@@ -23,6 +24,7 @@ pub use command::CommandInfo;
 pub use convert::{OperationError, check_resources};
 pub use drain::{AgentMark, DrainConfig, DrainInfo, DrainState};
 pub use framework::{Capabilities, FrameworkInfo};
+pub use host_services::{BalancerHost, HostAssignment, HostRef, HostServices};
 pub use maintenance::{
     InverseOfferAnswer, InverseOfferStatus, Machine, MachineId, MachineMode, Unavailability, Window,
 };

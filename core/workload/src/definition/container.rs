@@ -105,6 +105,29 @@ pub enum Network {
     None,
 }
 
+impl Network {
+    /// The cluster network. In a definition, it is the container network without a name.
+    #[must_use]
+    pub fn cluster() -> Network {
+        Network::Named(alloc::vec![NamedNetwork::default()])
+    }
+
+    /// Whether this is the [cluster network](Self::cluster).
+    #[must_use]
+    pub fn is_cluster(&self) -> bool {
+        matches!(self, Network::Named(all) if matches!(&all[..], [only] if only.name.is_empty()))
+    }
+
+    /// How a launch tells the agent to attach a container to the cluster network.
+    #[must_use]
+    pub fn joining(join: &tepui_network::Join) -> Network {
+        Network::Named(alloc::vec![NamedNetwork {
+            name: tepui_network::JOIN_NAME.into(),
+            labels: join.labels(),
+        }])
+    }
+}
+
 /// A network of CNI or of Docker Engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedNetwork {

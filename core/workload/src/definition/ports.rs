@@ -94,6 +94,19 @@ impl Port {
         index.unwrap_or(0)
     }
 
+    /// The ports as a program in a container with its own network sees them: each has the number
+    /// that the program must listen on, and no host port.
+    #[must_use]
+    pub fn seen_from_inside(ports: &[Port], host_ports: &[u16]) -> Vec<Port> {
+        let assigned = ports.iter().zip(Port::assigned(ports, host_ports));
+        let inside = |(port, host): (&Port, Option<u16>)| Port {
+            container_port: port.inside(host),
+            host_port: None,
+            ..port.clone()
+        };
+        assigned.map(inside).collect()
+    }
+
     /// The port on which the task listens inside its container, if the container has its own
     /// network.
     pub(crate) fn inside(&self, host_port: Option<u16>) -> u16 {

@@ -84,6 +84,15 @@ pub fn command(line: Option<&str>, arguments: &[String], has_image: bool) -> Com
 }
 
 impl TaskSpec {
+    /// Attaches the task to the cluster network, as [`Network::joining`] describes it. The agent's
+    /// own runtime then runs the container, because Docker Engine cannot join that network.
+    pub fn join_cluster_network(&mut self, network: Network) {
+        self.network = network;
+        if let Some(container) = &mut self.container {
+            container.kind = super::ContainerKind::Mesos;
+        }
+    }
+
     /// Builds the `TaskInfo` that is sent to the master to launch this task at `placement`.
     #[must_use]
     pub fn into_task(self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {

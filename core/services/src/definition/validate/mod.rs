@@ -6,6 +6,7 @@ mod container;
 mod launch;
 mod network;
 mod pod;
+mod routing;
 
 use super::{App, Ratio, SINGLE_INSTANCE_LABEL, UnreachableStrategy};
 use crate::Config;
@@ -59,6 +60,7 @@ impl App {
         rules.autoscale();
         rules.networks();
         rules.ports();
+        rules.routing();
         rules.container();
         rules.secrets();
         rules.residency(before);

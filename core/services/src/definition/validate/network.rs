@@ -37,10 +37,23 @@ impl Rules<'_> {
                 let message = "must be empty if the container has no network";
                 self.require(app.ports.is_empty(), "/container/portMappings", message);
             }
+            Network::Named(_) if app.network.is_cluster() => {
+                // Tepui's own runtime runs the container, because Docker Engine cannot join.
+                let needs_engine = app
+                    .container
+                    .as_ref()
+                    .is_some_and(|own| own.privileged || !own.parameters.is_empty());
+                let message = "the cluster network does not support `privileged` or Docker \
+                               `parameters`: remove them, or use the mode container/bridge";
+                self.require(!needs_engine, "/networks", message);
+            }
             Network::Named(networks) => {
                 let names = || networks.iter().map(|network| &network.name);
                 let are_named = !networks.is_empty() && names().all(|name| !name.is_empty());
                 let message = "networks of mode 'container' must have a name";
+                let is_reserved = names().any(|name| name == tepui_network::JOIN_NAME);
+                let advice = "that name is reserved: omit the name to join the cluster network";
+                self.require(!is_reserved, "/networks", advice);
                 self.require(are_named, "/networks", message);
                 let message = "Duplicate networks are not allowed";
                 self.require(are_unique(names()), "/networks", message);

@@ -1,9 +1,12 @@
-//! Reads marathon-lb's labels of one port.
+//! Reads marathon-lb's labels of one port, for `tepui haproxy` and for the scheduler's hints.
 //!
 //! Any user who can create an app can set them. So every value is checked against a list of allowed
 //! words or characters before it reaches the configuration.
 
-use std::collections::BTreeMap;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
 
 const BALANCES: [&str; 6] = [
     "roundrobin",
@@ -33,17 +36,52 @@ const SECRET_BYTES_MAX: usize = 1024;
 /// The settings of one port. `None` stands for a label that is not set.
 #[derive(Debug, Default)]
 pub struct PortLabels<'a> {
+    /// False if the port must not be exposed.
     pub is_enabled: bool,
+    /// The port to use instead of the service port.
     pub port: Option<u16>,
+    /// `http` or `tcp`.
     pub mode: Option<&'static str>,
+    /// HAProxy's balancing algorithm.
     pub balance: Option<&'static str>,
+    /// Whether a cookie keeps each client on one instance.
     pub is_sticky: bool,
+    /// The host names.
     pub hosts: Vec<&'a str>,
+    /// The path prefixes.
     pub paths: Vec<&'a str>,
     /// The name of the secret that contains the port's certificate. This name is never written to
     /// HAProxy's configuration.
     pub secret: Option<&'a str>,
+    /// Whether plain HTTP is redirected to HTTPS.
     pub redirects: bool,
+}
+
+/// A label whose value is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{key} must be {expected}")]
+pub struct InvalidLabel {
+    key: String,
+    expected: String,
+}
+
+/// The values of the labels with this suffix, for all ports.
+fn values<'a>(labels: &'a BTreeMap<String, String>, suffix: &str) -> impl Iterator<Item = &'a str> {
+    let matching = labels
+        .iter()
+        .filter(move |(key, _)| key.starts_with("HAPROXY_") && key.ends_with(suffix));
+    matching.map(|(_, value)| value.as_str())
+}
+
+/// The host names of all ports, in lower case.
+pub fn host_names(labels: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
+    let names = values(labels, "_VHOST").flat_map(items);
+    names.filter(|name| is_word(name)).map(str::to_lowercase)
+}
+
+/// The names of the secrets with the certificates of all ports.
+pub fn certificate_secrets(labels: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    values(labels, "_TLS_SECRET").map(|name| name.strip_prefix('/').unwrap_or(name))
 }
 
 /// Whether a string is a single word for HAProxy, without quotes, comments, variables or an
@@ -84,16 +122,23 @@ impl<'a> Reader<'a> {
         suffix: &str,
         expected: &str,
         parse: impl Fn(&'a str) -> Option<T>,
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, InvalidLabel> {
         let key = format!("HAPROXY_{}_{suffix}", self.index);
-        let invalid = || format!("{key} must be {expected}");
+        let invalid = || InvalidLabel {
+            key: key.clone(),
+            expected: expected.into(),
+        };
         let value = self.labels.get(&key);
         value
             .map(|text| parse(text).ok_or_else(invalid))
             .transpose()
     }
 
-    fn one_of(&self, suffix: &str, words: &[&'static str]) -> Result<Option<&'static str>, String> {
+    fn one_of(
+        &self,
+        suffix: &str,
+        words: &[&'static str],
+    ) -> Result<Option<&'static str>, InvalidLabel> {
         let find = |text: &str| {
             words
                 .iter()
@@ -108,7 +153,7 @@ impl<'a> Reader<'a> {
         suffix: &str,
         expected: &str,
         is_valid: impl Fn(&str) -> bool,
-    ) -> Result<Vec<&'a str>, String> {
+    ) -> Result<Vec<&'a str>, InvalidLabel> {
         let parse = |text: &'a str| {
             let items: Vec<&str> = items(text).collect();
             let are_valid = items.iter().all(|item| is_word(item) && is_valid(item));
@@ -137,8 +182,11 @@ pub fn has_secret(labels: &BTreeMap<String, String>, index: usize) -> bool {
 }
 
 impl<'a> PortLabels<'a> {
-    /// Reads the labels of one port. The error names the first invalid label.
-    pub(crate) fn read(labels: &'a BTreeMap<String, String>, index: usize) -> Result<Self, String> {
+    /// Reads the labels of one port.
+    ///
+    /// # Errors
+    /// The first invalid label.
+    pub fn read(labels: &'a BTreeMap<String, String>, index: usize) -> Result<Self, InvalidLabel> {
         let reader = Reader { labels, index };
         let is_host = |host: &str| !host.contains([':', '/', '=', '@', '+', '*', '~']);
         let is_path = |path: &str| path.starts_with('/');

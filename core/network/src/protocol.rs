@@ -1,0 +1,104 @@
+//! What hosts send to the app scheduler, and what a launch tells the host.
+
+use crate::{Subnet, Version};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::AgentId;
+
+/// The route of the app scheduler to which an agent posts a [`Poll`] as JSON. The response is an
+/// [`Update`](crate::Update).
+pub const POLL_PATH: &str = "/v2/network/poll";
+
+/// How long the scheduler delays its response to a [`Poll`] while nothing changes.
+pub const POLL_WAIT: Duration = Duration::from_secs(7);
+
+/// The name of the cluster network in a task's `NetworkInfo`. It is not a valid CNI name, so no
+/// network of an operator can have it.
+pub const JOIN_NAME: &str = "_cluster";
+
+const GROUP_LABEL: &str = "group";
+const VERSION_LABEL: &str = "version";
+
+/// A host's request for changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Poll {
+    /// The version of the view that the host has processed. `None` requests a snapshot.
+    pub applied: Option<Version>,
+    /// The host's state.
+    pub report: HostReport,
+}
+
+/// What a host reports about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostReport {
+    /// The host's agent.
+    pub agent_id: AgentId,
+    /// The agent's host name.
+    pub hostname: String,
+    /// The IP address at which other hosts reach this one.
+    pub address: String,
+    /// The host's public WireGuard key, in Base64. Empty if it has none.
+    pub public_key: String,
+    /// The subnet that the host's containers already use. The scheduler grants it if it is free,
+    /// which keeps them connected after the masters are restored from an older backup.
+    pub subnet: Option<Subnet>,
+    /// Why the host cannot run containers on the network, and how to fix that.
+    pub problem: Option<String>,
+    /// The subnets of the hosts that do not respond through the tunnel.
+    pub unresponsive: BTreeSet<Subnet>,
+    /// The subnets of the hosts that respond to small packets, but not to full-size ones.
+    pub drop_large_packets: BTreeSet<Subnet>,
+    /// Why the host cannot run its load balancer, and how to fix that.
+    pub balancer_problem: Option<String>,
+}
+
+/// How a container joins the cluster network. A launch carries this in the labels of the
+/// `NetworkInfo` with the name [`JOIN_NAME`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Join {
+    /// The absolute path of the group in which the container resolves names. It also determines
+    /// the container's zone.
+    pub group: String,
+    /// The version of the view at the launch. The host waits briefly for it, so that the container
+    /// finds the apps that were created together with its own.
+    pub version: Option<Version>,
+}
+
+impl Join {
+    /// The labels for the `NetworkInfo`.
+    #[must_use]
+    pub fn labels(&self) -> BTreeMap<String, String> {
+        let mut labels = BTreeMap::from([(GROUP_LABEL.into(), self.group.clone())]);
+        if let Some(version) = self.version {
+            let text = format!("{}.{}.{}", version.term, version.began, version.changes);
+            labels.insert(VERSION_LABEL.into(), text);
+        }
+        labels
+    }
+
+    /// Reads the result of [`Self::labels`]. `None` if the group is missing or invalid.
+    #[must_use]
+    pub fn from_labels(labels: &BTreeMap<String, String>) -> Option<Join> {
+        let group = labels.get(GROUP_LABEL)?;
+        let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'/');
+        if !group.starts_with('/') || group.len() > 255 || !group.bytes().all(is_allowed) {
+            return None;
+        }
+        Some(Join {
+            group: group.clone(),
+            version: labels.get(VERSION_LABEL).and_then(|text| version(text)),
+        })
+    }
+}
+
+fn version(text: &str) -> Option<Version> {
+    let mut parts = text.split('.');
+    Some(Version {
+        term: parts.next()?.parse().ok()?,
+        began: parts.next()?.parse().ok()?,
+        changes: parts.next()?.parse().ok()?,
+    })
+}

@@ -1,0 +1,250 @@
+//! Everything that a host needs in order to route, filter and resolve names.
+
+use crate::names::full_name;
+use crate::{Settings, Subnet, Zone, candidates};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::Ipv4Addr;
+use serde::{Deserialize, Serialize};
+
+/// A host on the network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostEntry {
+    /// The host's name, for messages.
+    pub hostname: String,
+    /// The IPv4 or IPv6 address to which other hosts send the tunnel's packets.
+    pub address: String,
+    /// The host's public WireGuard key, in Base64. Empty with VXLAN.
+    pub public_key: String,
+}
+
+/// An app on the network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppEntry {
+    /// The app's virtual address, as [`Ipv4Addr::to_bits`] returns it.
+    pub address: u32,
+    /// The zones that may connect, besides the app's own.
+    pub allowed: BTreeSet<Zone>,
+    /// Whether all zones may connect.
+    pub is_open: bool,
+}
+
+impl AppEntry {
+    /// The app's virtual address.
+    #[must_use]
+    pub const fn address(&self) -> Ipv4Addr {
+        Ipv4Addr::from_bits(self.address)
+    }
+
+    /// Whether a container in the zone `client` may connect to this app, whose id is `id`.
+    #[must_use]
+    pub fn admits(&self, id: &str, client: &Zone) -> bool {
+        self.is_open || self.allowed.contains(client) || Zone::of_app(id) == *client
+    }
+}
+
+/// An instance of an app that has an address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstanceEntry {
+    /// The id of the app.
+    pub app: Arc<str>,
+    /// Whether the instance gets new connections to the app's virtual address.
+    pub is_ready: bool,
+}
+
+/// A change of a [`View`]. `None` removes the entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// The network was enabled, reconfigured or disabled.
+    Settings(Option<Settings>),
+    /// The host with this subnet.
+    Host(Subnet, Option<HostEntry>),
+    /// The app with this id.
+    App(Arc<str>, Option<AppEntry>),
+    /// The instance with this address, as [`Ipv4Addr::to_bits`] returns it.
+    Instance(u32, Option<InstanceEntry>),
+}
+
+/// The state of the whole network. Applying a change takes logarithmic time.
+///
+/// Changes may arrive in any order, so an instance can refer to an app that is not listed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct View {
+    settings: Option<Settings>,
+    hosts: BTreeMap<Subnet, HostEntry>,
+    apps: BTreeMap<Arc<str>, AppEntry>,
+    instances: BTreeMap<u32, InstanceEntry>,
+    /// The ids of the apps with each DNS name. `/a.b` and `/b/a` have the same name.
+    by_name: BTreeMap<String, BTreeSet<Arc<str>>>,
+    /// The addresses of each app's instances.
+    by_app: BTreeMap<Arc<str>, BTreeSet<u32>>,
+}
+
+impl View {
+    /// The settings. `None` while the network is disabled.
+    #[must_use]
+    pub const fn settings(&self) -> Option<&Settings> {
+        self.settings.as_ref()
+    }
+
+    /// The hosts, by their subnets.
+    #[must_use]
+    pub const fn hosts(&self) -> &BTreeMap<Subnet, HostEntry> {
+        &self.hosts
+    }
+
+    /// The apps, by their ids.
+    #[must_use]
+    pub const fn apps(&self) -> &BTreeMap<Arc<str>, AppEntry> {
+        &self.apps
+    }
+
+    /// The instance with this address.
+    #[must_use]
+    pub fn instance(&self, address: Ipv4Addr) -> Option<&InstanceEntry> {
+        self.instances.get(&address.to_bits())
+    }
+
+    /// All instances, in the order of their addresses.
+    pub fn instances(&self) -> impl Iterator<Item = (Ipv4Addr, &InstanceEntry)> {
+        let all = self.instances.iter();
+        all.map(|(address, instance)| (Ipv4Addr::from_bits(*address), instance))
+    }
+
+    /// The instances of an app.
+    pub fn instances_of(&self, app: &str) -> impl Iterator<Item = (Ipv4Addr, &InstanceEntry)> {
+        let addresses = self.by_app.get(app).into_iter().flatten();
+        addresses.map(|address| (Ipv4Addr::from_bits(*address), &self.instances[address]))
+    }
+
+    /// The instances on the host with this subnet.
+    pub fn instances_on(&self, host: Subnet) -> impl Iterator<Item = (Ipv4Addr, &InstanceEntry)> {
+        let from = self.instances.range(host.address(0).to_bits()..);
+        from.map(|(address, instance)| (Ipv4Addr::from_bits(*address), instance))
+            .take_while(move |(address, _)| host.contains(*address))
+    }
+
+    /// The instances that get new connections to an app's virtual address, from a host to which
+    /// the hosts in `unresponsive` do not respond.
+    ///
+    /// If only unresponsive hosts have ready instances, those instances are still used. Nothing is
+    /// gained by refusing the connection, and the host may only be slow.
+    #[must_use]
+    pub fn backends(&self, app: &str, unresponsive: &BTreeSet<Subnet>) -> Vec<Ipv4Addr> {
+        let mut responsive = Vec::new();
+        let mut others = Vec::new();
+        for (address, instance) in self.instances_of(app) {
+            if !instance.is_ready {
+                continue;
+            }
+            if unresponsive.contains(&Settings::host_subnet_of(address)) {
+                others.push(address);
+            } else {
+                responsive.push(address);
+            }
+        }
+        if responsive.is_empty() {
+            others
+        } else {
+            responsive
+        }
+    }
+
+    /// Whether a container in the zone `client` may connect to the instance with this address.
+    #[must_use]
+    pub fn admits(&self, client: &Zone, address: Ipv4Addr) -> bool {
+        let Some(instance) = self.instance(address) else {
+            return false;
+        };
+        match self.apps.get(&instance.app) {
+            Some(app) => app.admits(&instance.app, client),
+            None => Zone::of_app(&instance.app) == *client,
+        }
+    }
+
+    /// The id and the entry of the app that a container of `group` reaches under the DNS name
+    /// `name`.
+    ///
+    /// Apps that do not admit the container are skipped, so they cannot hide a public domain such
+    /// as `example.shop` from other groups.
+    #[must_use]
+    pub fn resolve(&self, group: &str, name: &str) -> Option<(&Arc<str>, &AppEntry)> {
+        let client = Zone::of_group(group);
+        for candidate in candidates(group, name) {
+            let ids = self.by_name.get(&candidate).into_iter().flatten();
+            let admitting = ids.filter(|id| self.apps[*id].admits(id, &client));
+            // Prefer the container's own zone, so that another group cannot take over the name.
+            if let Some(id) = admitting.min_by_key(|id| Zone::of_app(id) != client) {
+                return Some((id, &self.apps[id]));
+            }
+        }
+        None
+    }
+
+    /// Applies a change. Returns whether the view differs afterwards.
+    pub fn apply(&mut self, change: &Change) -> bool {
+        match change {
+            Change::Settings(settings) => {
+                core::mem::replace(&mut self.settings, *settings) != *settings
+            }
+            Change::Host(subnet, host) => set(&mut self.hosts, subnet, host.as_ref()) != *host,
+            Change::App(id, app) => {
+                index(&mut self.by_name, full_name(id), id, app.is_some());
+                set(&mut self.apps, id, app.as_ref()) != *app
+            }
+            Change::Instance(address, instance) => {
+                let before = set(&mut self.instances, address, instance.as_ref());
+                if let Some(before) = &before {
+                    index(&mut self.by_app, Arc::clone(&before.app), address, false);
+                }
+                if let Some(after) = instance {
+                    index(&mut self.by_app, Arc::clone(&after.app), address, true);
+                }
+                before != *instance
+            }
+        }
+    }
+
+    /// The changes that turn an empty view into this one.
+    #[must_use]
+    pub fn snapshot(&self) -> Vec<Change> {
+        let mut changes = alloc::vec![Change::Settings(self.settings)];
+        for (subnet, host) in &self.hosts {
+            changes.push(Change::Host(*subnet, Some(host.clone())));
+        }
+        for (id, app) in &self.apps {
+            changes.push(Change::App(Arc::clone(id), Some(app.clone())));
+        }
+        for (address, instance) in &self.instances {
+            changes.push(Change::Instance(*address, Some(instance.clone())));
+        }
+        changes
+    }
+}
+
+/// Inserts or removes an entry, and returns its previous value.
+fn set<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, key: &K, new: Option<&V>) -> Option<V> {
+    match new {
+        Some(value) => map.insert(key.clone(), value.clone()),
+        None => map.remove(key),
+    }
+}
+
+/// Adds `member` to the set under `key`, or removes it. Empty sets are removed.
+fn index<K: Ord, V: Ord + Clone>(
+    sets: &mut BTreeMap<K, BTreeSet<V>>,
+    key: K,
+    member: &V,
+    is_member: bool,
+) {
+    if is_member {
+        sets.entry(key).or_default().insert(member.clone());
+    } else if let Some(set) = sets.get_mut(&key) {
+        set.remove(member);
+        if set.is_empty() {
+            sets.remove(&key);
+        }
+    }
+}

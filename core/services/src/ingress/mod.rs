@@ -1,0 +1,217 @@
+//! Ingress: which hosts run load balancers, which group owns each domain, and the certificates.
+
+mod alerts;
+mod certificates;
+mod domains;
+
+pub use domains::Domains;
+
+use crate::api::{Acme, BalancerReport, CertificateOrder, Error, Route};
+use crate::definition::{App, PathId, Tls};
+use crate::keys::{self, ACME, CERTIFICATE, HOST_SERVICES};
+use crate::{ACME_SECRET_PREFIX, Writes, plain_text};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+use serde::{Deserialize, Serialize};
+use tepui_core::model::{BalancerHost, HostRef, HostServices};
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::Time;
+use tepui_core::wire::{self, DecodeError};
+
+/// Every heartbeat to an agent lists the marked hosts, so there can be only a few.
+const BALANCER_HOSTS_MAX: usize = 32;
+const TRUSTED_PROXIES_MAX: usize = 32;
+
+/// How many problems, and how many certificates, are kept from one load balancer's report.
+const REPORTED_MAX: usize = 10_000;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Ingress {
+    pub domains: Domains,
+    host_services: HostServices,
+    acme: Option<Acme>,
+    orders: BTreeMap<String, CertificateOrder>,
+    /// For each marked host: when it last polled or was marked, and why its load balancer does not
+    /// run.
+    contacts: BTreeMap<HostRef, (Time, Option<String>)>,
+    /// The latest report of each registered load balancer.
+    reports: BTreeMap<Arc<str>, BalancerReport>,
+}
+
+#[cfg(test)]
+pub fn trace(tracer: &mut tepui_schema::Tracer) {
+    tracer.trace::<HostServices>(HOST_SERVICES);
+    tracer.trace::<Acme>(ACME);
+    tracer.trace::<CertificateOrder>(CERTIFICATE);
+    tracer.trace::<tepui_network::Zone>(keys::DOMAIN);
+}
+
+/// Checks the settings that the host passes to HAProxy.
+fn validate(balancer: &BalancerHost) -> Result<(), Error> {
+    if balancer
+        .ip
+        .as_ref()
+        .is_some_and(|ip| ip.parse::<IpAddr>().is_err())
+    {
+        return Err(Error::invalid("/ip", "must be an IP address"));
+    }
+    let (http, https) = (balancer.http_port, balancer.https_port);
+    if http == 0 || https == 0 || http == https {
+        let message = "the ports for HTTP and HTTPS must differ, and be from 1 to 65535";
+        return Err(Error::invalid("/httpPort", message));
+    }
+    let is_range = |text: &String| {
+        let (address, prefix) = text.split_once('/').unwrap_or((text, "0"));
+        match (address.parse(), prefix.parse::<u8>()) {
+            (Ok(IpAddr::V4(_)), Ok(prefix)) => prefix <= 32,
+            (Ok(IpAddr::V6(_)), Ok(prefix)) => prefix <= 128,
+            _ => false,
+        }
+    };
+    let proxies = &balancer.trusted_proxies;
+    if proxies.len() > TRUSTED_PROXIES_MAX || !proxies.iter().all(is_range) {
+        let message = format!(
+            "must be at most {TRUSTED_PROXIES_MAX} addresses or subnets, such as 10.0.0.0/24"
+        );
+        return Err(Error::invalid("/trustedProxies", message));
+    }
+    Ok(())
+}
+
+impl Ingress {
+    /// Loads the stored state. `apps` are the latest definitions of all apps.
+    pub fn restore<'a>(
+        now: Time,
+        entries: &Entries,
+        apps: impl Iterator<Item = &'a App>,
+    ) -> Result<Ingress, DecodeError> {
+        let mut ingress = Ingress {
+            domains: Domains::restore(entries, apps)?,
+            ..Ingress::default()
+        };
+        if let Some(bytes) = entries.get(HOST_SERVICES) {
+            ingress.host_services = wire::decode(bytes)?;
+        }
+        for host in ingress.host_services.balancers.keys() {
+            ingress.contacts.insert(host.clone(), (now, None));
+        }
+        if let Some(bytes) = entries.get(ACME) {
+            ingress.acme = Some(wire::decode(bytes)?);
+        }
+        for (domain, bytes) in keys::with_prefix(entries, CERTIFICATE) {
+            ingress.orders.insert(domain.into(), wire::decode(bytes)?);
+        }
+        Ok(ingress)
+    }
+
+    /// Formats the stored state, for comparisons in simulations.
+    pub fn lasting_state(&self) -> String {
+        let Ingress {
+            domains,
+            host_services,
+            acme,
+            orders,
+            ..
+        } = self;
+        format!("{domains:?} {host_services:?} {acme:?} {orders:?}")
+    }
+
+    pub fn host_services(&self) -> &HostServices {
+        &self.host_services
+    }
+
+    /// The entry is never deleted: agents stop a service only if they are told so explicitly.
+    fn store_host_services(&self, writes: &mut Writes) {
+        writes.put(HOST_SERVICES.into(), wire::encode(&self.host_services));
+    }
+
+    /// Tells agents whether the cluster network is enabled.
+    pub fn announce_network(&mut self, is_enabled: bool, writes: &mut Writes) {
+        self.host_services.has_network = is_enabled;
+        self.store_host_services(writes);
+    }
+
+    /// Marks a host as a load balancer, or removes the mark.
+    pub fn set_balancer(
+        &mut self,
+        host: HostRef,
+        balancer: Option<BalancerHost>,
+        now: Time,
+        writes: &mut Writes,
+    ) -> Result<(), Error> {
+        let all = &mut self.host_services.balancers;
+        if let Some(mut balancer) = balancer {
+            validate(&balancer)?;
+            if all.len() >= BALANCER_HOSTS_MAX && !all.contains_key(&host) {
+                let message = format!("At most {BALANCER_HOSTS_MAX} hosts can be load balancers.");
+                return Err(Error::invalid("/host", message));
+            }
+            balancer.hostname = plain_text(&balancer.hostname);
+            all.insert(host.clone(), balancer);
+            self.contacts.insert(host, (now, None));
+        } else if all.remove(&host).is_some() {
+            self.contacts.remove(&host);
+        } else {
+            return Ok(());
+        }
+        self.store_host_services(writes);
+        Ok(())
+    }
+
+    /// Records the poll of a host, if it is marked as a load balancer.
+    pub fn on_poll(&mut self, host: &HostRef, problem: Option<&str>, now: Time) {
+        if let Some(contact) = self.contacts.get_mut(host) {
+            *contact = (now, problem.map(plain_text));
+        }
+    }
+
+    pub fn on_report(&mut self, name: &str, mut report: BalancerReport) {
+        report.problems.truncate(REPORTED_MAX);
+        report.certificates.truncate(REPORTED_MAX);
+        for (_, text) in &mut report.problems {
+            *text = plain_text(text);
+        }
+        for certificate in &mut report.certificates {
+            certificate.domain = plain_text(&certificate.domain);
+        }
+        self.reports.insert(name.into(), report);
+    }
+
+    pub fn forget_report(&mut self, name: &str) {
+        self.reports.remove(name);
+    }
+
+    /// The publications of an app that load balancers must serve. Those that conflict with another
+    /// app are left out.
+    pub fn routes(&self, id: &PathId, app: &App) -> Vec<Route> {
+        let mut routes = Vec::new();
+        for publication in &app.routing.published {
+            if self.domains.conflict(id, publication).is_some() {
+                continue;
+            }
+            let mut route = Route {
+                publication: publication.clone(),
+                certificate_secret: None,
+                acme_thumbprint: None,
+            };
+            let name = publication.name();
+            match self.domains.tls(&name) {
+                Tls::Secret(secret) => route.certificate_secret = Some(secret),
+                Tls::Automatic => {
+                    // A certificate stays in use after ACME is disabled, until it expires.
+                    if self.acme.is_some() || self.orders.contains_key(&name) {
+                        route.certificate_secret = Some(format!("{ACME_SECRET_PREFIX}{name}"));
+                    }
+                    route.acme_thumbprint = self.acme.as_ref().map(|one| one.thumbprint.clone());
+                }
+                Tls::Off => {}
+            }
+            routes.push(route);
+        }
+        routes
+    }
+}

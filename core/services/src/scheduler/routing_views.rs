@@ -1,0 +1,275 @@
+//! Read-only queries about the cluster network, routes and certificates, and the hints for them.
+
+use super::Services;
+use crate::api::{Acme, CertificateOrder, NetworkHost, Route, RoutingAlert, RoutingAlertKind};
+use crate::balancer_labels::{self, PortLabels};
+use crate::catalog::Proposal;
+use crate::definition::{App, PathId, Tls};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_core::ids::AgentId;
+use tepui_core::model::{HostRef, HostServices};
+use tepui_core::time::Now;
+use tepui_network::{Settings, Update, Version, View, Zone};
+
+const HINTS_MAX: usize = 100;
+
+/// How many alerts `why` shows for one app.
+const ALERTS_IN_WHY_MAX: usize = 3;
+
+/// How many earlier versions of an app are searched for valid labels.
+const HISTORY_MAX: usize = 50;
+
+const NO_BALANCER: &str = "No load balancer serves its `publish`. An administrator can run \
+                           `tepui balancer add HOST`.";
+
+impl Services {
+    /// The cluster network as hosts see it.
+    #[must_use]
+    pub fn network(&self) -> &View {
+        self.shared.network.view()
+    }
+
+    /// The answer to a host's poll: what has changed since the version `applied`.
+    #[must_use]
+    pub fn network_update(&self, host: &HostRef, applied: Option<Version>) -> Update {
+        let network = &self.shared.network;
+        Update {
+            subnet: network.subnet_of(host),
+            ..network.feed().since(applied)
+        }
+    }
+
+    /// The hosts on the cluster network, in the order of their subnets.
+    #[must_use]
+    pub fn network_hosts(&self, now: Now) -> Vec<NetworkHost> {
+        self.shared.network.hosts(now.mono)
+    }
+
+    /// The agents on which no new instance of `app` is placed, whatever its constraints allow.
+    #[must_use]
+    pub fn excluded_agents(&self, app: &App) -> BTreeSet<AgentId> {
+        self.shared.excluded_agents(app)
+    }
+
+    /// Whether the network is enabled, and which hosts are marked as load balancers.
+    #[must_use]
+    pub fn host_services(&self) -> &HostServices {
+        self.ingress.host_services()
+    }
+
+    /// The account at the ACME CA.
+    #[must_use]
+    pub fn acme(&self) -> Option<&Acme> {
+        self.ingress.acme()
+    }
+
+    /// The state of the automatic certificates, by domain.
+    #[must_use]
+    pub fn certificate_orders(&self) -> &BTreeMap<String, CertificateOrder> {
+        self.ingress.orders()
+    }
+
+    /// The domains whose certificate the driver must order now, the most urgent first. A domain
+    /// whose self-check failed stays in this list, so the driver must pace those checks.
+    #[must_use]
+    pub fn due_certificates(&self, now: Now) -> Vec<String> {
+        self.ingress.due_orders(now.wall, &self.shared.secrets)
+    }
+
+    /// The apps that have `publish`.
+    #[must_use]
+    pub fn published_apps(&self) -> Vec<PathId> {
+        self.ingress.domains.apps().into_iter().cloned().collect()
+    }
+
+    /// The entries of an app's `publish` that load balancers must serve.
+    #[must_use]
+    pub fn routes(&self, id: &PathId) -> Vec<Route> {
+        match self.catalog.app(id) {
+            Some(definition) => self.ingress.routes(id, &definition.app),
+            None => Vec::new(),
+        }
+    }
+
+    /// If an app's `HAPROXY_*` labels are invalid: the labels of its newest version with valid
+    /// ones. Load balancers use those instead, so that a typo does not take a site offline.
+    #[must_use]
+    pub fn fallback_labels(&self, id: &PathId) -> Option<BTreeMap<String, String>> {
+        let is_valid = |app: &App| invalid_labels(app).next().is_none();
+        if is_valid(&self.catalog.app(id)?.app) {
+            return None;
+        }
+        let newest = self
+            .catalog
+            .app_versions(id)?
+            .iter()
+            .rev()
+            .take(HISTORY_MAX);
+        let mut earlier = newest.filter_map(|version| self.catalog.archive.get(id, *version));
+        let mut labels = earlier.find(|one| is_valid(&one.app))?.app.labels.clone();
+        labels.retain(|key, _| key.starts_with("HAPROXY_"));
+        // Without such labels there was no route to keep, and a load balancer without a group
+        // would expose the ports that the invalid labels may have been meant to hide.
+        if labels.is_empty() {
+            return None;
+        }
+        Some(labels)
+    }
+
+    /// All problems of the cluster network, routes and certificates.
+    #[must_use]
+    pub fn routing_alerts(&self, now: Now) -> Vec<RoutingAlert> {
+        let mut alerts = Vec::new();
+        for (_, text) in self.shared.network.problems(now.mono) {
+            let kind = RoutingAlertKind::Network;
+            alerts.push(RoutingAlert {
+                kind,
+                app: None,
+                text,
+            });
+        }
+        alerts.extend(self.ingress.host_alerts(now.mono));
+        let exists = |app: Option<&PathId>| app.is_none_or(|id| self.catalog.app(id).is_some());
+        alerts.extend(self.ingress.reported_alerts(now.wall, &exists));
+        for id in self.ingress.domains.apps() {
+            if let Some(definition) = self.catalog.app(id) {
+                alerts.extend(self.alerts_of_publish(&definition.app, now));
+            }
+        }
+        alerts
+    }
+
+    fn alerts_of_publish(&self, app: &App, now: Now) -> Vec<RoutingAlert> {
+        let mut alerts = self.ingress.app_alerts(app, now);
+        if !app.routing.published.is_empty() && !self.has_balancers() {
+            alerts.push(RoutingAlert {
+                kind: RoutingAlertKind::Route,
+                app: Some(app.id.clone()),
+                text: NO_BALANCER.into(),
+            });
+        }
+        alerts
+    }
+
+    fn has_balancers(&self) -> bool {
+        self.ingress.has_balancers() || !self.shared.balancers.is_empty()
+    }
+
+    /// Explains what keeps traffic from reaching an app. This is not part of [`Self::why`], because
+    /// its cost grows with the reports of hosts and load balancers.
+    #[must_use]
+    pub fn why_not_reachable(&self, now: Now, id: &PathId) -> Option<String> {
+        let app = &self.catalog.app(id)?.app;
+        let mut alerts = self.alerts_of_publish(app, now);
+        let is_published = !app.routing.published.is_empty();
+        let is_wanted = |other: Option<&PathId>| match other {
+            Some(other) => other == id,
+            None => is_published || balancer_labels::host_names(&app.labels).next().is_some(),
+        };
+        alerts.extend(self.ingress.reported_alerts(now.wall, &is_wanted));
+        if is_published {
+            alerts.extend(self.ingress.host_alerts(now.mono));
+        }
+        let mut texts: Vec<String> = alerts.into_iter().map(|alert| alert.text).collect();
+        if app.network.is_cluster() {
+            let instances = self.network().instances_of(id.as_str());
+            let used: BTreeSet<_> = instances
+                .map(|(address, _)| Settings::host_subnet_of(address))
+                .collect();
+            // While instances are missing, any host's problem may be the cause.
+            let is_short = self.services.get(id)?.missing() > 0;
+            for (subnet, text) in self.shared.network.problems(now.mono) {
+                if is_short || used.contains(&subnet) {
+                    texts.push(text);
+                }
+            }
+        }
+        texts.truncate(ALERTS_IN_WHY_MAX);
+        if texts.is_empty() {
+            None
+        } else {
+            Some(texts.join(" "))
+        }
+    }
+
+    /// Warns about what load balancers will not serve after a change.
+    pub(super) fn routing_hints(&self, proposal: &Proposal) -> Vec<String> {
+        let mut hints = Vec::new();
+        for after in proposal.apps.iter().filter_map(|app| app.after.as_ref()) {
+            let mut texts = self.label_hints(&after.app);
+            texts.extend(self.publish_hints(&after.app));
+            let id = &after.app.id;
+            hints.extend(texts.into_iter().map(|text| format!("{id}: {text}")));
+        }
+        hints.truncate(HINTS_MAX);
+        hints
+    }
+
+    fn label_hints(&self, app: &App) -> Vec<String> {
+        let mut hints = Vec::new();
+        // Other load balancers, such as marathon-lb, read the same labels by their own rules.
+        if !self.has_balancers() {
+            return hints;
+        }
+        for error in invalid_labels(app) {
+            hints.push(format!(
+                "{error}. Load balancers keep using the app's last valid labels, if it had any."
+            ));
+        }
+        for key in app.labels.keys() {
+            if balancer_labels::is_unsupported(&app.labels, key) {
+                let key = crate::plain_text(key);
+                hints.push(format!("`tepui haproxy` ignores the label {key}."));
+            }
+        }
+        let own = Zone::of_app(app.id.as_str());
+        for host in balancer_labels::host_names(&app.labels) {
+            let owner = self.ingress.domains.owner_of(&host);
+            if owner.is_some_and(|owner| *owner != own) {
+                hints.push(format!(
+                    "{host} belongs to another top-level group, so load balancers ignore it in \
+                     this app's labels."
+                ));
+            }
+        }
+        hints
+    }
+
+    fn publish_hints(&self, app: &App) -> Vec<String> {
+        let mut hints = Vec::new();
+        if !app.routing.published.is_empty() && !self.has_balancers() {
+            hints.push(NO_BALANCER.into());
+        }
+        let mut sites = app.routing.sites();
+        if self.ingress.acme().is_none()
+            && let Some(site) = sites.find(|site| site.tls == Tls::Automatic)
+        {
+            hints.push(format!(
+                "{} gets no certificate until an administrator runs `tepui acme enable`. To serve \
+                 only HTTP, set `tls: none`.",
+                site.domain
+            ));
+        }
+        let secrets = &self.shared.secrets;
+        for name in app.certificate_secrets() {
+            if secrets.is_known() && secrets.get(name).is_none() {
+                let name = crate::plain_text(name);
+                hints.push(format!(
+                    "the secret {name} for its certificate does not exist. Create it with `tepui \
+                     secret set {name}`."
+                ));
+            }
+        }
+        hints
+    }
+}
+
+/// The first invalid `HAPROXY_*` label of each of an app's ports.
+fn invalid_labels(app: &App) -> impl Iterator<Item = balancer_labels::InvalidLabel> {
+    let has_labels = app.labels.keys().any(|key| key.starts_with("HAPROXY_"));
+    let count = if has_labels { app.ports.len() } else { 0 };
+    (0..count).filter_map(|index| PortLabels::read(&app.labels, index).err())
+}
