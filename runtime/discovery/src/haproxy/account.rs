@@ -1,11 +1,11 @@
 //! The user as which HAProxy serves connections.
 
-use super::labels::is_word;
 use nix::libc::{EINVAL, EPERM};
 use nix::unistd::{Group, User, geteuid};
 use serde::Serialize;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use tepui_services::balancer_labels::is_word;
 
 /// A user and a group. They are given by name, because the file may be loaded on another host,
 /// where the IDs differ.

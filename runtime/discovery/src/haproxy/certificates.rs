@@ -5,7 +5,6 @@
 //! and the files of the running configuration stay valid until the new configuration is loaded.
 
 use super::file::{self, beside, digest};
-use super::labels::is_word;
 use super::model::{Claim, Model};
 use super::secrets::{self, Certificate, Secrets};
 use crate::source::Scheduler;
@@ -18,6 +17,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
+use tepui_services::balancer_labels::is_word;
 use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

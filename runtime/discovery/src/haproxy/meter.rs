@@ -6,13 +6,13 @@
 //! the worker's final counts.
 
 use super::file::beside;
-use super::labels::is_word;
 use super::model::{Counters, Model};
 use crate::source::{Scheduler, Traffic};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_services::balancer_labels::is_word;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::Mutex;

@@ -5,7 +5,6 @@ mod account;
 mod balancer;
 mod certificates;
 mod file;
-mod labels;
 mod meter;
 mod model;
 mod process;

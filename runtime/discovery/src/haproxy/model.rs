@@ -2,13 +2,13 @@
 //! configuration.
 
 use super::account::Account;
-use super::labels::{self, PortLabels};
 use crate::catalog::{App, Snapshot, Task};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use tepui_services::balancer_labels::{self as labels, PortLabels};
 
 const HTTPS_PORT: &str = "--https_port";
 
