@@ -418,6 +418,7 @@ pub fn without_program(job: &Job) -> Job {
         fetch: _,
         container: _,
         network: _,
+        network_group: _,
         constraints,
         cpus,
         mem,

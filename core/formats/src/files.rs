@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_core::time::Wall;
 use tepui_jobs::{DefaultSize, Job};
-use tepui_services::{App, AppChange, Change, GroupUpdate};
+use tepui_services::{App, AppChange, Change, GroupUpdate, PathId};
 
 /// Whether a definition is that of a job: it has a name and no id.
 #[must_use]
@@ -108,6 +108,23 @@ pub fn write_app(app: &App) -> Value {
         None => marathon::write::app::unversioned(json, app),
     });
     serde_json::from_slice(&bytes).expect("the writer produces JSON")
+}
+
+/// Rewrites `publish`, `allowFrom` and `timeouts` of an app or a pod as the API shows them, so that
+/// a file can be compared with a response. Changes nothing if one of them is invalid.
+pub fn normalize_routing(definition: &mut Value) {
+    let problems = marathon::read::Problems::default();
+    let mut app = App::new(PathId::root());
+    marathon::read::apply_routing(&problems.root(definition), &mut app);
+    let (Ok(app), Some(keys)) = (problems.or(app), definition.as_object_mut()) else {
+        return;
+    };
+    let bytes = marathon::write::object(|json| marathon::write::routing::keys(json, &app.routing));
+    let mut written = serde_json::from_slice(&bytes).expect("the writer produces JSON");
+    for key in ["publish", "allowFrom", "timeouts"] {
+        keys.remove(key);
+    }
+    keys.append(&mut written);
 }
 
 /// The definition of a job, without its counters. [`job`] reads it back.

@@ -19,7 +19,8 @@ pub mod marathon;
 mod task_id;
 
 pub use files::{
-    app_or_group, apps, definitions, is_job, job, job_with_size, write_app, write_job,
+    app_or_group, apps, definitions, is_job, job, job_with_size, normalize_routing, write_app,
+    write_job,
 };
 pub use hints::Hints;
 pub use task_id::TaskIdParts;

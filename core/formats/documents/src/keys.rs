@@ -154,7 +154,12 @@ impl Type {
 
     /// The type of a list's items.
     pub fn item(self) -> Option<Type> {
-        self.within(['[', ']'])
+        self.within(['[', ']']).or(self.single_item())
+    }
+
+    /// For a list that can also be written as its only item: the type of that item.
+    pub fn single_item(self) -> Option<Type> {
+        self.within(['(', ')'])
     }
 
     /// For a map (an object with arbitrary keys): the type of its values.
@@ -162,10 +167,11 @@ impl Type {
         self.within(['{', '}'])
     }
 
-    /// The alternative types that a value may have. Empty for a list or a map.
+    /// The alternative types that a value may have. Empty if it must be a list or a map.
     pub fn alternatives(self) -> impl Iterator<Item = &'static str> {
         let is_simple = !self.0.starts_with(['[', '{']);
-        self.0.split('|').filter(move |_| is_simple)
+        let Type(names) = self.single_item().unwrap_or(self);
+        names.split('|').filter(move |_| is_simple)
     }
 
     /// The type of a key's value. `None` if an object of this type has no such key.
@@ -189,7 +195,11 @@ impl Type {
     /// string.
     fn schema(self, is_loose: bool) -> Value {
         if let Some(item) = self.item() {
-            return json!({ "type": ["array", "null"], "items": item.schema(true) });
+            let list = json!({ "type": ["array", "null"], "items": item.schema(true) });
+            return match self.single_item() {
+                Some(item) => json!({ "anyOf": [list, item.schema(true)] }),
+                None => list,
+            };
         }
         if let Some(entry) = self.entry() {
             let values = entry.schema(true);
@@ -298,7 +308,7 @@ fn every_key_has_a_known_type_and_a_sentence() {
         for name in key
             .value_type
             .0
-            .trim_matches(['[', ']', '{', '}'])
+            .trim_matches(['[', ']', '(', ')', '{', '}'])
             .split('|')
         {
             let is_simple = ["text", "number", "count", "flag", "any"].contains(&name);

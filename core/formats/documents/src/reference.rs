@@ -130,6 +130,9 @@ fn yaml_lines(object: &Value, kind: Option<&ObjectKind>) -> Vec<String> {
 }
 
 fn describe(value_type: Type) -> String {
+    if let Some(item) = value_type.single_item() {
+        return format!("list, or a single item; each item: {}", describe(item));
+    }
     if let Some(item) = value_type.item() {
         return format!("list; each item: {}", describe(item));
     }

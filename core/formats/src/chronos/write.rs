@@ -79,6 +79,7 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         fetch: _,
         container: _,
         network: _,
+        network_group: _,
         constraints: _,
         cpus: _,
         mem: _,
@@ -154,6 +155,9 @@ fn task(job: &Job, default_user: &str) -> Value {
     });
     if let Some(described) = &job.container {
         shown["container"] = container(described, &job.network);
+    }
+    if let Some(group) = &job.network_group {
+        shown["networkGroup"] = json!(group);
     }
     add_secrets(&mut shown, &job.secrets);
     shown

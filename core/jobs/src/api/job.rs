@@ -13,6 +13,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize, Serializer};
 use tepui_core::resources::Scalar;
 use tepui_core::wire;
+use tepui_network::{JOIN_NAME, Join, Zone};
 use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Network, Operator, Secrets};
 
 /// The maximum length of a job's name, in bytes. The name is part of each task's id, so it must
@@ -247,6 +248,10 @@ pub struct Job {
     /// The secrets that tasks receive. Runs start only while all of them exist.
     #[serde(default)]
     pub secrets: Secrets,
+    /// The absolute path of a group of apps. If it is set, runs join the cluster network as members
+    /// of that group, and `network` must be [`Network::Host`].
+    #[serde(default)]
+    pub network_group: Option<String>,
 }
 
 impl Job {
@@ -294,6 +299,7 @@ impl Job {
             epsilon_text: None,
             retry_delay_text: None,
             secrets: Secrets::default(),
+            network_group: None,
         }
     }
 
@@ -309,6 +315,7 @@ impl Job {
             .limits_problem()
             .or_else(|| self.command_problem())
             .or_else(|| self.launch_problem())
+            .or_else(|| self.network_problem())
             .or_else(|| {
                 let mut problems = self.secrets.problems(self.container.as_ref()).into_iter();
                 problems.next().map(|(_, why)| ("secret", why))
@@ -417,6 +424,51 @@ impl Job {
                 "it must not contain the character NUL",
             ),
         ])
+    }
+
+    fn network_problem(&self) -> Option<Problem> {
+        if let Network::Named(networks) = &self.network
+            && networks.iter().any(|network| network.name == JOIN_NAME)
+        {
+            let why = format!(
+                "the name {JOIN_NAME} is reserved: set networkGroup to join the cluster network"
+            );
+            return Some(("network", why));
+        }
+        let join = self.join()?;
+        let container = self.container.as_ref();
+        first_problem([
+            (
+                Join::from_labels(&join.labels()).is_none(),
+                "networkGroup",
+                "use the absolute path of a group of apps, such as /shop",
+            ),
+            (
+                self.network != Network::Host,
+                "networkGroup",
+                "a job on the cluster network cannot join another network: remove network, \
+                 networkName and networkInfos from its container",
+            ),
+            (
+                container.is_some_and(|own| own.privileged || !own.parameters.is_empty()),
+                "networkGroup",
+                "the cluster network does not support privileged or Docker parameters: remove them",
+            ),
+        ])
+    }
+
+    /// How the job's runs join the cluster network, if they do.
+    pub(crate) fn join(&self) -> Option<Join> {
+        Some(Join {
+            group: self.network_group.clone()?,
+            version: None,
+        })
+    }
+
+    /// The top-level group whose apps the job's runs can reach on the cluster network.
+    #[must_use]
+    pub fn network_zone(&self) -> Option<Zone> {
+        self.network_group.as_deref().map(Zone::of_group)
     }
 
     fn container_problem(&self) -> Option<Problem> {

@@ -6,7 +6,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use tepui_core::ids::{ExecutorId, ID_BYTES_MAX, TaskId};
 use tepui_core::model::CommandInfo;
-use tepui_workload::{ContainerKind, Fetch, Needs, TaskSpec};
+use tepui_network::JOIN_NAME;
+use tepui_workload::{ContainerKind, Fetch, Needs, Network, TaskSpec};
 
 /// Builds the task id `ct:DUE:NUMBER:NAME:ARGUMENTS`. The arguments are reduced to the characters
 /// and length that an id allows.
@@ -86,6 +87,7 @@ fn bare(job: &Job) -> TaskSpec {
 
 pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> TaskSpec {
     let mut spec = bare(job);
+    set_network(job, &mut spec);
     spec.command = if !job.executor.is_empty() {
         // Give each task its own executor, because the environment variables differ between tasks.
         spec.executor = ExecutorId::new(task_id.as_str()).ok();
@@ -101,7 +103,7 @@ pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Task
     } else if job.shell && !job.command.trim().is_empty() {
         CommandInfo::shell(&joined(&job.command, &run.arguments))
     } else {
-        program(job, run)
+        program(job, run, &spec)
     };
     spec.command.user.clone_from(&job.user);
     let fixed = fixed_variables(job, run, task_id, hostname);
@@ -113,6 +115,18 @@ pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Task
         .environment
         .extend(fixed.map(|(name, value)| (name.to_string(), value)));
     spec
+}
+
+fn set_network(job: &Job, spec: &mut TaskSpec) {
+    if let Some(join) = job.join() {
+        spec.join_cluster_network(Network::joining(&join));
+    } else if let Network::Named(networks) = &mut spec.network {
+        // Earlier releases stored jobs with any network name. Without its labels, the reserved name
+        // cannot join a group for which the job's author has no permission.
+        for network in networks.iter_mut().filter(|one| one.name == JOIN_NAME) {
+            network.labels.clear();
+        }
+    }
 }
 
 fn joined(line: &str, more: &str) -> String {
@@ -147,9 +161,9 @@ fn download(command: &str) -> Option<(Fetch, String)> {
 }
 
 /// Builds the command for a program that runs without a shell, or for the image's entry point.
-fn program(job: &Job, run: &Run) -> CommandInfo {
+fn program(job: &Job, run: &Run, spec: &TaskSpec) -> CommandInfo {
     let value = job.command.trim();
-    let is_docker = job
+    let is_docker = spec
         .container
         .as_ref()
         .is_some_and(|one| one.kind == ContainerKind::Docker);

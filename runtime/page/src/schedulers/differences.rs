@@ -4,9 +4,16 @@ use crate::query::start;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Settings that are maps, such as `env`. Their keys have no defaults, so a missing key counts as a
+/// Settings to which the scheduler adds no defaults, such as `env`, so a missing key counts as a
 /// difference.
-pub(super) const COMPLETE: [&str; 4] = ["env", "environment", "labels", "secrets"];
+pub(super) const COMPLETE: [&str; 6] = [
+    "env",
+    "environment",
+    "labels",
+    "publish",
+    "secrets",
+    "timeouts",
+];
 
 /// A setting with its old and new value. An absent value is null.
 pub(super) struct Difference<'a> {

@@ -42,6 +42,7 @@ pub async fn answer(
         Change::Check => {
             let post = one(api, body, &hints).await?;
             post.job.validate()?;
+            check_network_groups(api, std::slice::from_ref(&post))?;
             // Hints reveal which secrets exist, so they require the permission to view those
             // secrets.
             let sees = |name| api.caller.may(Action::ViewSecrets, &Object::secret(name));
@@ -78,6 +79,7 @@ pub async fn answer(
         },
     };
     if let Request::Post(posts) = &request {
+        check_network_groups(api, posts)?;
         check_secrets(api, posts, &hints).await?;
     }
     api.check(&request).await?;
@@ -99,6 +101,24 @@ pub async fn answer(
     hints.log();
     hints.add_to(&mut answer);
     Ok(answer)
+}
+
+/// Refuses jobs on the cluster network while a master or scheduler instance runs a release that
+/// would start them on the host's network.
+fn check_network_groups(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
+    const WIRE_VERSION_WITH_NETWORK: u16 = 7;
+    let Some(post) = posts.iter().find(|post| post.job.network_group.is_some()) else {
+        return Ok(());
+    };
+    let oldest = api.instance.status().oldest_version;
+    if oldest.is_some_and(|version| version < WIRE_VERSION_WITH_NETWORK) {
+        return Err(Refusal::from(format!(
+            "job '{}' cannot have a networkGroup until the masters and all instances of \
+             `tepui cron` are upgraded, because an earlier release would ignore it",
+            post.job.name
+        )));
+    }
+    Ok(())
 }
 
 /// Warns about missing secrets. Also refuses to add secrets to a job while a master or scheduler

@@ -95,6 +95,20 @@ impl Api {
                 .iter()
                 .try_for_each(|parent| self.require(Action::ViewJobs, parent))?;
         }
+        // On the cluster network, the job can connect to every app of the top-level group.
+        if let Some(zone) = job.network_zone() {
+            let apps = format!("{}/%", zone.as_str().trim_end_matches('/'));
+            let apps_object = Object::app(&apps);
+            if !self.caller.may(Action::UpdateApps, &apps_object) {
+                let what = format!(
+                    "give job {} a networkGroup in {zone}, which requires the permission to \
+                     change the apps {apps}",
+                    job.name
+                );
+                let why = self.caller.forbid(Action::UpdateApps, &apps_object, &what);
+                return Err(forbidden(why));
+            }
+        }
         let object = Object::job(job.name.as_str());
         let default = &self.settings.default_user;
         may_launch(&self.caller, &object, &job.outline(), default).map_err(forbidden)

@@ -53,7 +53,10 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
     {
         say("networkName and networkInfos are ignored: they need the network USER");
     }
-    hints.add_of_container(name, container, false);
+    // These hints follow the rules of Docker Engine, which runs nothing on the cluster network.
+    if job.network_group.is_none() {
+        hints.add_of_container(name, container, false);
+    }
 }
 
 fn is_given(value: &Value) -> bool {

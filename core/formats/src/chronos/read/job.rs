@@ -16,6 +16,7 @@ use tepui_core::resources::Scalar;
 use tepui_core::time::Wall;
 use tepui_jobs::{Counters, DefaultSize, Job, JobName, Post, Schedule, Trigger};
 use tepui_jobs::{parse_duration, parse_time};
+use tepui_services::PathId;
 use tepui_workload::{Constraint, Fetch};
 
 /// The values of fields that a job leaves out, or sets to zero.
@@ -126,7 +127,16 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         epsilon_text: iso_text(fields, "epsilon"),
         retry_delay_text: iso_text(fields, "retryDelay"),
         secrets: tepui_workload::Secrets::default(),
+        network_group: fields.parsed("networkGroup", group)?,
     })
+}
+
+/// Returns the absolute path of a group of apps.
+fn group(text: &str) -> Result<String, &'static str> {
+    match PathId::parse(text) {
+        Ok(group) => Ok(group.as_str().to_owned()),
+        Err(_) => Err("it must be the path of a group of apps, such as /shop"),
+    }
 }
 
 fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {

@@ -1,8 +1,8 @@
 //! Reads `rollout` and `autoscale`, from their keys or from the labels that stand for them.
 
-use super::{Field, Problems};
+use super::{Field, from_label};
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use tepui_services::{App, Autoscale, PathId, Rollout};
 
 /// The label that contains `rollout` as JSON, for clients that fail on unknown keys.
@@ -63,19 +63,7 @@ fn setting<T>(
             &format!("{key} is ignored, because it has none of {keys}"),
         );
     }
-    let refuse = |why: String| {
-        json.at("labels")
-            .invalid(format!("the label of {key}: {why}"));
-    };
-    let value = serde_json::from_str(&label?)
-        .map_err(|why| refuse(why.to_string()))
-        .ok()?;
-    let problems = Problems::default();
-    let result = problems.root(&value).object().map(read);
-    for problem in problems.into_list() {
-        refuse(format!("{} {}", problem.path, problem.message));
-    }
-    result
+    from_label(json, key, &label?, |given| given.object().map(read))?
 }
 
 /// Rejects unknown keys, because a typo would silently leave a rolling update without its

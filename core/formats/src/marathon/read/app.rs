@@ -1,6 +1,6 @@
 //! Parses the definition of an app from Marathon's JSON format.
 
-use super::{Field, adaptive, checks, container, either, ignored, lists, network};
+use super::{Field, adaptive, checks, container, either, ignored, lists, network, routing};
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
@@ -56,6 +56,8 @@ pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
         dependency(item, &id, context.listed)
     });
     labels(&json.at("labels"), app);
+    routing::apply(json, app);
+    network::complete_cluster_ports(json, app);
     if app.is_resident() && !was_resident {
         app.upgrade = UpgradeStrategy::RESIDENT;
         app.unreachable = UnreachableStrategy::Disabled;

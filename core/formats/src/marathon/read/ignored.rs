@@ -62,8 +62,8 @@ pub fn drop_from(json: &Field<'_>, app: &mut App) {
         }
     }
     // Repeat these hints only if the request contains the container, and not when it only scales
-    // the app.
-    if !json.at("container").is_missing() {
+    // the app. They follow the rules of Docker Engine, which runs nothing on the cluster network.
+    if !json.at("container").is_missing() && !app.network.is_cluster() {
         let mut mapped = app.ports.iter().filter(|port| port.host_port.is_some());
         let maps_ports = app.network != Network::Host && mapped.next().is_some();
         json.hint_at_obstacles(&id, container, maps_ports);

@@ -12,6 +12,7 @@ mod foreign;
 mod ignored;
 mod network;
 mod pod;
+mod routing;
 mod update;
 
 pub(crate) use adaptive::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
@@ -21,6 +22,9 @@ pub(crate) use checks::HEALTH_PROTOCOLS;
 pub(crate) use container::DISK_KINDS;
 pub use field::{Field, Problems};
 pub use foreign::{Lenient, Shown, lenient, shown};
+pub(crate) use routing::{
+    ALL_GROUPS, ALLOW_FROM_LABEL, PUBLISH_LABEL, TIMEOUTS_LABEL, apply as apply_routing,
+};
 pub use update::{AppPatch, AppUpdate, app_update};
 
 use alloc::format;
@@ -63,6 +67,33 @@ fn lists<T>(
         counts(old, new).then(|| read_old(old)),
         counts(new, old).then(|| read_new(new)),
     )
+}
+
+/// Reads the setting `key` of the app `json` from `text`, the JSON in the label that stands for it.
+/// Problems are reported under `labels`.
+fn from_label<T>(
+    json: &Field<'_>,
+    key: &str,
+    text: &str,
+    read: impl FnOnce(&Field<'_>) -> T,
+) -> Option<T> {
+    let labels = json.at("labels");
+    let value = match serde_json::from_str(text) {
+        Ok(value) => value,
+        Err(why) => {
+            labels.invalid(format!("the label of {key}: {why}"));
+            return None;
+        }
+    };
+    let problems = Problems::default();
+    let result = read(&problems.root(&value));
+    for problem in problems.into_list() {
+        labels.invalid(format!(
+            "the label of {key}: {} {}",
+            problem.path, problem.message
+        ));
+    }
+    Some(result)
 }
 
 /// Rejects a field if it is set, and suggests `instead`.

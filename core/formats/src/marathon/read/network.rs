@@ -7,10 +7,12 @@
 //! | `ports` | `portDefinitions` |
 
 use super::{Field, either, lists};
+use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use tepui_services::{App, HealthCheck, HealthProtocol};
+use tepui_services::{App, HealthCheck, HealthProtocol, TargetPort};
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Port, Protocol};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,12 +32,11 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     read(json, app, current);
     // Marathon always adds a default port mapping and gives the default port a name. Tepui does so
     // only if one of the app's checks needs that port or name.
-    let needs_port =
-        |check: &HealthCheck| check.protocol != HealthProtocol::Command && check.port.is_none();
     let mut readiness = app.readiness_checks.iter();
     let needs_name = readiness.any(|check| check.port_name == DEFAULT_PORT_NAME);
     if app.ports.is_empty()
         && matches!(app.network, Network::Bridge | Network::Named(_))
+        && !app.network.is_cluster()
         && (needs_name || app.health_checks.iter().any(needs_port))
     {
         app.ports.push(unnumbered(app));
@@ -45,10 +46,86 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     }
 }
 
+/// Whether a health check uses one of the ports that the app lists.
+fn needs_port(check: &HealthCheck) -> bool {
+    check.protocol != HealthProtocol::Command && check.port.is_none()
+}
+
+/// Checks the ports of an app on the cluster network, where no port number is chosen at the launch.
+/// If the app lists no port but a check needs one, adds the port that the app publishes. Call this
+/// after `publish` was read.
+pub fn complete_cluster_ports(json: &Field<'_>, app: &mut App) {
+    if !app.network.is_cluster() {
+        return;
+    }
+    for (index, port) in app.ports.iter().enumerate() {
+        if port.container_port == 0 && port.host_port.is_none() {
+            let mappings = json.at("container").at(&format!("portMappings({index})"));
+            mappings.invalid("must have a containerPort or a hostPort on the cluster network");
+        }
+    }
+    let readiness = app.readiness_checks.first();
+    let health_needs_port = app.health_checks.iter().any(needs_port);
+    if !app.ports.is_empty() || (readiness.is_none() && !health_needs_port) {
+        return;
+    }
+    if let Some(container_port) = only_published_port(app) {
+        let name = readiness.map(|check| check.port_name.clone());
+        app.ports.push(Port {
+            container_port,
+            name,
+            ..Port::default()
+        });
+        return;
+    }
+    if health_needs_port {
+        json.at("healthChecks").invalid(
+            "must say which port to check, because an app on the cluster network has no default \
+             port: add `port` to the check, or list the port in container.portMappings",
+        );
+    }
+    if readiness.is_some() {
+        json.at("readinessChecks").invalid(
+            "must say which port to check, because an app on the cluster network has no default \
+             port: list it with a name in container.portMappings, and set portName",
+        );
+    }
+}
+
+/// The port number in `publish`, if its entries name exactly one.
+fn only_published_port(app: &App) -> Option<u16> {
+    let mut numbers = BTreeSet::new();
+    for publication in &app.routing.published {
+        if let TargetPort::Number(number) = publication.target {
+            numbers.insert(number);
+        }
+    }
+    if numbers.len() == 1 {
+        numbers.pop_first()
+    } else {
+        None
+    }
+}
+
+/// Removes the labels of the cluster network, with a hint. No plugin receives them.
+pub fn drop_cluster_labels(json: &Field<'_>, app: &mut App) {
+    if app.network.is_cluster() && app.network != Network::cluster() {
+        app.network = Network::cluster();
+        let text = "the labels of its network are ignored, because a network without a name is \
+                    the cluster network";
+        json.hint(&app.id, text);
+    }
+}
+
 fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let was_host = app.network == Network::Host;
-    let old_value = old_network(json);
+    let mut old_value = old_network(json);
     let new_value = new_network(&json.at("networks"));
+    // In a partial update, `USER` alone must not move the app from its named network to the cluster
+    // network.
+    if matches!(app.network, Network::Named(_)) && json.at("ipAddress").is_missing() {
+        old_value.take_if(|network| network.is_cluster());
+    }
     match either(
         old_value,
         new_value,
@@ -65,6 +142,7 @@ fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
         }
     }
     hint_at_settings_of_named_networks(json, app);
+    drop_cluster_labels(json, app);
     app.require_ports = json.at("requirePorts").flag().unwrap_or(app.require_ports);
     let mappings = mappings(json, app, current);
     if app.network == Network::Host {
@@ -328,6 +406,11 @@ fn drop_definitions(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let Some(ports) = new.filter(are_news).or(old.filter(are_news)) else {
         return;
     };
+    if app.network.is_cluster() {
+        let text = "ports and portDefinitions are ignored: on the cluster network, all ports of \
+                    the container are reachable";
+        return json.hint(&app.id, text);
+    }
     let count = app.ports.len();
     // Give no hint if all ports are zero, because Marathon 0.13 shows `[0]` until it has assigned
     // the ports.

@@ -1,6 +1,6 @@
 //! Reads a pod definition in Marathon's JSON format.
 
-use super::{Field, adaptive, app, checks, container, network, unsupported};
+use super::{Field, adaptive, app, checks, container, network, routing, unsupported};
 use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -20,8 +20,10 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     app.role = app::role(&json.at("role"));
     (app.env, app.secrets.variables) = app::variables(&json.at("environment"));
     app::labels(&json.at("labels"), &mut app);
+    routing::apply(json, &mut app);
     app::secrets(&json.at("secrets"), &mut app);
     app.network = network::new_network(&json.at("networks")).unwrap_or_default();
+    network::drop_cluster_labels(json, &mut app);
     app.linux = container::linux(&json.at("linuxInfo").if_set());
     if app.linux.unconfined || app.linux.seccomp_profile.is_some() || app.linux.shm_mib.is_some() {
         let text = "the pod's linuxInfo is for its executor, which has no process here: set it \

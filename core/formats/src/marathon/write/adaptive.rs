@@ -1,14 +1,14 @@
-//! Writes an app's labels, and its `rollout` and `autoscale` settings, as Marathon JSON.
+//! Writes an app's labels, and the settings that Tepui adds to Marathon's format.
 
-use super::{Number, Object, object};
+use super::{Number, Object, object, routing};
 use crate::marathon::read::{AUTOSCALE_LABEL, EVERY_AGENT_LABEL, ROLLOUT_LABEL};
 use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_services::{App, Autoscale, Ratio, Rollout};
+use tepui_services::{App, Autoscale, Ratio, Rollout, Routing};
 
-/// Writes the labels, `rollout` and `autoscale`. The two settings are keys if `with_tepui` is set,
-/// and additional labels otherwise.
+/// Writes the labels, `rollout`, `autoscale`, `publish`, `allowFrom` and `timeouts`. These settings
+/// are keys if `with_tepui` is set, and additional labels otherwise.
 pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
     let guards = Some(&app.rollout).filter(|rules| **rules != Rollout::default());
     let mut labels = Cow::Borrowed(&app.labels);
@@ -19,7 +19,9 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
             .to_mut()
             .insert(EVERY_AGENT_LABEL.into(), "true".into());
     }
-    if with_tepui || (guards.is_none() && app.autoscale.is_none()) {
+    let has_settings =
+        guards.is_some() || app.autoscale.is_some() || app.routing != Routing::default();
+    if with_tepui || !has_settings {
         json.put("labels", &*labels);
         if let Some(rules) = guards {
             json.object("rollout", |json| rollout(json, rules));
@@ -27,6 +29,7 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
         if let Some(rules) = &app.autoscale {
             json.object("autoscale", |json| autoscale(json, rules));
         }
+        routing::keys(json, &app.routing);
         return;
     }
     let mut labels = labels.into_owned();
@@ -43,6 +46,9 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
             json.put_some("currentInstances", chosen);
         });
         add(AUTOSCALE_LABEL, text);
+    }
+    for (name, text) in routing::labels(&app.routing) {
+        add(name, text);
     }
     json.put("labels", labels);
 }

@@ -72,6 +72,7 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         every_agent: _,
         rollout: _,
         autoscale: _,
+        routing: _,
         // The function `secrets_and_roles` writes the following fields.
         secrets: _,
         limits: _,

@@ -23,6 +23,9 @@ pub fn networks(json: &mut Object<'_>, app: &App) {
         Network::Host => json.objects("networks", ["host"], mode),
         Network::Bridge => json.objects("networks", ["container/bridge"], mode),
         Network::None => json.empty_list("networks"),
+        Network::Named(_) if app.network.is_cluster() => {
+            json.objects("networks", ["container"], mode);
+        }
         Network::Named(networks) => json.objects("networks", networks, |json, network| {
             mode(json, "container");
             json.put("name", &network.name);
@@ -37,7 +40,9 @@ fn ports(json: &mut Object<'_>, app: &App) {
             json.empty_list("groups");
             json.put("labels", &networks[0].labels);
             json.object("discovery", |json| json.empty_list("ports"));
-            json.put("networkName", &networks[0].name);
+            if !app.network.is_cluster() {
+                json.put("networkName", &networks[0].name);
+            }
         }),
         _ => json.null("ipAddress"),
     }

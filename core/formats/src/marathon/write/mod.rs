@@ -8,5 +8,6 @@ pub mod app;
 mod container;
 mod object;
 pub mod pod;
+pub(crate) mod routing;
 
 pub use object::{Number, Object, Timestamp, array, object};

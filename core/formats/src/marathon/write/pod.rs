@@ -48,6 +48,7 @@ fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bo
         every_agent: _,
         rollout: _,
         autoscale: _,
+        routing: _,
         // The function `containers` writes the next two fields.
         ports: _,
         health_checks: _,

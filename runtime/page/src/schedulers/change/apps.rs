@@ -183,6 +183,7 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
         return change;
     };
     lift_labels(new);
+    tepui_formats::normalize_routing(new);
     let old = definition(current.clone());
     for (outer, keys) in INNER_WITHOUT_DEFAULT {
         match new.get_mut(outer) {

@@ -22,7 +22,8 @@ use tepui_documents::{Kind, unknown_keys};
 const NAMED: usize = 10;
 
 /// Settings that have no default, and so are absent unless a definition sets them.
-const WITHOUT_DEFAULT: [&str; 17] = [
+const WITHOUT_DEFAULT: [&str; 21] = [
+    "allowFrom",
     "args",
     "autoscale",
     "check",
@@ -36,9 +37,12 @@ const WITHOUT_DEFAULT: [&str; 17] = [
     "fetch",
     "healthChecks",
     "labels",
+    "networkGroup",
+    "publish",
     "resourceLimits",
     "rollout",
     "secrets",
+    "timeouts",
     "volumes",
 ];
 
@@ -371,7 +375,7 @@ impl Plan {
             // `uris`, its missing `fetch` does not count as a change.
             (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
             (before, Value::Null) => WITHOUT_DEFAULT.contains(&key.as_str()) && !before.is_null(),
-            (Value::Object(_), _) if COMPLETE.contains(&key.as_str()) => true,
+            (Value::Object(_) | Value::Array(_), _) if COMPLETE.contains(&key.as_str()) => true,
             (before, after) => *key != "id" && !is_within(after, before),
         };
         let keys = different_keys(old, new).into_iter().filter(is_changed);
