@@ -340,6 +340,32 @@ environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
     }
 
     #[test]
+    fn a_single_item_of_a_list_has_the_type_of_the_items() {
+        let text = "\u{feff}id: web\r\n\
+                    publish: { domain: a.example, port: 80, tls: off, redirectToHttps: no }\r\n\
+                    allowFrom: 2030 # a group\r\n\
+                    ---\r\n\
+                    id: web\r\n\
+                    publish:\r\n\
+                    - a.example  \r\n\
+                    - { domain: b.example, port: http, tls: none, shareWith: [7] }\r\n";
+        let site = json!({
+            "domain": "a.example", "port": 80, "tls": false, "redirectToHttps": false,
+        });
+        let other = json!({
+            "domain": "b.example", "port": "http", "tls": "none", "shareWith": ["7"],
+        });
+        let apps = vec![
+            json!({ "id": "web", "publish": site, "allowFrom": "2030" }),
+            json!({ "id": "web", "publish": ["a.example", other] }),
+        ];
+        assert_eq!(crate::read(text.as_bytes()).as_ref(), Ok(&apps));
+        for app in &apps {
+            assert_eq!(crate::unknown_keys(crate::Kind::App, app), None);
+        }
+    }
+
+    #[test]
     fn an_error_names_its_place() {
         let level = |n: usize| format!("k{}: &k{0} [{}]\n", n + 1, format!("*k{n}, ").repeat(9));
         let bomb = format!(

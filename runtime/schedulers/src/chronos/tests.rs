@@ -495,3 +495,55 @@ async fn a_team_sees_and_changes_only_its_own_jobs() {
     }
     assert_eq!(oncall.send("PUT /scheduler/job/shop-root", "").await.0, 204);
 }
+
+#[tokio::test]
+async fn a_network_group_requires_the_permission_for_its_whole_top_level_group() {
+    use tepui_core::access::{Rights, Verb};
+    let router = Client::router();
+    for (apps, group, wanted) in [
+        ("/shop/%", "shop/eu", 204),
+        ("%", "/", 204),
+        ("/shop/eu/%", "/shop/eu", 403),
+        ("/shop", "/shop", 403),
+        ("/shop/%", "/shopping", 403),
+        ("/shop/%", "/", 403),
+    ] {
+        let rights = Rights {
+            may: vec![Verb::Run],
+            apps: vec![apps.into()],
+            jobs: vec!["%".into()],
+            ..Rights::default()
+        };
+        let caller = Caller::of(Identity {
+            name: "shop".into(),
+            rights: Arc::new(rights),
+            ..Identity::anonymous()
+        });
+        let client = Client(router.clone().layer(axum::Extension(caller)));
+        let job = json!({
+            "name": "a", "manual": true, "container": { "image": "i" }, "networkGroup": group,
+        });
+        let (status, text) = client
+            .send("POST /scheduler/iso8601", &job.to_string())
+            .await;
+        assert_eq!(status, wanted, "{apps} {group}: {text}");
+        assert_eq!(text.contains("networkGroup"), wanted == 403, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_network_group_is_refused_while_an_earlier_release_runs() {
+    let (instance, owner) = Instance::<Jobs>::new("here:4400".into());
+    owner.update(|status| {
+        status.leader = crate::instance::Leader::This { term: 1 };
+        status.oldest_version = Some(6);
+    });
+    let router = start(&instance, Settings::default());
+    let client = Client(router.layer(axum::Extension(Caller::of(Identity::open()))));
+    let job = json!({ "name": "a", "command": "x", "networkGroup": "/shop" });
+    for line in ["POST /scheduler/iso8601", "POST /scheduler/check"] {
+        let (status, text) = client.send(line, &job.to_string()).await;
+        assert_eq!(status, 400, "{text}");
+        assert!(text.contains("are upgraded"), "{text}");
+    }
+}

@@ -2,6 +2,7 @@
 
 mod due_times;
 mod failures;
+mod network;
 mod parents;
 mod placement;
 mod requests;

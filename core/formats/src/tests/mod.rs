@@ -1,9 +1,15 @@
+mod network;
+mod routing;
+
+use crate::marathon::read::{AppUpdate, Problems, app_update};
 use crate::marathon::{Error, Mismatch, WrongType};
-use crate::{TaskIdParts, app_or_group, apps, job, marathon, write_app, write_job};
+use crate::{Hints, TaskIdParts, app_or_group, apps, job, marathon, write_app, write_job};
 use alloc::string::ToString;
+use alloc::sync::Arc;
 use alloc::vec;
-use serde_json::json;
+use serde_json::{Value, json};
 use tepui_core::time::Wall;
+use tepui_services::{App, Definition, Version};
 
 #[test]
 fn a_written_app_or_pod_is_read_back() {
@@ -128,4 +134,40 @@ fn task_ids_of_tepui_and_marathon_are_split() {
         assert_eq!(parts.container, container, "{id}");
     }
     assert_eq!(TaskIdParts::parse("17"), None);
+}
+
+/// Reads `keys` as the app `/shop/web`.
+fn read(keys: &Value) -> Result<App, Error> {
+    let mut definition = keys.clone();
+    definition["id"] = json!("/shop/web");
+    Ok(apps(&definition)?.remove(0))
+}
+
+/// An app as `GET /v2/apps` shows it without `embed=tepui`.
+fn shown(app: &App) -> Value {
+    let version = Version(Wall(0));
+    let definition = Definition {
+        app: Arc::new(app.clone()),
+        version,
+        last_scaling_at: version,
+        last_config_change_at: version,
+        restarted_at: version,
+        assigned_ports: vec![],
+    };
+    let bytes = marathon::write::object(|json| match app.pod {
+        Some(_) => marathon::write::pod::definition(json, &definition),
+        None => marathon::write::app::definition(json, &definition),
+    });
+    serde_json::from_slice(&bytes).unwrap()
+}
+
+/// The result of `PUT /v2/apps/ID`.
+fn updated(current: &App, body: &Value, is_partial: bool) -> App {
+    let problems = Problems::default();
+    let id = Some(current.id.clone());
+    let update = app_update(&problems.root(body), id, is_partial);
+    let (_, AppUpdate::Patch(patch)) = problems.or(update).unwrap() else {
+        panic!("{body} was read as a rollback");
+    };
+    patch.apply(Some(current), &mut Hints::default()).unwrap()
 }
