@@ -37,9 +37,7 @@ pub fn complete(
         &mut unchecked,
     );
     for list in apps {
-        list.rows.report_data(&list.data_warnings, view);
-        list.rows.report_volumes(&list.volume_alerts, view);
-        list.rows.report(view, session.now());
+        list.report(view, session.now());
     }
     let jobs = lists::<Rows<Job>>(
         session,

@@ -1,6 +1,7 @@
 //! The command-line definitions of the commands, and their dispatch.
 
 use crate::act::moves::rebalance;
+use crate::act::routing::{acme, balancer, domains, network};
 use crate::act::schedulers as scheduled;
 use crate::act::{agents as change, maintenance, others, roles as quota, volumes};
 use crate::contexts::{To, target};
@@ -98,6 +99,16 @@ pub enum Command {
     /// Manage secrets and configuration files for apps and jobs.
     #[command(alias = "secrets")]
     Secret(Box<crate::act::secrets::Flags>),
+    /// Show or enable the cluster network. On it, apps reach each other by name.
+    Network(Box<network::Flags>),
+    /// List, add and remove the hosts that run a load balancer.
+    #[command(alias = "balancers")]
+    Balancer(Box<balancer::Flags>),
+    /// List the published domains and their certificates. Times are in UTC.
+    #[command(alias = "domain")]
+    Domains(Box<domains::Flags>),
+    /// Show or enable automatic certificates from an ACME CA, such as Let's Encrypt.
+    Acme(Box<acme::Flags>),
     #[command(flatten)]
     Admin(admin::Command),
     /// Check cluster health, with Nagios exit codes.
@@ -258,6 +269,10 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         Command::Weights(flags) => with(around, &flags.to, |at| quota::weights(at, flags)),
         Command::Maintenance(flags) => with(around, &flags.to, |at| maintenance::run(at, flags)),
         Command::Secret(flags) => with(around, &flags.to, |at| crate::act::secrets::run(at, flags)),
+        Command::Network(flags) => with(around, &flags.to, |at| network::run(at, flags)),
+        Command::Balancer(flags) => with(around, &flags.to, |at| balancer::run(at, flags)),
+        Command::Domains(flags) => with(around, &flags.to, |at| domains::run(at, flags)),
+        Command::Acme(flags) => with(around, &flags.to, |at| acme::run(at, flags)),
         Command::Admin(command) => command.run(around),
         Command::Check(_) => Ok(()),
         Command::Metrics(flags) => with(around, &flags.to, |at| raw::metrics(at, flags)),

@@ -15,7 +15,9 @@ use serde_json::{Map, Value, json};
 use std::time::Duration;
 use tepui_page::faults::{Fault, Severity, meanings, merge};
 use tepui_page::model::{AgentState, TaskState};
-use tepui_page::schedulers::{DATA_CONFLICT, DATA_UNAVAILABLE};
+use tepui_page::schedulers::{
+    CERTIFICATE_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, NETWORK_PROBLEM, ROUTE_NOT_SERVED,
+};
 use tepui_page::time::Moment;
 use tepui_page::view::Overview;
 
@@ -184,13 +186,21 @@ pub fn load(view: &Overview) -> String {
 /// The maximum length of a problem's text. Monitoring tools read only a few thousand bytes.
 const SENTENCE_MAX: usize = 300;
 
-/// The maximum length of the text of a problem with an app's data. It is higher than
-/// `SENTENCE_MAX`, because such a text ends with the commands that fix the problem.
-const DATA_SENTENCE_MAX: usize = 1_000;
+/// The conditions whose text ends with the fix, which must not be cut off.
+const ENDS_WITH_FIX: [&str; 5] = [
+    DATA_UNAVAILABLE,
+    DATA_CONFLICT,
+    NETWORK_PROBLEM,
+    ROUTE_NOT_SERVED,
+    CERTIFICATE_PROBLEM,
+];
+
+/// The maximum length of the text of those conditions.
+const LONG_SENTENCE_MAX: usize = 1_000;
 
 fn text_max(fault: &Fault) -> usize {
-    match [DATA_UNAVAILABLE, DATA_CONFLICT].contains(&&*fault.id) {
-        true => DATA_SENTENCE_MAX,
+    match ENDS_WITH_FIX.contains(&&*fault.id) {
+        true => LONG_SENTENCE_MAX,
         false => SENTENCE_MAX,
     }
 }
@@ -229,7 +239,7 @@ fn faults(
             (
                 *sign,
                 since,
-                session.shown(&first_line(&fault.text, text_max(fault))),
+                plain(&first_line(&fault.text, text_max(fault))).into_owned(),
                 command(&fault.command),
             )
         })

@@ -8,11 +8,11 @@ const DAILY_GROUPS: [(&str, &str); 3] = [
     ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
-        "apps jobs tasks scale restart rollback destroy exec secret volumes",
+        "apps jobs tasks scale restart rollback destroy exec secret volumes domains",
     ),
     (
         "The cluster",
-        "login agents events top drain doctor rehearse",
+        "login agents network events top drain doctor rehearse",
     ),
 ];
 
@@ -22,13 +22,14 @@ const HOW_TO_LIST_ALL: &str =
     "\nThese are the most common commands. `tepui help --all` lists all.\n";
 
 /// All commands, by what a user wants to do. A test checks that none is missing.
-pub(super) const ALL_GROUPS: [(&str, &str); 9] = [
+pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
     ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
         "apps jobs scale restart rollback promote pause resume destroy disable enable abort \
          volumes import",
     ),
+    ("Network and domains", "network balancer domains acme"),
     ("Tasks", "tasks execute exec kill ls cat cp"),
     (
         "Monitor the cluster",

@@ -6,6 +6,7 @@ pub mod maintenance;
 pub mod moves;
 pub mod others;
 pub mod roles;
+pub mod routing;
 pub mod schedulers;
 pub mod secrets;
 mod service;

@@ -9,7 +9,7 @@ use crate::text::{counted, day_clock, json_line};
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -18,6 +18,7 @@ use tepui_core::access::{SECRET_BYTES_MAX, check_secret_name};
 use tepui_page::schedulers::{App, Job, Rows};
 use tepui_page::time::Moment;
 use tepui_security::secrets::{self as api, List};
+use tepui_services::ACME_SECRET_PREFIX;
 
 const OPEN: &str = "This cluster is insecure: anyone who can reach its masters can read its \
                     secrets by running a task.";
@@ -190,9 +191,15 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
     let mut all: BTreeMap<_, _> = users.keys().map(|name| (name.clone(), None)).collect();
     all.extend(stored);
     for (name, stored) in all {
-        let used_by = users.remove(&name).unwrap_or_default();
+        let users = users.remove(&name).unwrap_or_default();
         let (version, changed) = stored.map(|one| (one.version, one.changed)).unzip();
         if as_json {
+            let mut used_by = users.in_tasks;
+            for app in users.as_certificate {
+                if !used_by.contains(&app) {
+                    used_by.push(app);
+                }
+            }
             let row =
                 json!({ "name": name, "version": version, "changed": changed, "used_by": used_by });
             session.say(format_args!("{}", json_line(&row.to_string())))?;
@@ -200,6 +207,13 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
         }
         let changed = changed.map(|at| day_clock(Moment(at.0.unsigned_abs()), now));
         let changed = changed.unwrap_or_else(|| String::from("missing"));
+        let mut used_by = users.in_tasks;
+        for app in users.as_certificate {
+            used_by.push(format!("{app} (certificate)"));
+        }
+        if name.starts_with(ACME_SECRET_PREFIX) {
+            used_by.push(String::from("automatic certificates"));
+        }
         rows.push([name, changed, used_by.join(", ")].map(Cell::from).into());
     }
     if !rows.is_empty() {
@@ -220,8 +234,21 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
 }
 
 fn delete(session: &mut Session<'_, '_>, name: &str, yes: bool) -> Result<(), Failure> {
-    if let Some(users) = users(session).get(name) {
-        let users = session.shown(&users.join(", "));
+    let users = users(session).remove(name).unwrap_or_default();
+    if !users.as_certificate.is_empty() {
+        let apps = session.shown(&users.as_certificate.join(", "));
+        session.hint(format_args!(
+            "{name} is the certificate of {apps}. Load balancers need it to serve HTTPS."
+        ));
+    }
+    if name.starts_with(ACME_SECRET_PREFIX) {
+        session.hint(format_args!(
+            "{name} belongs to the automatic certificates. HTTPS may fail until the CA has \
+             replaced it, and CAs limit how often they do that."
+        ));
+    }
+    if !users.in_tasks.is_empty() {
+        let users = session.shown(&users.in_tasks.join(", "));
         session.hint(format_args!(
             "{name} is used by {users}. Running tasks keep it, but no new ones start without it."
         ));
@@ -233,16 +260,33 @@ fn delete(session: &mut Session<'_, '_>, name: &str, yes: bool) -> Result<(), Fa
     session.say(format_args!("{done}"))
 }
 
+/// The apps and jobs that use one secret, each as a text such as `app /shop/web`.
+#[derive(Default)]
+struct Users {
+    in_tasks: Vec<String>,
+    as_certificate: Vec<String>,
+}
+
 /// For each secret, the apps and jobs that use it and that the caller may see.
-fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Vec<String>> {
-    let apps = rows::<App>(session, "apps")
-        .into_iter()
-        .map(|app| (format!("app {}", app.id), app.progress.secrets));
-    let jobs = rows::<Job>(session, "jobs").into_iter();
-    let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (user, names) in apps.chain(jobs.map(|job| (format!("job {}", job.name), job.secrets))) {
-        for name in names {
-            users.entry(name).or_default().push(user.clone());
+fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Users> {
+    let mut users: BTreeMap<String, Users> = BTreeMap::new();
+    for app in rows::<App>(session, "apps") {
+        let user = format!("app {}", app.id);
+        for name in app.progress.secrets {
+            users.entry(name).or_default().in_tasks.push(user.clone());
+        }
+        for name in BTreeSet::from_iter(app.progress.certificate_secrets) {
+            users
+                .entry(name)
+                .or_default()
+                .as_certificate
+                .push(user.clone());
+        }
+    }
+    for job in rows::<Job>(session, "jobs") {
+        let user = format!("job {}", job.name);
+        for name in job.secrets {
+            users.entry(name).or_default().in_tasks.push(user.clone());
         }
     }
     users

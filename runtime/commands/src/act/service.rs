@@ -40,6 +40,25 @@ pub struct Service {
     address: Option<String>,
 }
 
+/// A scheduler's response, which may have an error status.
+#[derive(Debug)]
+pub struct Response {
+    address: String,
+    status: u16,
+    pub body: Bytes,
+}
+
+impl Response {
+    /// Returns the body, or fails with the scheduler's message if the status is an error.
+    pub fn successful(self) -> Result<Bytes, Failure> {
+        if (200..300).contains(&self.status) {
+            Ok(self.body)
+        } else {
+            Err(refusal(&self.address, self.status, &self.body))
+        }
+    }
+}
+
 impl Service {
     /// Returns the scheduler with this name or id, or the default scheduler.
     pub fn named(session: &mut Session<'_, '_>, name: Option<&str>) -> Result<Service, Failure> {
@@ -81,6 +100,17 @@ impl Service {
         path: &str,
         body: &Value,
     ) -> Result<Bytes, Failure> {
+        self.exchange(session, method, path, body)?.successful()
+    }
+
+    /// Like [`Self::call`], but also returns a response with an error status.
+    pub fn exchange(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Result<Response, Failure> {
         let address = match self.address.take() {
             Some(address) => address,
             None => self.find(session)?,
@@ -114,11 +144,14 @@ impl Service {
         let (status, body) = (self.runtime.block_on(limited))
             .unwrap_or_else(silent)
             .map_err(failed)?;
-        if !(200..300).contains(&status) {
-            return Err(refusal(&address, status, &body));
+        if (200..300).contains(&status) {
+            self.address = Some(address.clone());
         }
-        self.address = Some(address);
-        Ok(body)
+        Ok(Response {
+            address,
+            status,
+            body,
+        })
     }
 
     fn find(&self, session: &mut Session<'_, '_>) -> Result<String, Failure> {

@@ -6,7 +6,7 @@ use crate::contexts::To;
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
-use crate::text::{Tone, command, cpus, day_clock, json_line, mib};
+use crate::text::{Tone, command, cpus, day_clock, json_line, mib, plain};
 use clap::Args;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -293,7 +293,13 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
     let now = session.now();
     let title = format!("{}  {}, {}", app.id, app.word(), app.summary());
     let mut facts = Facts::new(session.shown(&title));
-    facts.add("why", app.progress.why.clone().unwrap_or_default());
+    facts.add("why", app.progress.why_not_ready().unwrap_or_default());
+    facts.add(
+        "traffic",
+        app.progress.not_reachable.clone().unwrap_or_default(),
+    );
+    facts.add("name", view.network_name.clone().unwrap_or_default());
+    facts.add("published", view.urls.join("\n"));
     for (name, text) in view.settings() {
         facts.add(name, text);
     }
@@ -400,6 +406,7 @@ fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
 pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool, Failure> {
     let now = session.now();
     let mut sentences: Vec<String> = Vec::new();
+    let mut not_reachable = None;
     if let Some(view) = find::<AppDetail>(session, "apps", name) {
         let AppDetail {
             app, last_failure, ..
@@ -415,7 +422,8 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
         if app.progress.status == "waiting" {
             sentences.extend(attention::of_agents(session));
         }
-        sentences.extend(app.progress.why);
+        sentences.extend(app.progress.why_not_ready().map(str::to_owned));
+        not_reachable = app.progress.not_reachable;
         let rollout = app.progress.rollout;
         let load = app.progress.autoscale;
         sentences.extend(rollout.map(|one| format!("Rolling update: {}.", one.text())));
@@ -450,11 +458,16 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
         return Ok(false);
     }
     if json {
+        sentences.extend(not_reachable);
         let json = serde_json::json!({ "asked": name, "sentences": sentences });
         return write_json(session, json.to_string().as_bytes()).map(|()| true);
     }
     for sentence in sentences {
         session.say(format_args!("{}", session.shown(&sentence)))?;
+    }
+    // Do not shorten this text, which ends with the fix.
+    if let Some(text) = not_reachable {
+        session.say(format_args!("{}", plain(&text)))?;
     }
     Ok(true)
 }

@@ -9,7 +9,8 @@ pub mod notes;
 use crate::html::link;
 use crate::model::Cluster;
 use crate::schedulers::{
-    Api, DATA_CONFLICT, DATA_UNAVAILABLE, VOLUME_FULL, VOLUME_MISSING, with_query,
+    Api, CERTIFICATE_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, NETWORK_PROBLEM, ROUTE_NOT_SERVED,
+    VOLUME_FULL, VOLUME_MISSING, with_query,
 };
 use crate::text::shortened;
 use crate::time::Moment;
@@ -26,7 +27,7 @@ pub const JOB_FAILED: &str = "job_failed";
 
 /// The id and meaning of each condition that only the schedulers can detect. These conditions do
 /// not appear in the masters' metrics.
-pub const SCHEDULED: [(&str, &str); 7] = [
+pub const SCHEDULED: [(&str, &str); 10] = [
     (
         DATA_UNAVAILABLE,
         "An app is waiting for the host that has its volume, or for you to choose among its \
@@ -53,6 +54,18 @@ pub const SCHEDULED: [(&str, &str); 7] = [
         "An app's last deployment failed, and the app has not been changed since.",
     ),
     (JOB_FAILED, "A job's last run failed or was missed."),
+    (
+        NETWORK_PROBLEM,
+        "A host cannot use the cluster network, or cannot reach another host on it.",
+    ),
+    (
+        ROUTE_NOT_SERVED,
+        "A load balancer does not run, or does not serve a domain or port of an app.",
+    ),
+    (
+        CERTIFICATE_PROBLEM,
+        "A certificate cannot be ordered or renewed, expires soon, or has expired.",
+    ),
 ];
 
 /// The id and the meaning of every condition.

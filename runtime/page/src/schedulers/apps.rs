@@ -3,7 +3,7 @@
 use super::connection::unreadable;
 use super::definitions::definition;
 use super::deployments::{DEPLOYMENTS, Deployment};
-use super::{Autoscale, Container, FailedDeployment, Rollout, Volume, pods};
+use super::{Autoscale, Container, FailedDeployment, Rollout, Volume, pods, routing};
 use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
 use crate::faults::Severity;
@@ -55,6 +55,10 @@ pub struct Progress {
     /// `running`, `deploying`, `waiting`, `delayed`, `degraded` or `suspended`.
     pub status: String,
     pub why: Option<String>,
+    /// The problems with the app's network, routes and certificates, with which `why` ends.
+    /// Lists of apps omit them.
+    #[serde(alias = "notReachable", skip_serializing_if = "Option::is_none")]
+    pub not_reachable: Option<String>,
     #[serde(alias = "everyAgent")]
     pub every_agent: bool,
     /// Instances of the current definition that are healthy and ready.
@@ -67,6 +71,9 @@ pub struct Progress {
     /// The names of the secrets that the app uses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
+    /// The names of the secrets with the app's certificates.
+    #[serde(alias = "certificateSecrets", skip_serializing_if = "Vec::is_empty")]
+    pub certificate_secrets: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
     #[serde(rename = "setback", skip_serializing_if = "Option::is_none")]
@@ -79,6 +86,19 @@ pub struct Progress {
 
 const fn is_zero(count: &u32) -> bool {
     *count == 0
+}
+
+impl Progress {
+    /// The part of `why` that concerns the app's instances.
+    #[must_use]
+    pub fn why_not_ready(&self) -> Option<&str> {
+        let why = self.why.as_deref()?;
+        let suffix = self.not_reachable.as_deref().unwrap_or_default();
+        match why.strip_suffix(suffix).unwrap_or(why).trim_end() {
+            "" => None,
+            rest => Some(rest),
+        }
+    }
 }
 
 impl App {
@@ -288,6 +308,12 @@ pub struct AppDetail {
     /// The app's volumes. Only filled in with `changes=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Volume>,
+    /// The app's full DNS name, if it is on the cluster network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_name: Option<String>,
+    /// The URLs and TCP ports that the app publishes. Only filled in with `changes=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub urls: Vec<String>,
 }
 
 /// An app's id with its leading slash.
@@ -389,6 +415,7 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
     }
     let mut running = running.read::<Vec<Deployment>>()?.into_iter();
     let (versions, history) = newest(versions, &app.version)?;
+    let definition = definition(json);
     Ok(AppDetail {
         scheduler: to.scheduler().clone(),
         instances: own.tasks,
@@ -402,7 +429,9 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
         rollback_to: history.rollback_to,
         changes: Vec::new(),
         volumes: Vec::new(),
-        definition: definition(json),
+        network_name: routing::network_name(&app.id, &definition),
+        urls: Vec::new(),
+        definition,
         app,
     })
 }

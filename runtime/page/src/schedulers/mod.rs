@@ -17,6 +17,7 @@ mod graph;
 mod jobs;
 mod pods;
 mod rollout;
+pub(crate) mod routing;
 mod settings;
 mod survey;
 mod versions;
@@ -31,6 +32,10 @@ pub use graph::Graph;
 pub use jobs::{Attempt, Job, JobDetail, Run, instant};
 pub use pods::Container;
 pub use rollout::{Autoscale, FailedDeployment, Rollout};
+pub use routing::{
+    CERTIFICATE_PROBLEM, Certificate, Domains, NETWORK_PROBLEM, Published, ROUTE_NOT_SERVED,
+    RoutingAlert, RoutingAlertKind,
+};
 pub use settings::Setting;
 pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 pub use tepui_documents::{DEFINITION_KINDS, definition_schema, read_yaml};

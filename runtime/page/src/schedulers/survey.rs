@@ -1,6 +1,7 @@
 //! Fetches apps and jobs for cluster-wide pages, which must still work when the schedulers are
 //! down.
 
+use super::routing::{self, RoutingAlert};
 use super::volumes::{
     DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING, VolumeAlert,
     apps_with_alerts,
@@ -48,6 +49,7 @@ pub(crate) struct Survey {
     pub apps: Option<Rows<App>>,
     pub volume_alerts: Vec<VolumeAlert>,
     pub data_warnings: Vec<DataWarning>,
+    pub routing_alerts: Vec<RoutingAlert>,
     pub jobs: Option<Rows<Job>>,
     /// For each connected scheduler that returned no list, the reason.
     pub problems: Vec<String>,
@@ -94,6 +96,7 @@ impl Survey {
                 survey.apps = Some(list.rows);
                 survey.volume_alerts = list.volume_alerts;
                 survey.data_warnings = list.data_warnings;
+                survey.routing_alerts = list.routing_alerts;
             }
         }
         if let Some(mut to) = open(Api::Chronos, Verb::ViewJobs) {
@@ -129,6 +132,8 @@ impl Survey {
             rows.report_data(&self.data_warnings, view);
             rows.report_volumes(&self.volume_alerts, view);
             rows.report(view, now);
+            view.faults
+                .extend(routing::faults(&self.routing_alerts, &rows.scheduler.name));
         }
         if let Some(rows) = &self.jobs {
             rows.report(view);

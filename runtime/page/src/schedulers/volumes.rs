@@ -1,6 +1,6 @@
 //! The persistent volumes of apps, including destroyed apps.
 
-use super::{App, Call, Connection, Rows, Stop, Wanted};
+use super::{App, Call, Connection, RoutingAlert, Rows, Stop, Wanted};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -106,6 +106,12 @@ pub struct AppsWithAlerts {
     /// Warnings about all of the scheduler's apps, and about volumes whose app does not exist.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data_warnings: Vec<DataWarning>,
+    /// Alerts about the cluster network, routes and certificates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routing_alerts: Vec<RoutingAlert>,
+    /// The number of registered load balancers. Only filled in with `balancers=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balancers: Option<usize>,
 }
 
 pub(crate) fn apps_with_alerts(
@@ -122,6 +128,7 @@ pub(crate) fn apps_with_alerts(
     struct Additions {
         volume_alerts: Vec<VolumeAlert>,
         data_warnings: Vec<DataWarning>,
+        routing_alerts: Vec<RoutingAlert>,
     }
     let reply = to.peek();
     let rows = super::apps(to, wanted)?;
@@ -132,11 +139,14 @@ pub(crate) fn apps_with_alerts(
         additions = reply.read::<Listed>()?.tepui;
         additions.volume_alerts.truncate(ALERTS_MAX);
         additions.data_warnings.truncate(ALERTS_MAX);
+        additions.routing_alerts.truncate(ALERTS_MAX);
     }
     Ok(AppsWithAlerts {
         rows,
         volume_alerts: additions.volume_alerts,
         data_warnings: additions.data_warnings,
+        routing_alerts: additions.routing_alerts,
+        balancers: None,
     })
 }
 

@@ -1,6 +1,7 @@
 //! Commands that change apps and jobs.
 
 pub mod run;
+mod unserved;
 mod wait;
 
 use super::{Consent, agree, description, rehearsal, would};

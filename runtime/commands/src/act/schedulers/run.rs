@@ -1,6 +1,6 @@
 //! `tepui run`: deploys definitions from a file, runs an existing job, or runs a single command.
 
-use super::{Common, DeployFlags, Waiting, deploy, make, report, send, wait};
+use super::{Common, DeployFlags, Waiting, deploy, make, report, send, unserved, wait};
 use crate::failure::{Failure, code};
 use crate::files;
 use crate::session::{API, Session, encoded};
@@ -44,6 +44,9 @@ pub struct Flags {
     /// file, or else the scheduler's --mesos_user].
     #[arg(long, value_name = "NAME", conflicts_with = "job")]
     user: Option<String>,
+    /// Run the command on the cluster network, as a member of this group, such as /shop.
+    #[arg(long = "network_group", value_name = "GROUP", conflicts_with_all = ["file", "job"])]
+    network_group: Option<String>,
     #[command(flatten)]
     deploying: DeployFlags,
     #[command(flatten)]
@@ -92,6 +95,9 @@ fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result
         {
             common.earlier.push(definition.clone());
         }
+    }
+    if !common.consent.dry_run && !flags.deploying.waiting.no_wait {
+        unserved::warn(session, &common.of, &changes);
     }
     Ok(())
 }
@@ -187,10 +193,13 @@ fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
         words => words.iter().map(quoted).collect::<Vec<_>>().join(" "),
     };
     let job = new_name(session)?;
-    let definition = json!({
+    let mut definition = json!({
         "name": job, "command": command, "manual": true, "retries": 0,
         "cpus": flags.cpus, "mem": flags.mem, "description": "Started by tepui run",
     });
+    if let Some(group) = &flags.network_group {
+        definition["networkGroup"] = json!(group);
+    }
     let create = with_user(Change::PutJob { definition }, flags);
     let of = &flags.common.of;
     let consent = flags.common.consent;

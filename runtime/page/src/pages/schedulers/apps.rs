@@ -6,7 +6,7 @@ use crate::html as h;
 use crate::pages::{Button, Frame};
 use crate::rights::{Object, Verb};
 use crate::schedulers::volumes::{Removal, Volumes, apps_with_alerts, persistent};
-use crate::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
+use crate::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted, routing};
 use askama::Template;
 use askama::filters::Safe;
 use std::collections::BTreeSet;
@@ -175,7 +175,10 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
             let rows = schedulers::definitions(to, Api::Marathon, &wanted)?;
             return Ok(crate::answer::json(200, &rows).into());
         }
-        let list = apps_with_alerts(to, &wanted)?;
+        let mut list = apps_with_alerts(to, &wanted)?;
+        if context.parameters.get("balancers") == "true" {
+            list.balancers = routing::count_balancers(to)?;
+        }
         let view = &list.rows;
         let removals = match context.is_json || !wanted.status.is_empty() || wanted.offset > 0 {
             true => Vec::new(),
@@ -214,6 +217,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         let mut view = schedulers::app(to, context.name(0))?;
         if !context.is_json || context.parameters.get("changes") == "true" {
             schedulers::describe_versions(to, &mut view)?;
+            routing::add_urls(to, &mut view)?;
             if !persistent(&view.definition).is_empty() {
                 view.volumes = Volumes::read(to)?.of_app(&view.app.id);
             }

@@ -4,6 +4,7 @@ mod apps;
 mod fit;
 mod jobs;
 mod rollout;
+mod routing;
 mod volumes;
 
 use super::apps::absolute;
@@ -370,7 +371,9 @@ impl Plan {
 
     /// Describes the settings that `new` changes or removes, compared with `old`.
     fn say_differences(&mut self, old: &Value, new: &Value) {
+        routing::say_published(self, old, new);
         let is_changed = |key: &&String| match (&old[*key], &new[*key]) {
+            _ if *key == "publish" => false,
             // The scheduler stores `uris` under the key `fetch`. So if the new definition has
             // `uris`, its missing `fetch` does not count as a change.
             (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
@@ -385,7 +388,10 @@ impl Plan {
     /// Describes the differences between two stored definitions. Both include their defaults, so
     /// every difference counts.
     fn say_all_differences(&mut self, old: &Value, new: &Value) {
-        let keys = different_keys(old, new).into_iter();
+        routing::say_published(self, old, new);
+        let keys = different_keys(old, new)
+            .into_iter()
+            .filter(|key| *key != "publish");
         self.say_each(keys.flat_map(|key| below(key, [old, new], true)));
     }
 

@@ -1,0 +1,337 @@
+//! `tepui balancer`: the hosts whose agents run a load balancer.
+
+use super::{HostWait, alerts, consents_to_addition, failed_with, preview, read, refuse_older};
+use super::{write_json, write_problems, write_table};
+use crate::act::Consent;
+use crate::act::agents::named_as_target;
+use crate::act::service::{Service, advised, after, consents, done, failed, until};
+use crate::contexts::To;
+use crate::failure::Failure;
+use crate::find::short;
+use crate::session::{Session, encoded};
+use crate::table::Cell;
+use crate::text::{Tone, command};
+use clap::{Args, Subcommand};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::net::IpAddr;
+use std::ops::ControlFlow;
+use tepui_page::schedulers::RoutingAlertKind;
+use tepui_page::time::SECOND;
+use tepui_page::view::AgentRow;
+
+const PATH: &str = "/v2/balancers";
+
+/// How long the reports of a load balancer that already runs may still describe its previous
+/// settings, in milliseconds.
+const RESTART: u64 = 6 * SECOND;
+
+/// Flags of `tepui balancer`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    #[command(subcommand)]
+    verb: Option<Verb>,
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub to: To,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Verb {
+    /// Run a load balancer on a host, and wait until it serves. It needs HAProxy 2.6 or later.
+    ///
+    /// The host may then view all apps, and read their certificates with the private keys. Repeat
+    /// the command to replace the settings.
+    Add(Add),
+    /// Stop the load balancer on a host.
+    Remove {
+        /// The host's name, IP address or agent ID.
+        #[arg(value_name = "AGENT")]
+        host: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+struct Add {
+    /// The host's name, IP address or agent ID.
+    #[arg(value_name = "AGENT")]
+    host: String,
+    /// The address to listen on [default: all of the host's addresses].
+    #[arg(long)]
+    ip: Option<IpAddr>,
+    /// The port for HTTP.
+    #[arg(long = "http_port", value_name = "PORT", default_value_t = 80)]
+    http_port: u16,
+    /// The port for HTTPS.
+    #[arg(long = "https_port", value_name = "PORT", default_value_t = 443)]
+    https_port: u16,
+    /// The addresses or subnets of load balancers in front of this one. Their X-Forwarded-Proto and
+    /// X-Forwarded-For headers are trusted.
+    #[arg(long = "trusted_proxies", value_name = "SUBNET", value_delimiter = ',')]
+    trusted_proxies: Vec<String>,
+    #[command(flatten)]
+    wait: HostWait,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// The scheduler's response to `GET /v2/balancers`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Balancers {
+    balancers: Vec<Registered>,
+    hosts: Vec<MarkedHost>,
+}
+
+/// A running `tepui haproxy`.
+#[derive(Debug, Deserialize)]
+struct Registered {
+    /// The host's name, a slash, and what distinguishes the load balancers on one host.
+    name: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all(deserialize = "camelCase"))]
+struct MarkedHost {
+    name: String,
+    host_id: Option<String>,
+    agent_id: Option<String>,
+    ip: Option<String>,
+    http_port: u16,
+    https_port: u16,
+    trusted_proxies: Vec<String>,
+}
+
+impl Registered {
+    fn host(&self) -> &str {
+        self.name.split('/').next().unwrap_or_default()
+    }
+}
+
+impl Balancers {
+    fn is_registered(&self, host: &MarkedHost) -> bool {
+        self.balancers.iter().any(|one| one.host() == host.name)
+    }
+}
+
+impl MarkedHost {
+    fn is_named(&self, name: &str) -> bool {
+        let mut ids = self.host_id.iter().chain(&self.agent_id);
+        self.name == name || ids.any(|id| id == name)
+    }
+
+    fn is_same_host(&self, other: &MarkedHost) -> bool {
+        self.host_id == other.host_id && (self.host_id.is_some() || self.agent_id == other.agent_id)
+    }
+
+    fn request(&self) -> Value {
+        let mut body = json!({
+            "name": self.name, "httpPort": self.http_port, "httpsPort": self.https_port,
+            "trustedProxies": self.trusted_proxies,
+        });
+        for (key, value) in [
+            ("hostId", &self.host_id),
+            ("agentId", &self.agent_id),
+            ("ip", &self.ip),
+        ] {
+            if let Some(value) = value {
+                body[key] = json!(value);
+            }
+        }
+        body
+    }
+}
+
+pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    let mut service = Service::named(session, None)?;
+    let all: Balancers = read(session, &mut service, PATH)?;
+    match &flags.verb {
+        None => list(session, &all, flags.json),
+        Some(Verb::Add(flags)) => add(session, &mut service, &all, flags),
+        Some(Verb::Remove { host, consent }) => remove(session, &mut service, &all, host, *consent),
+    }
+}
+
+/// The problems of load balancers that concern no single app.
+fn host_problems(session: &mut Session<'_, '_>) -> Result<Vec<String>, Failure> {
+    let mut alerts = alerts(session)?;
+    alerts.retain(|alert| alert.kind == RoutingAlertKind::Route && alert.app.is_none());
+    Ok(alerts.into_iter().map(|alert| alert.text).collect())
+}
+
+fn list(session: &mut Session<'_, '_>, all: &Balancers, as_json: bool) -> Result<(), Failure> {
+    let state = |host: &MarkedHost| {
+        if all.is_registered(host) {
+            Cell::from("running")
+        } else {
+            Cell::new("not running", Tone::Bad)
+        }
+    };
+    if as_json {
+        for host in &all.hosts {
+            let mut json = json!(host);
+            json["state"] = json!(state(host).text);
+            write_json(session, &json)?;
+        }
+        return Ok(());
+    }
+    if all.hosts.is_empty() {
+        session.hint(format_args!(
+            "No host is marked as a load balancer. Mark one with: tepui balancer add HOST"
+        ));
+    } else {
+        let rows = all.hosts.iter().map(|host| {
+            [
+                Cell::from(&host.name),
+                state(host),
+                Cell::from(host.ip.as_deref().unwrap_or("all")),
+                Cell::from(host.http_port.to_string()),
+                Cell::from(host.https_port.to_string()),
+                Cell::from(host.trusted_proxies.join(", ")),
+            ]
+        });
+        let titles = ["HOST", "STATE", "IP", "HTTP", "HTTPS", "TRUSTED PROXIES"];
+        write_table(session, titles, rows)?;
+    }
+    for one in &all.balancers {
+        if all.hosts.iter().all(|host| host.name != one.host()) {
+            let name = session.shown(&one.name);
+            session.hint(format_args!("Also registered, but not marked: {name}"));
+        }
+    }
+    let mut problems = Vec::new();
+    for alert in alerts(session)? {
+        if alert.kind == RoutingAlertKind::Route {
+            problems.push(match alert.app {
+                Some(app) => format!("App {app}: {}", alert.text),
+                None => alert.text,
+            });
+        }
+    }
+    write_problems(session, &problems)
+}
+
+/// The id in the certificate of an agent's host. `None` if the agent has no certificate.
+fn host_id(session: &mut Session<'_, '_>, agent: &AgentRow) -> Result<Option<String>, Failure> {
+    let path = format!("/slaves?slave_id={}", encoded(&agent.agent_id));
+    let listed: Value = session.call(&path, None::<&()>)?;
+    let mut agents = listed["slaves"].as_array().into_iter().flatten();
+    let Some(found) = agents.find(|one| one["id"] == *agent.agent_id) else {
+        return Err(failed(format!(
+            "the agent on {} is not connected: start it, and try again",
+            agent.hostname
+        )));
+    };
+    Ok(found["host_id"].as_str().map(str::to_owned))
+}
+
+fn add(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    all: &Balancers,
+    flags: &Add,
+) -> Result<(), Failure> {
+    let agent = named_as_target(session, &flags.host)?;
+    refuse_older(std::slice::from_ref(&agent), "a load balancer")?;
+    let mut host = MarkedHost {
+        name: agent.hostname.to_string(),
+        host_id: host_id(session, &agent)?,
+        agent_id: None,
+        ip: flags.ip.map(|ip| ip.to_string()),
+        http_port: flags.http_port,
+        https_port: flags.https_port,
+        trusted_proxies: flags.trusted_proxies.clone(),
+    };
+    if host.host_id.is_none() {
+        host.agent_id = Some(agent.agent_id.to_string());
+    }
+    let name = &host.name;
+    let ports = format!(
+        "port {} for HTTP and port {} for HTTPS",
+        host.http_port, host.https_port
+    );
+    let preview = preview(
+        format!("Run a load balancer on {name}?"),
+        &[
+            &format!("It listens on {ports}."),
+            "The host may view all apps, and read their certificates with the private keys.",
+        ],
+    );
+    if !consents_to_addition(session, &preview, flags.consent)? {
+        return Ok(());
+    }
+    let previous = all.hosts.iter().find(|one| one.is_same_host(&host));
+    let mut of_others = host_problems(session)?;
+    if previous.is_some() {
+        of_others.retain(|text| !text.contains(&format!(" {name} ")));
+    }
+    service.call(session, "PUT", &format!("{PATH}/hosts"), &host.request())?;
+    if flags.wait.no_wait {
+        let text = format!("Marked {name} as a load balancer.");
+        return done(session, flags.consent, &text);
+    }
+    let began = session.now();
+    let end = after(session, flags.wait.timeout);
+    let problems = until(session, end, |session| {
+        let is_registered = service
+            .get::<Balancers>(session, PATH)?
+            .is_registered(&host);
+        let mut problems = host_problems(session)?;
+        problems.retain(|text| !of_others.contains(text));
+        let is_current = previous.is_none() || session.now().since(began) >= RESTART;
+        if is_current && (is_registered || !problems.is_empty()) {
+            return Ok(ControlFlow::Break(problems));
+        }
+        let why = format!("The load balancer on {name} has not registered yet.");
+        Ok(ControlFlow::Continue(why))
+    });
+    let advice = "The host stays marked: see `tepui balancer`";
+    let problems = problems.map_err(|failure| advised(&failure, advice))?;
+    if !problems.is_empty() {
+        let undo = command(&["balancer", "remove", name]);
+        let summary = format!(
+            "{name} is marked, but its load balancer has a problem. It retries automatically, \
+             until you run `{undo}`."
+        );
+        return Err(failed_with(&summary, &problems));
+    }
+    let text = format!("The load balancer on {name} listens on {ports}.");
+    done(session, flags.consent, &text)
+}
+
+fn remove(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    all: &Balancers,
+    given: &str,
+    consent: Consent,
+) -> Result<(), Failure> {
+    let is_marked = |name: &str| all.hosts.iter().any(|host| host.is_named(name));
+    let mut name = given.to_owned();
+    // Try the stored names first, because the host's agent may be gone.
+    if !is_marked(&name) {
+        name = named_as_target(session, given)?.hostname.to_string();
+    }
+    if !is_marked(&name) {
+        return Err(Failure::missing(format!(
+            "{} is not marked as a load balancer: see `tepui balancer`",
+            short(given)
+        )));
+    }
+    let mut effects = vec!["Clients that connect to this host are refused."];
+    if all.hosts.len() == 1 {
+        effects.push("It is the only marked host.");
+    }
+    let preview = preview(format!("Stop the load balancer on {name}?"), &effects);
+    if !consents(session, &preview, consent)? {
+        return Ok(());
+    }
+    let path = format!("{PATH}/hosts/{}", encoded(&name));
+    service.call(session, "DELETE", &path, &Value::Null)?;
+    let text = format!("{name} is no longer a load balancer.");
+    done(session, consent, &text)
+}

@@ -1,0 +1,411 @@
+//! `tepui network`: the network that connects containers on all hosts.
+
+use super::{HostWait, consents_to_addition, failed_with, preview, read, refuse_older};
+use super::{write_json, write_problems, write_table};
+use crate::act::Consent;
+use crate::act::service::{Service, advised, after, consents, done, until};
+use crate::contexts::To;
+use crate::failure::Failure;
+use crate::list::{ListRequest, first};
+use crate::session::{Session, encoded};
+use crate::table::Cell;
+use crate::text::{Tone, counted, plain};
+use clap::{Args, Subcommand};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::time::Duration;
+use tepui_network::Subnet;
+use tepui_page::query::LIMIT_MAX;
+use tepui_page::time::SECOND;
+use tepui_page::view::AgentRow;
+use tepui_security::api::some_of;
+
+const PATH: &str = "/v2/network";
+
+/// How long the hosts' reports must stay the same to count, in milliseconds. A host reports a
+/// problem only after it has got its subnet, and has tried to use it.
+const SETTLE: u64 = 2 * SECOND;
+
+/// The same for several hosts, which also have to probe each other.
+const SETTLE_WITH_PEERS: u64 = 6 * SECOND;
+
+/// How long to wait for a new leader to learn the releases of its agents.
+const RELEASES_TIMEOUT: Duration = Duration::from_secs(5);
+
+const UNENCRYPTED: &str = "VXLAN neither encrypts nor authenticates packets. Allow its UDP port \
+                           only between the cluster's hosts, on a network that you trust.";
+
+const VXLAN_CHOICE: &str = "If hosts lack WireGuard and share a network that you trust, you can \
+                            choose VXLAN, which is unencrypted: tepui network enable --tunnel \
+                            vxlan";
+
+/// Flags of `tepui network`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    #[command(subcommand)]
+    verb: Option<Verb>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub to: To,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Verb {
+    /// Enable the network or change its settings, and wait until the hosts have joined.
+    ///
+    /// Omitted settings keep their current value. If a host cannot join, the command exits with
+    /// code 1, and the network stays enabled on the others.
+    Enable(Enable),
+    /// Disable the network. This is refused while an app uses it.
+    Disable {
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Free the subnet of a host that has left the cluster.
+    Forget {
+        /// The host's name, address or subnet, as `tepui network` lists it.
+        #[arg(value_name = "AGENT")]
+        host: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+struct Enable {
+    /// How packets travel between hosts. VXLAN is unencrypted [default: wireguard].
+    #[arg(long, value_parser = ["wireguard", "vxlan"])]
+    tunnel: Option<String>,
+    /// The network's addresses, from a /12 to a /22 [default: 10.76.0.0/14].
+    #[arg(long)]
+    subnet: Option<Subnet>,
+    /// The tunnel's UDP port on every host [default: 51871 for WireGuard, 4793 for VXLAN].
+    #[arg(long)]
+    port: Option<u16>,
+    /// The largest packet inside the network, in bytes [default: 1370].
+    #[arg(long)]
+    mtu: Option<u16>,
+    #[command(flatten)]
+    wait: HostWait,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// The scheduler's description of the network.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all(deserialize = "camelCase"))]
+struct Network {
+    enabled: bool,
+    tunnel: Option<String>,
+    subnet: Option<String>,
+    port: Option<u16>,
+    mtu: Option<u16>,
+    name_server: Option<String>,
+    hosts: Vec<Host>,
+    apps: Vec<App>,
+    problems: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all(deserialize = "camelCase"))]
+struct Host {
+    name: String,
+    agent_id: String,
+    address: String,
+    subnet: String,
+    instances: usize,
+    polling: bool,
+    problem: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all(deserialize = "camelCase"))]
+struct App {
+    id: String,
+    name: String,
+    address: String,
+    instances: usize,
+    ready: usize,
+    allow_from: Vec<String>,
+}
+
+impl Network {
+    fn is_wireguard(&self) -> bool {
+        self.tunnel.as_deref() == Some("wireguard")
+    }
+
+    /// The settings, as in `10.76.0.0/14 over WireGuard, UDP port 51871, MTU 1370`.
+    fn settings(&self) -> String {
+        let tunnel = if self.is_wireguard() {
+            "WireGuard"
+        } else {
+            "VXLAN (unencrypted)"
+        };
+        format!(
+            "{} over {tunnel}, UDP port {}, MTU {}",
+            self.subnet.as_deref().unwrap_or_default(),
+            self.port.unwrap_or_default(),
+            self.mtu.unwrap_or_default()
+        )
+    }
+
+    /// The names of those `agents` whose hosts do not report to the scheduler.
+    fn missing(&self, agents: &[AgentRow]) -> Vec<String> {
+        let polling = self.hosts.iter().filter(|host| host.polling);
+        let ids: BTreeSet<&str> = polling.map(|host| host.agent_id.as_str()).collect();
+        let missing = agents.iter().filter(|one| !ids.contains(&*one.agent_id));
+        missing.map(|agent| agent.hostname.to_string()).collect()
+    }
+}
+
+pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    let mut service = Service::named(session, None)?;
+    let network: Network = read(session, &mut service, PATH)?;
+    match &flags.verb {
+        None if flags.json => write_json(session, &network),
+        None => show(session, &network),
+        Some(Verb::Enable(flags)) => enable(session, &mut service, &network, flags),
+        Some(Verb::Disable { consent }) => {
+            if !network.enabled {
+                return done(
+                    session,
+                    *consent,
+                    "The cluster network is already disabled.",
+                );
+            }
+            let effect = "Every host removes its tunnel. Jobs on it lose their connections.";
+            let preview = preview("Disable the cluster network?".into(), &[effect]);
+            if !consents(session, &preview, *consent)? {
+                return Ok(());
+            }
+            service.call(session, "DELETE", PATH, &Value::Null)?;
+            done(session, *consent, "Disabled the cluster network.")
+        }
+        Some(Verb::Forget { host, consent }) => {
+            let effect = "Its subnet becomes free. If its agent still runs, the host joins again.";
+            let preview = preview(format!("Take {host} off the cluster network?"), &[effect]);
+            if !consents(session, &preview, *consent)? {
+                return Ok(());
+            }
+            let path = format!("{PATH}/hosts/{}", encoded(host));
+            service.call(session, "DELETE", &path, &Value::Null)?;
+            let text = format!("Took {host} off the cluster network.");
+            done(session, *consent, &text)
+        }
+    }
+}
+
+fn show(session: &mut Session<'_, '_>, network: &Network) -> Result<(), Failure> {
+    if !network.enabled {
+        return session.say(format_args!(
+            "The cluster network is disabled. Enable it with: tepui network enable"
+        ));
+    }
+    let settings = network.settings();
+    session.say(format_args!(
+        "The cluster network is enabled: {}.",
+        plain(&settings)
+    ))?;
+    write_problems(session, &network.problems)?;
+    session.say(format_args!(""))?;
+    let hosts = network.hosts.iter().map(|host| {
+        let state = match (host.polling, &host.problem) {
+            (false, _) => Cell::new("not reporting", Tone::Unseen),
+            (true, Some(_)) => Cell::new("failed", Tone::Bad),
+            (true, None) => Cell::from("joined"),
+        };
+        [
+            Cell::from(&host.name),
+            state,
+            Cell::from(&host.address),
+            Cell::from(&host.subnet),
+            Cell::from(host.instances.to_string()),
+        ]
+    });
+    let titles = ["HOST", "STATE", "ADDRESS", "SUBNET", "INSTANCES"];
+    write_table(session, titles, hosts)?;
+    if network.apps.is_empty() {
+        session.hint(format_args!(
+            "No app uses it yet. Add this to a definition: networks: [{{mode: container}}]"
+        ));
+        return Ok(());
+    }
+    session.say(format_args!(""))?;
+    let apps = network.apps.iter().map(|app| {
+        [
+            Cell::from(&app.id),
+            Cell::from(&app.name),
+            Cell::from(&app.address),
+            Cell::from(format!("{} of {}", app.ready, app.instances)),
+            Cell::from(app.allow_from.join(", ")),
+        ]
+    });
+    let titles = ["APP", "NAME", "ADDRESS", "READY", "ALLOWS"];
+    write_table(session, titles, apps)
+}
+
+impl Enable {
+    /// The settings that were given, as the body of the request.
+    fn settings(&self) -> serde_json::Map<String, Value> {
+        let subnet = self.subnet.map(|subnet| subnet.to_string());
+        let all = [
+            ("tunnel", json!(self.tunnel)),
+            ("subnet", json!(subnet)),
+            ("port", json!(self.port)),
+            ("mtu", json!(self.mtu)),
+        ];
+        let given = all.into_iter().filter(|(_, value)| !value.is_null());
+        given.map(|(key, value)| (key.to_owned(), value)).collect()
+    }
+
+    /// Whether the hosts must replace a tunnel that apps use.
+    fn interrupts(&self, current: &Network) -> bool {
+        let changes_tunnel = self.tunnel.is_some() && self.tunnel != current.tunnel;
+        let changes_port = self.port.is_some() && self.port != current.port;
+        !current.apps.is_empty() && (changes_tunnel || changes_port)
+    }
+}
+
+/// The agents that are connected to the leader.
+fn connected_agents(session: &mut Session<'_, '_>) -> Result<Vec<AgentRow>, Failure> {
+    let request = ListRequest::first("-state:gone -state:away -state:down", LIMIT_MAX);
+    Ok(first(session, "agents", &request)?.0)
+}
+
+fn enable(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    current: &Network,
+    flags: &Enable,
+) -> Result<(), Failure> {
+    let end = after(session, RELEASES_TIMEOUT);
+    let mut agents = connected_agents(session)?;
+    while agents.iter().any(|agent| agent.release.is_none()) && session.now() < end {
+        session.around.world.sleep(Duration::from_millis(250));
+        agents = connected_agents(session)?;
+    }
+    refuse_older(&agents, "the cluster network")?;
+    let settings = flags.settings();
+    let verb = if current.enabled { "Change" } else { "Enable" };
+    let mut preview = preview(format!("{verb} the cluster network?"), &[]);
+    for (key, value) in &settings {
+        preview.effects.push(format!("Sets {key} to {value}."));
+    }
+    let agrees = if flags.interrupts(current) {
+        let effect = "Traffic between hosts stops until all of them have the new tunnel.";
+        preview.effects.push(effect.into());
+        consents(session, &preview, flags.consent)?
+    } else {
+        consents_to_addition(session, &preview, flags.consent)?
+    };
+    if !agrees {
+        return Ok(());
+    }
+    let body = service.call(session, "PUT", PATH, &Value::Object(settings))?;
+    let network: Network = session.parsed(&body)?;
+    if !network.is_wireguard() {
+        session.hint(format_args!("{UNENCRYPTED}"));
+    }
+    let mut text = format!("The cluster network is enabled: {}.", network.settings());
+    if !flags.wait.no_wait {
+        let network = until_settled(session, service, flags.wait.timeout)?;
+        let joined = verdict(&network)?;
+        text += &format!(" {} joined.", counted(joined, "hosts"));
+    }
+    done(session, flags.consent, &text)
+}
+
+/// Waits until every connected agent reports, and the problems have stopped changing.
+fn until_settled(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    timeout: Duration,
+) -> Result<Network, Failure> {
+    let end = after(session, timeout);
+    let mut progress = String::new();
+    let mut problems = Vec::new();
+    let mut unchanged_since = session.now();
+    let settled = until(session, end, |session| {
+        let agents = connected_agents(session)?;
+        let network: Network = service.get(session, PATH)?;
+        let missing = network.missing(&agents);
+        let count = agents.len() - missing.len();
+        let line = format!("{count} of {} reported.", counted(agents.len(), "hosts"));
+        if line != progress || network.problems != problems {
+            unchanged_since = session.now();
+            problems.clone_from(&network.problems);
+        }
+        if line != progress {
+            session.hint(format_args!("{line}"));
+            progress = line;
+        }
+        if !missing.is_empty() {
+            return Ok(ControlFlow::Continue(format!(
+                "No report from {}. Check that the agent there can reach the app scheduler's port.",
+                some_of(&missing)
+            )));
+        }
+        let settle = match agents.len() {
+            0 | 1 => SETTLE,
+            _ => SETTLE_WITH_PEERS,
+        };
+        let now = session.now();
+        if now.since(unchanged_since) >= settle || now >= end {
+            return Ok(ControlFlow::Break(network));
+        }
+        let why = "Checking that the hosts reach each other.";
+        Ok(ControlFlow::Continue(why.into()))
+    });
+    settled.map_err(|failure| {
+        let mut failure = advised(&failure, "The network stays enabled: see `tepui network`");
+        for problem in &problems {
+            failure.message += &format!("\n  {}", plain(problem));
+        }
+        failure
+    })
+}
+
+/// Returns the number of hosts that have joined, or fails with the problems of the others.
+fn verdict(network: &Network) -> Result<usize, Failure> {
+    if network.problems.is_empty() {
+        return Ok(network.hosts.iter().filter(|host| host.polling).count());
+    }
+    let summary = "the cluster network is enabled, but does not work on all hosts. They retry \
+                   automatically, and `tepui network` shows their state.";
+    let mut failure = failed_with(summary, &network.problems);
+    if network.is_wireguard() && network.hosts.iter().any(|host| host.problem.is_some()) {
+        failure.message += &format!("\n{VXLAN_CHOICE}");
+    }
+    Err(failure)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn network(tunnel: &str, problem: Option<&str>) -> Network {
+        let json = json!({
+            "enabled": true, "tunnel": tunnel, "problems": Vec::from_iter(problem),
+            "hosts": [
+                { "name": "a", "polling": true, "problem": problem },
+                { "name": "removed", "polling": false },
+            ],
+        });
+        serde_json::from_value(json).unwrap()
+    }
+
+    #[test]
+    fn a_host_that_cannot_join_fails_the_command_and_vxlan_is_only_named() {
+        assert_eq!(verdict(&network("wireguard", None)), Ok(1));
+        let failure = verdict(&network("wireguard", Some("wg is missing\x1b"))).unwrap_err();
+        assert!(failure.message.contains("\n  wg is missing"));
+        assert!(!failure.message.contains('\x1b'));
+        assert!(failure.message.ends_with("enable --tunnel vxlan"));
+        let failure = verdict(&network("vxlan", Some("nft is missing"))).unwrap_err();
+        assert!(!failure.message.contains("--tunnel"));
+    }
+}
