@@ -263,6 +263,9 @@ pub enum Affected {
         /// The specs of the app's new tasks, with one for each container of a pod. Empty if the app
         /// is only scaled or removed, or its deployment is cancelled.
         outlines: Vec<TaskSpec>,
+        /// The secrets with the certificates that load balancers will serve for the app. Empty in
+        /// the same cases as `outlines`.
+        certificates: Vec<String>,
     },
 }
 

@@ -4,11 +4,11 @@ mod alerts;
 mod certificates;
 mod domains;
 
-pub use domains::Domains;
+pub use domains::{Domains, wildcard_of};
 
-use crate::api::{Acme, BalancerReport, CertificateOrder, Error, Route};
+use crate::api::{Acme, BalancerReport, CertificateOrder, Error, Route, ServedCertificate};
 use crate::definition::{App, PathId, Tls};
-use crate::keys::{self, ACME, CERTIFICATE, HOST_SERVICES};
+use crate::keys::{self, ACME, ACME_DIRECTORY, CERTIFICATE, HOST_SERVICES};
 use crate::{ACME_SECRET_PREFIX, Writes, plain_text};
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -34,6 +34,8 @@ pub struct Ingress {
     pub domains: Domains,
     host_services: HostServices,
     acme: Option<Acme>,
+    /// The directory of the CA that was configured last, even if ACME is disabled now.
+    acme_directory: Option<String>,
     orders: BTreeMap<String, CertificateOrder>,
     /// For each marked host: when it last polled or was marked, and why its load balancer does not
     /// run.
@@ -46,6 +48,7 @@ pub struct Ingress {
 pub fn trace(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<HostServices>(HOST_SERVICES);
     tracer.trace::<Acme>(ACME);
+    tracer.trace::<String>(ACME_DIRECTORY);
     tracer.trace::<CertificateOrder>(CERTIFICATE);
     tracer.trace::<tepui_network::Zone>(keys::DOMAIN);
 }
@@ -102,6 +105,9 @@ impl Ingress {
         if let Some(bytes) = entries.get(ACME) {
             ingress.acme = Some(wire::decode(bytes)?);
         }
+        if let Some(bytes) = entries.get(ACME_DIRECTORY) {
+            ingress.acme_directory = Some(wire::decode(bytes)?);
+        }
         for (domain, bytes) in keys::with_prefix(entries, CERTIFICATE) {
             ingress.orders.insert(domain.into(), wire::decode(bytes)?);
         }
@@ -114,10 +120,11 @@ impl Ingress {
             domains,
             host_services,
             acme,
+            acme_directory,
             orders,
             ..
         } = self;
-        format!("{domains:?} {host_services:?} {acme:?} {orders:?}")
+        format!("{domains:?} {host_services:?} {acme:?} {acme_directory:?} {orders:?}")
     }
 
     pub fn host_services(&self) -> &HostServices {
@@ -179,6 +186,11 @@ impl Ingress {
             certificate.domain = plain_text(&certificate.domain);
         }
         self.reports.insert(name.into(), report);
+    }
+
+    pub fn served_certificates(&self) -> impl Iterator<Item = &ServedCertificate> {
+        let reports = self.reports.values();
+        reports.flat_map(|report| &report.certificates)
     }
 
     pub fn forget_report(&mut self, name: &str) {

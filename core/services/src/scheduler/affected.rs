@@ -33,27 +33,34 @@ impl Services {
         let mut cancelled = BTreeSet::new();
         for app in &proposal.apps {
             let before = app.before.as_ref().map(|definition| &*definition.app);
-            let outlines = match &app.after {
-                Some(after) if !only_scales(before, &after.app) => {
-                    outlines(&after.app, &self.shared.config)
-                }
-                _ => Vec::new(),
-            };
             let id = app.id.clone();
-            affected.push(Affected::App { id, outlines });
+            affected.push(match &app.after {
+                Some(after) if !only_scales(before, &after.app) => Affected::App {
+                    id,
+                    outlines: outlines(&after.app, &self.shared.config),
+                    certificates: after.app.certificate_secrets().map(Into::into).collect(),
+                },
+                _ => without_new_tasks(id),
+            });
             // If the change cancels a running deployment, all apps of that deployment are affected
             // too. They may belong to other teams.
             if cancels
                 && let Some(running) = self.deployments.locking(&app.id)
                 && cancelled.insert(&running.plan.id)
             {
-                affected.extend(running.plan.apps.iter().map(|other| Affected::App {
-                    id: other.id.clone(),
-                    outlines: Vec::new(),
-                }));
+                let others = running.plan.apps.iter();
+                affected.extend(others.map(|other| without_new_tasks(other.id.clone())));
             }
         }
         Ok(affected)
+    }
+}
+
+fn without_new_tasks(id: PathId) -> Affected {
+    Affected::App {
+        id,
+        outlines: Vec::new(),
+        certificates: Vec::new(),
     }
 }
 

@@ -1,7 +1,9 @@
 //! Read-only queries about the cluster network, routes and certificates, and the hints for them.
 
 use super::Services;
-use crate::api::{Acme, CertificateOrder, NetworkHost, Route, RoutingAlert, RoutingAlertKind};
+use crate::api::{
+    Acme, CertificateOrder, NetworkHost, Route, RoutingAlert, RoutingAlertKind, ServedCertificate,
+};
 use crate::balancer_labels::{self, PortLabels};
 use crate::catalog::Proposal;
 use crate::definition::{App, PathId, Tls};
@@ -70,6 +72,11 @@ impl Services {
     #[must_use]
     pub fn certificate_orders(&self) -> &BTreeMap<String, CertificateOrder> {
         self.ingress.orders()
+    }
+
+    /// The certificates that load balancers have reported, once for each load balancer.
+    pub fn served_certificates(&self) -> impl Iterator<Item = &ServedCertificate> {
+        self.ingress.served_certificates()
     }
 
     /// The domains whose certificate the driver must order now, the most urgent first. A domain
