@@ -13,6 +13,7 @@ mod hints;
 pub mod instance;
 pub mod marathon;
 pub mod node;
+mod revocations;
 mod rights;
 mod secrets;
 mod settings;

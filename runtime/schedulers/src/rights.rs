@@ -5,17 +5,6 @@ use tepui_mesos::launch;
 use tepui_node::access::Caller;
 use tepui_workload::{ContainerKind, DefaultUser, TaskSpec};
 
-/// The suffix of labels that name the secret with a TLS certificate, as in `HAPROXY_0_TLS_SECRET`.
-pub const TLS_SECRET: &str = "_TLS_SECRET";
-
-pub fn is_tls_label(key: &str) -> bool {
-    key.starts_with("HAPROXY_") && key.ends_with(TLS_SECRET)
-}
-
-pub fn secret_name(label: &str) -> &str {
-    label.strip_prefix('/').unwrap_or(label)
-}
-
 /// Checks that the caller may use the users, privileges, host paths and secrets that the tasks of
 /// an app or job request.
 ///
@@ -52,14 +41,6 @@ pub(crate) fn may_launch(
             .into_iter()
             .collect();
     }
-    // Load balancers do not check whether the author of this label may use the secret, so check
-    // that here.
-    let certificates = outline
-        .labels
-        .iter()
-        .filter(|label| is_tls_label(&label.key));
-    let names = certificates.filter_map(|label| label.value.as_deref());
-    (launch.secrets).extend(names.map(|name| secret_name(name).to_owned()));
     let allowed = caller.rights().may_launch(&launch);
     allowed.map_err(|what| caller.forbid(Action::RunTasks, object, &format!("{what} in {object}")))
 }

@@ -163,6 +163,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let router = |instance, audit| {
         crate::marathon::audit_deletions(&instance, audit);
         crate::secrets::follow(&instance, tepui_services::Request::Secrets);
+        crate::revocations::follow(&instance);
         crate::settings::store(&instance, |_| tepui_services::Request::StoreSettings);
         crate::settings::store_moves(&instance);
         let marathon = crate::marathon::start(instance, settings);

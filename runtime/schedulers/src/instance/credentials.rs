@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
 use std::fmt;
 use std::str::FromStr;
+use tepui_network::POLL_PATH;
 use tepui_node::access::Caller;
 
 /// The value of `--http_credentials`. Only its hash is kept.
@@ -36,15 +37,18 @@ impl FromStr for Credentials {
 }
 
 impl Credentials {
-    /// Makes `router` return 401 for requests without these credentials.
+    /// Makes `router` return 401 for requests without these credentials, except for the polls of
+    /// agents.
     pub fn require(self, router: Router, refuse: Refuse) -> Router {
         router.layer(from_fn(move |request: Request, next: Next| {
             // In a secure cluster, principals replace this password.
             let caller = request.extensions().get::<Caller>();
             let is_known =
                 caller.is_some_and(|caller| !caller.is_open()) || self.are_in(request.headers());
+            // Agents do not have the password, and an insecure cluster lets any agent join.
+            let is_poll = request.uri().path() == POLL_PATH;
             async move {
-                if is_known {
+                if is_known || is_poll {
                     return next.run(request).await;
                 }
                 let why = "Send the user name and password of --http_credentials.";

@@ -277,6 +277,15 @@ impl<L: Hosted> Instance<L> {
         matches!(self.0.status.borrow().leader, Leader::This { .. })
     }
 
+    /// The current term, if this instance leads.
+    #[must_use]
+    pub fn term(&self) -> Option<u64> {
+        match self.0.status.borrow().leader {
+            Leader::This { term } => Some(term),
+            Leader::Unknown | Leader::Other { .. } => None,
+        }
+    }
+
     /// `host:port` of the leader's API. `None` during an election.
     #[must_use]
     pub fn leader(&self) -> Option<String> {

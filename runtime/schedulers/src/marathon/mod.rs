@@ -12,15 +12,19 @@
 //! | `events` | events as streams and as callbacks |
 //! | `deletions` | the audit log of deleted volumes |
 //! | `probes` | health and readiness checks over the network |
+//! | `polls` | the updates of the cluster network for hosts |
+//! | `addresses` | whether a task's address on the cluster network is its own |
 //! | `load` | the use of CPUs, for apps that are scaled by it |
 //! | `volumes` | how full volumes are, and whether their data is missing |
 //! | [`import`] | the command that copies definitions from Marathon and Chronos |
 
+mod addresses;
 mod deletions;
 mod error;
 mod events;
 pub mod import;
 mod load;
+mod polls;
 mod probes;
 mod request;
 mod routes;
@@ -60,10 +64,10 @@ pub struct Settings {
 ///
 /// Call this in a tokio runtime before the instance can be elected, so that no output is missed.
 pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
-    probes::start(&instance);
+    let unchecked = probes::start(&instance);
     load::start(&instance);
     let events = events::Events::start(&instance);
-    routes::router(instance, events, settings)
+    routes::router(instance, events, unchecked, settings)
 }
 
 /// Whether this API answers `path`.

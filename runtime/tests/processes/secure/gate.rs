@@ -37,7 +37,11 @@ const FOR_ANY_NAME: [&str; 7] = [
 ];
 
 /// Routes that agents need. Other tests check what they return to which agent.
-const FOR_AGENTS: [&str; 2] = ["/security/whois", "/security/secrets/fetch"];
+const FOR_AGENTS: [&str; 3] = [
+    "/security/whois",
+    "/security/secrets/fetch",
+    "/v2/network/poll",
+];
 
 /// A valid request, for the routes where the required permission depends on the call.
 fn body_for(path: &str) -> Value {

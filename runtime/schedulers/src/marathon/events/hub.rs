@@ -17,8 +17,11 @@ use tokio::task::AbortHandle;
 /// The maximum number of event streams open at once.
 pub const STREAMS_MAX: usize = 256;
 
-/// An event type that Marathon lacks, so it is sent only to streams that request it explicitly.
 pub const VOLUME_DELETED: &str = "volume_deleted_event";
+pub const ROUTES_CHANGED: &str = "routes_changed_event";
+
+/// The event types that Marathon lacks. They are sent only to streams that request them explicitly.
+const ON_REQUEST: [&str; 2] = [VOLUME_DELETED, ROUTES_CHANGED];
 
 /// Selects the events that are sent on one client's event stream.
 #[derive(Clone, Debug, Default)]
@@ -35,9 +38,13 @@ impl Filter {
         let sees_them = |rights: &Arc<Rights>| {
             let sees =
                 |id: &&PathId| rights.allows(Action::ViewApps, &access::Object::app(id.as_str()));
-            !apps.is_empty() && apps.iter().all(sees)
+            if apps.is_empty() {
+                // This event has no contents, and may concern the client's apps too.
+                return kind == ROUTES_CHANGED;
+            }
+            apps.iter().all(sees)
         };
-        (self.types.contains(kind) || (self.types.is_empty() && kind != VOLUME_DELETED))
+        (self.types.contains(kind) || (self.types.is_empty() && !ON_REQUEST.contains(&kind)))
             && self.limited.as_ref().is_none_or(sees_them)
     }
 }
@@ -175,7 +182,7 @@ impl Hub {
             }
             fits
         });
-        if kind == VOLUME_DELETED {
+        if ON_REQUEST.contains(&kind) {
             return;
         }
         for (mailbox, _) in callbacks.values() {

@@ -1,7 +1,7 @@
 //! Translates the scheduler's events to Marathon's. marathon-python fails on unknown types, so
-//! Tepui's own type is sent only to streams that request it.
+//! Tepui's own types are sent only to streams that request them.
 
-use super::hub::{Hub, PlanFormat, VOLUME_DELETED};
+use super::hub::{Hub, PlanFormat, ROUTES_CHANGED, VOLUME_DELETED};
 use crate::marathon::write::task::condition;
 use crate::marathon::write::{Object, Timestamp, app, deployment, task, volume};
 use base64::Engine;
@@ -30,7 +30,7 @@ fn apps_of(event: &Event) -> Vec<&PathId> {
         | Event::StepFailed(plan, _)
         | Event::DeploymentSucceeded(plan)
         | Event::DeploymentFailed(plan, _) => plan.apps.iter().map(|app| &app.id).collect(),
-        Event::AppTerminated(id) => vec![id],
+        Event::AppTerminated(id) | Event::RoutesChanged(Some(id)) => vec![id],
         Event::VolumeDeleted(deletion) => vec![&deletion.app],
         _ => Vec::new(),
     }
@@ -93,6 +93,11 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
             });
         }
         Event::VolumeDeleted(one) => to.send(VOLUME_DELETED, |json| volume::deletion(json, one)),
+        Event::RoutesChanged(id) => to.send(ROUTES_CHANGED, |json| {
+            json.put_some("appId", id.as_ref().map(PathId::as_str));
+        }),
+        // Hosts get these changes through their polls.
+        Event::NetworkChanged => {}
         Event::Disconnected => to.send("scheduler_disconnected_event", |_| {}),
         Event::Message {
             agent_id,

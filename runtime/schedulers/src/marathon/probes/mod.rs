@@ -1,17 +1,25 @@
 //! Runs the health and readiness checks that the scheduler requests.
 
+mod reach;
 mod tls;
 
+pub use reach::Unchecked;
+
 use crate::instance::{Instance, Subscription, Update};
+use crate::marathon::addresses::{Address, classify, ipv4};
 use axum::http::{HeaderMap, HeaderValue, header};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_http::{Http, Proxies, Request, Stream, Timeouts, TlsConnector, Url};
-use tepui_services::{Output, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Response, Services};
+use tepui_network::{Settings, Subnet};
+use tepui_services::{
+    Event, Output, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Response, Services,
+};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 
 /// The maximum number of concurrent probes. Their results then use at most half of the instance's
 /// request queue.
@@ -24,38 +32,94 @@ const WAITING_MAX: usize = 200_000;
 /// The maximum number of bytes read from a probe's response body.
 const BODY_BYTES_MAX: usize = 4096;
 
-/// Starts a tokio task that runs the requested probes until the instance stops.
-pub fn start(instance: &Instance<Services>) {
+/// Starts a tokio task that runs the requested probes until the instance stops. Returns the tasks
+/// that these probes cannot reach.
+pub fn start(instance: &Instance<Services>) -> Arc<Unchecked> {
     let subscribe = |instance: &Instance<Services>| -> Subscription<Output> {
         instance.subscribe(WAITING_MAX, None, |output| {
-            matches!(output, Output::Probe(_))
+            matches!(
+                output,
+                Output::Probe(_) | Output::Event(_, Event::NetworkChanged)
+            )
         })
     };
     let (instance, mut probes) = (instance.clone(), subscribe(instance));
     let prober = Arc::new(Prober::new());
+    let unchecked = Arc::clone(&prober.unchecked);
     let places = Arc::new(Semaphore::new(RUNNING_MAX));
     tokio::spawn(async move {
+        let mut subnet = Arc::<KnownSubnet>::default();
         loop {
             let output = match probes.next().await {
-                Some(Update::Output(output)) if instance.leads() => output,
-                Some(_) => continue,
+                Some(Update::Output(output)) => output,
                 None if instance.statuses().has_changed().is_err() => return,
-                None => {
-                    probes = subscribe(&instance);
+                other => {
+                    if other.is_none() {
+                        probes = subscribe(&instance);
+                    }
+                    subnet = Arc::default();
+                    prober.unchecked.clear();
                     continue;
                 }
             };
+            if !matches!(*output, Output::Probe(_)) {
+                subnet = Arc::default();
+                continue;
+            }
+            if !instance.leads() {
+                continue;
+            }
             let place = Arc::clone(&places).acquire_owned().await;
             let instance = instance.clone();
             let prober = Arc::clone(&prober);
+            let subnet = Arc::clone(&subnet);
             tokio::spawn(async move {
                 if let Output::Probe(probe) = &*output {
-                    prober.report(&instance, probe).await;
+                    prober.report(&instance, probe, &subnet).await;
                 }
                 drop(place);
             });
         }
     });
+    unchecked
+}
+
+/// The subnet of the cluster network, or `None` while it is disabled. It is read once after each
+/// change, so that probes of other addresses cost the scheduler no additional read.
+type KnownSubnet = OnceCell<Option<Subnet>>;
+
+/// Whether a probe's address is on the cluster network. `None` if the task or this leader is gone.
+async fn address_of(
+    instance: &Instance<Services>,
+    probe: &Probe,
+    subnet: &KnownSubnet,
+) -> Option<Address> {
+    let Some(address) = ipv4(&probe.host) else {
+        return Some(Address::Outside);
+    };
+    let read = |services: &Services, _| services.network().settings().map(|one| one.subnet);
+    let subnet = subnet.get_or_try_init(|| instance.read(read)).await.ok()?;
+    if !subnet.is_some_and(|subnet| subnet.contains(address)) {
+        return Some(Address::Outside);
+    }
+    let task_id = probe.id.task_id.clone();
+    let host = probe.host.clone();
+    let read = instance.read(move |services, _| {
+        let task = services.task(&task_id)?;
+        Some(classify(services.network(), task, &host))
+    });
+    read.await.ok()?
+}
+
+/// How a probe has ended.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Counts(ProbeOutcome),
+    /// This host has run out of sockets. That must not count as a failure, or an overloaded leader
+    /// would kill healthy tasks.
+    Skipped,
+    /// The task's host cannot be reached on the cluster network, so the task's state is unknown.
+    NoRoute,
 }
 
 /// Where a probe connects and what it requests: the fields of a probe, without its id.
@@ -66,11 +130,14 @@ struct Target<'a> {
     path: &'a str,
     timeout: Duration,
     wants_body: bool,
+    /// For a task on the cluster network: where to check that its host can be reached.
+    gateway: Option<SocketAddr>,
 }
 
 struct Prober {
     tls: TlsConnector,
     http: Http,
+    unchecked: Arc<Unchecked>,
 }
 
 impl Prober {
@@ -86,10 +153,23 @@ impl Prober {
         Prober {
             http: Http::new(tls.clone(), timeouts, Proxies::default()),
             tls,
+            unchecked: Arc::default(),
         }
     }
 
-    async fn report(&self, instance: &Instance<Services>, probe: &Probe) {
+    async fn report(&self, instance: &Instance<Services>, probe: &Probe, subnet: &KnownSubnet) {
+        let task_id = &probe.id.task_id;
+        let gateway = match address_of(instance, probe, subnet).await {
+            None => return,
+            // This also happens after the task's host was taken off the network, which is not the
+            // task's fault.
+            Some(Address::Foreign) => return self.unchecked.add(task_id),
+            Some(Address::Outside) => None,
+            Some(Address::Own(address)) => {
+                let gateway = Settings::host_subnet_of(address).gateway();
+                Some(SocketAddr::from((gateway, reach::GATEWAY_PORT)))
+            }
+        };
         let target = Target {
             protocol: probe.protocol,
             host: &probe.host,
@@ -97,34 +177,53 @@ impl Prober {
             path: &probe.path,
             timeout: probe.timeout,
             wants_body: probe.wants_body,
+            gateway,
         };
-        if let Some(outcome) = self.probe(&target).await {
-            let id = probe.id.clone();
-            let result = tepui_services::Request::Probed(ProbeResult { id, outcome });
-            // Ignore errors: if leadership changed, the next leader runs its own probes.
-            let _ = instance.ask(result).await;
+        // The scheduler repeats a probe that has no result.
+        match self.probe(&target).await {
+            Verdict::Skipped => {}
+            Verdict::NoRoute => self.unchecked.add(task_id),
+            Verdict::Counts(outcome) => {
+                self.unchecked.remove(task_id);
+                let id = probe.id.clone();
+                let result = tepui_services::Request::Probed(ProbeResult { id, outcome });
+                // Ignore errors: if leadership changed, the next leader runs its own probes.
+                let _ = instance.ask(result).await;
+            }
         }
     }
 
-    /// Runs one probe. Returns `None` if this host has run out of sockets. That must not count as a
-    /// failure, or an overloaded leader would kill healthy tasks.
-    async fn probe(&self, target: &Target<'_>) -> Option<ProbeOutcome> {
-        let probe = async {
-            Some(match tepui_http::dial((target.host, target.port)).await {
-                Err(error) if is_local(&error) => {
-                    tracing::warn!("a health check is skipped: {error}");
-                    return None;
-                }
-                Err(error) => Err(format!("cannot connect: {error}")),
-                Ok(_) if target.protocol == ProbeProtocol::Tcp => Ok(ProbeOutcome::Connected),
-                Ok(stream) => self.get(stream, target).await.map(ProbeOutcome::Response),
+    async fn probe(&self, target: &Target<'_>) -> Verdict {
+        let failed = |reason: String| {
+            let why = format!("{}:{}: {reason}", target.host, target.port);
+            Verdict::Counts(ProbeOutcome::Failed(why))
+        };
+        let attempt = async {
+            let stream = tepui_http::dial((target.host, target.port)).await?;
+            if target.protocol == ProbeProtocol::Tcp {
+                return Ok(Verdict::Counts(ProbeOutcome::Connected));
+            }
+            Ok::<_, io::Error>(match self.get(stream, target).await {
+                Ok(response) => Verdict::Counts(ProbeOutcome::Response(response)),
+                Err(reason) => failed(reason),
             })
         };
-        let late = |_| Some(Err(format!("no answer within {:?}", target.timeout)));
-        let result = tokio::time::timeout(target.timeout, probe).await;
-        Some(result.unwrap_or_else(late)?.unwrap_or_else(|reason| {
-            ProbeOutcome::Failed(format!("{}:{}: {reason}", target.host, target.port))
-        }))
+        let reason = match tokio::time::timeout(target.timeout, attempt).await {
+            Ok(Ok(verdict)) => return verdict,
+            Ok(Err(error)) if is_local(&error) => {
+                tracing::warn!("a health check is skipped: {error}");
+                return Verdict::Skipped;
+            }
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                return failed(format!("cannot connect: {error}"));
+            }
+            Ok(Err(error)) => format!("cannot connect: {error}"),
+            Err(_) => format!("no answer within {:?}", target.timeout),
+        };
+        match target.gateway {
+            Some(gateway) if !reach::answers(gateway).await => Verdict::NoRoute,
+            _ => failed(reason),
+        }
     }
 
     async fn get(&self, stream: TcpStream, target: &Target<'_>) -> Result<Response, String> {
@@ -179,7 +278,7 @@ fn is_local(error: &io::Error) -> bool {
 mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
 
     async fn probe(protocol: ProbeProtocol, port: u16, timeout: Duration) -> ProbeOutcome {
         let target = Target {
@@ -189,8 +288,50 @@ mod tests {
             path: "a b",
             timeout,
             wants_body: true,
+            gateway: None,
         };
-        Prober::new().probe(&target).await.unwrap()
+        match Prober::new().probe(&target).await {
+            Verdict::Counts(outcome) => outcome,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn silence_counts_only_if_the_gateway_answers() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let open = silent.local_addr().unwrap();
+        // A socket that is bound, but does not listen, refuses connections.
+        let bound = TcpSocket::new_v4().unwrap();
+        bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let refusing = bound.local_addr().unwrap();
+        // The kernel drops new connections to a listener whose queue is full.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let full = socket.listen(0).unwrap();
+        let dropping = full.local_addr().unwrap();
+        let _queued = TcpStream::connect(dropping).await.unwrap();
+
+        for (task, gateway, counts) in [
+            (open, open, true),
+            (open, refusing, true),
+            (refusing, dropping, true),
+            (dropping, dropping, false),
+        ] {
+            let target = Target {
+                protocol: ProbeProtocol::Http,
+                host: "127.0.0.1",
+                port: task.port(),
+                path: "/",
+                timeout: Duration::from_millis(200),
+                wants_body: false,
+                gateway: Some(gateway),
+            };
+            match Prober::new().probe(&target).await {
+                Verdict::Counts(ProbeOutcome::Failed(why)) => assert!(counts, "{why}"),
+                Verdict::NoRoute => assert!(!counts, "{task} behind {gateway}"),
+                other => panic!("{other:?}"),
+            }
+        }
     }
 
     #[tokio::test]

@@ -17,6 +17,8 @@ pub struct Embed {
     pub tepui: bool,
     /// Whether pods are listed among the apps. `tepui` has this effect too.
     pub pods: bool,
+    /// The key `routing`, for load balancers.
+    pub routes: bool,
 }
 
 impl Embed {
@@ -56,11 +58,13 @@ impl Embed {
                 Some("lastTaskFailure") => self.last_task_failure = true,
                 Some("taskStats") => self.task_stats = true,
                 Some("tepui") => self.tepui = true,
+                Some("routes") => self.routes = true,
                 Some("failures") => {
                     (self.tasks, self.deployments, self.last_task_failure) = (true, true, true);
                     self.counts = true;
                 }
                 None if value == "pods" => self.pods = true,
+                None if value == "routes" => self.routes = true,
                 _ => self.tepui |= value == "tepui",
             }
         }

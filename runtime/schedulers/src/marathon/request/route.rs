@@ -37,6 +37,15 @@ pub enum Route {
     Events,
     Subscriptions,
     Balancers,
+    BalancerHosts,
+    BalancerHost(String),
+    Network,
+    /// A host's name, address or subnet.
+    NetworkHost(String),
+    NetworkPoll,
+    Domains,
+    Acme,
+    AcmeRetry,
     Info,
     Leader,
     /// The endpoint that reports whether this scheduler instance is the leader.
@@ -99,6 +108,17 @@ impl Route {
             ["v2", "events"] => Route::Events,
             ["v2", "eventSubscriptions"] => Route::Subscriptions,
             ["v2", "balancers"] => Route::Balancers,
+            ["v2", "balancers", "hosts"] => Route::BalancerHosts,
+            ["v2", "balancers", "hosts", name] => Route::BalancerHost((*name).to_owned()),
+            ["v2", "network"] => Route::Network,
+            ["v2", "network", "poll"] => Route::NetworkPoll,
+            ["v2", "network", "hosts", host] => Route::NetworkHost((*host).to_owned()),
+            ["v2", "network", "hosts", address, prefix] => {
+                Route::NetworkHost(format!("{address}/{prefix}"))
+            }
+            ["v2", "domains"] => Route::Domains,
+            ["v2", "acme"] => Route::Acme,
+            ["v2", "acme", "retry"] => Route::AcmeRetry,
             ["v2", "info"] => Route::Info,
             ["v2", "leader"] | ["leader"] => Route::Leader,
             ["v2", "leader", "self"] => Route::Leads,
@@ -180,7 +200,12 @@ impl Route {
             | Route::Control(..)
             | Route::Moves
             | Route::SetAside(_)
+            | Route::NetworkPoll
+            | Route::AcmeRetry
             | Route::Attach => "POST",
+            Route::Network | Route::Acme => "GET, HEAD, PUT, DELETE",
+            Route::BalancerHosts => "PUT",
+            Route::BalancerHost(_) | Route::NetworkHost(_) => "DELETE",
             Route::AppTask(..) | Route::Delay(_) | Route::Volume(_) => "DELETE",
             Route::AppTasks(_) | Route::Deployment(_) | Route::Leader => "GET, HEAD, DELETE",
             Route::Balancers | Route::Pods | Route::Volumes => "GET, HEAD, POST",

@@ -8,13 +8,16 @@ use crate::marathon::request::{Embed, Query, Selector};
 use crate::marathon::write::adaptive::has_failed_deployment;
 use crate::marathon::write::alerts::Alerts;
 use crate::marathon::write::hints::Advice;
+use crate::marathon::write::routing::all_alerts;
 use crate::marathon::write::silent::SilentAgents;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::{self, Problems};
-use tepui_services::{App, AppView, Change, Mode, Request, Version};
+use tepui_node::access::Caller;
+use tepui_services::{App, AppView, Change, Mode, Request, RoutingAlert, Version};
 
 /// The query parameters that filter a list of apps.
 struct Filter {
@@ -64,6 +67,7 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let sees_all = call.caller.sees_all();
     let advises = status.is_some() && group.is_root() && sees_all;
     let warns = status.is_some() && group.is_root();
+    let unchecked = Arc::clone(&call.api.unchecked);
     let read = call.read(move |services, now| {
         let mut warnings = Vec::new();
         if warns {
@@ -76,17 +80,23 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
         if apps.is_empty() && services.group(&group).is_none() {
             return Err(Error::unknown("Group", &group));
         }
-        let context = Context::read(services, now, embed, &apps);
-        Ok((context, apps, root, warnings))
+        let mut routing = Vec::new();
+        if warns {
+            routing = all_alerts(services, now, &unchecked);
+            retain_visible(&mut routing, &caller, &apps);
+        }
+        let mut context = Context::read(services, now, embed, &apps);
+        context.add_routes(services, &apps, &caller);
+        Ok((context, apps, root, warnings, routing))
     });
-    let (mut context, mut apps, root, warnings) = read.await??;
+    let (mut context, mut apps, root, warnings, routing) = read.await??;
     let measured = call.api.volumes.latest();
     let silent = SilentAgents::of(&call.query);
     aside(context.size(&apps), move || {
         context.add_alerts(&measured, &apps);
         let alerts = status
             .is_some()
-            .then(|| Alerts::of(&measured, &apps, warnings));
+            .then(|| Alerts::of(&measured, &apps, warnings, routing));
         apps.iter_mut().for_each(|view| silent.mark(view));
         let advice = root.map(|root| Advice::of(&root, &apps, &context));
         apps.retain(|view| embed.shows(view) && filter.matches(&view.definition.app));
@@ -120,6 +130,19 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     .await
 }
 
+/// Removes the alerts about apps that the caller may not see. The problems of hosts concern a team
+/// only if one of its apps (`visible`) uses the cluster network or a load balancer.
+fn retain_visible(alerts: &mut Vec<RoutingAlert>, caller: &Caller, visible: &[AppView]) {
+    if caller.sees_all() {
+        return;
+    }
+    let is_concerned = visible.iter().any(|view| view.definition.app.is_routed());
+    alerts.retain(|alert| match &alert.app {
+        Some(id) => sees(caller, id),
+        None => is_concerned,
+    });
+}
+
 /// Whether an app with the status `own` matches one of the comma-separated `words`.
 fn has_status(view: &AppView, own: &str, words: &str) -> bool {
     // Check at most seven words, since there are only seven valid ones. This limits the work for a
@@ -132,12 +155,17 @@ pub async fn show(call: &Call, id: &str) -> Answer {
     let id = existing("App", id)?;
     let embed = Embed::of_one().with(&call.query);
     call.require(Action::ViewApps, &id)?;
+    let caller = call.caller.clone();
+    let unchecked = Arc::clone(&call.api.unchecked);
     let read = call.read(move |services, now| {
         let apps = [services
             .app(&id)
             .filter(|view| embed.shows(view))
             .ok_or_else(|| Error::unknown("App", &id))?];
-        Ok::<_, Error>((Context::read(services, now, embed, &apps), apps))
+        let mut context = Context::read(services, now, embed, &apps);
+        context.add_routes(services, &apps, &caller);
+        context.add_not_reachable(services, now, &id, &unchecked);
+        Ok::<_, Error>((context, apps))
     });
     let (mut context, mut apps) = read.await??;
     context.add_alerts(&call.api.volumes.latest(), &apps);

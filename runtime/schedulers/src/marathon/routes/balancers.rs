@@ -1,22 +1,182 @@
 //! `/v2/balancers`: registers load balancers, which must stop routing to a task before the
-//! scheduler kills it. Marathon has no such path.
+//! scheduler kills it, and marks the hosts that run one. Marathon has no such path.
 
 use super::call::{Answer, Call, json};
+use crate::marathon::error::Error;
 use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use tepui_core::ids::TaskId;
-use tepui_formats::marathon::read::Problems;
-use tepui_services::{PathId, Request, Traffic};
+use serde_json::Value;
+use tepui_core::access::HostId;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::model::{BalancerHost, HostRef};
+use tepui_core::time::Wall;
+use tepui_formats::marathon;
+use tepui_formats::marathon::read::{Field, Problems};
+use tepui_services::{
+    BalancerReport, PathId, Request, RoutingRequest, ServedCertificate, Traffic, Validity,
+};
+
+const NAME_BYTES_MAX: usize = 255;
+
+/// The end of the year 9999, which is the latest time that a certificate can have.
+const SECONDS_MAX: f64 = 253_402_300_799.0;
 
 pub async fn list(call: &Call) -> Answer {
-    let balancers = call.read(|services, _| services.balancers()).await?;
+    let read = call.read(|services, _| (services.balancers(), services.host_services().clone()));
+    let (balancers, marked) = read.await?;
     Ok(json(write::object(|json| {
         json.objects("balancers", &balancers, |json, (name, unconfirmed)| {
             json.put("name", &**name);
             json.put("unconfirmedTasks", unconfirmed);
         });
+        json.objects("hosts", &marked.balancers, |json, (host, balancer)| {
+            let (host_id, agent_id) = match host {
+                HostRef::Certificate(_) => (Some(id_of(host)), None),
+                HostRef::Agent(_) => (None, Some(id_of(host))),
+            };
+            json.put("name", &balancer.hostname);
+            json.put("hostId", host_id);
+            json.put("agentId", agent_id);
+            json.put("ip", &balancer.ip);
+            json.put("httpPort", balancer.http_port);
+            json.put("httpsPort", balancer.https_port);
+            json.put("trustedProxies", &balancer.trusted_proxies);
+        });
     })))
+}
+
+fn id_of(host: &HostRef) -> String {
+    match host {
+        HostRef::Certificate(id) => HostId(*id).to_string(),
+        HostRef::Agent(id) => id.to_string(),
+    }
+}
+
+/// Reads the identity under which a host polls: its certificate in a secure cluster, and otherwise
+/// its agent's id.
+fn read_host(root: &Field<'_>, is_secure: bool) -> Option<HostRef> {
+    if is_secure {
+        let field = root.at("hostId");
+        let id = field.text().and_then(|text| text.parse::<HostId>().ok());
+        if id.is_none() {
+            field.invalid("must be an id from `tepui hosts`, because the cluster is secure");
+        }
+        id.map(|id| HostRef::Certificate(id.0))
+    } else {
+        let field = root.at("agentId");
+        let id = field.text().and_then(|text| AgentId::new(text).ok());
+        if id.is_none() {
+            field.invalid("must be an id from `tepui agents`, because the cluster is not secure");
+        }
+        id.map(HostRef::Agent)
+    }
+}
+
+fn read_mark(body: &Value, is_secure: bool) -> Result<(HostRef, BalancerHost), marathon::Error> {
+    let problems = Problems::default();
+    let root = problems.root(body);
+    let hostname = root.at("name").required().string().unwrap_or_default();
+    // The name is a segment of the path that removes the mark.
+    if !(1..=NAME_BYTES_MAX).contains(&hostname.len()) || hostname.contains('/') {
+        let rule = format!("must be a host name of 1 to {NAME_BYTES_MAX} bytes");
+        root.at("name").invalid(rule);
+    }
+    let balancer = BalancerHost {
+        hostname,
+        ip: root.at("ip").name(),
+        http_port: root.at("httpPort").whole(u16::MAX.into()).unwrap_or(80),
+        https_port: root.at("httpsPort").whole(u16::MAX.into()).unwrap_or(443),
+        trusted_proxies: root.at("trustedProxies").strings(),
+    };
+    let host = problems.or(read_host(&root, is_secure))?;
+    Ok((host.expect("a missing id is a problem"), balancer))
+}
+
+/// Makes a host run a load balancer, or changes its settings.
+pub async fn mark(call: &Call) -> Answer {
+    call.require_cluster_change("add a load balancer")?;
+    call.require_host_services()?;
+    let is_secure = !call.caller.is_open() || tepui_http::secure::is_on();
+    let (host, balancer) = call.body(move |body| read_mark(body, is_secure)).await?;
+    // The host gets the keys of all certificates, so the audit log must say which host it is.
+    let name = tepui_http::excerpt(&balancer.hostname);
+    let what = format!("add a load balancer on {name} ({host})");
+    call.caller.specify(&what);
+    let request = RoutingRequest::SetBalancer(host, Some(balancer));
+    call.route(request).await?;
+    list(call).await
+}
+
+/// Stops the load balancer on a host. `wanted` is the host's name or id.
+pub async fn unmark(call: &Call, wanted: &str) -> Answer {
+    let quoted = tepui_http::excerpt(wanted);
+    call.require_cluster_change(&format!("remove the load balancer on {quoted}"))?;
+    let marked = call.read(|services, _| services.host_services().clone());
+    let mut hosts = Vec::new();
+    for (host, balancer) in marked.await?.balancers {
+        if balancer.hostname.eq_ignore_ascii_case(wanted) || id_of(&host) == wanted {
+            hosts.push(host);
+        }
+    }
+    match &hosts[..] {
+        [host] => {
+            let request = RoutingRequest::SetBalancer(host.clone(), None);
+            call.route(request).await?;
+            list(call).await
+        }
+        [] => Err(Error::not_found(format!(
+            "No load balancer's host has the name or id '{quoted}'. `tepui balancer` lists them."
+        ))),
+        several => {
+            let ids: Vec<String> = several.iter().map(id_of).collect();
+            let message = format!(
+                "Several hosts have the name '{quoted}'. Give one of their ids instead: {}.",
+                ids.join(", ")
+            );
+            Err(Error::new(StatusCode::CONFLICT, message))
+        }
+    }
+}
+
+/// Reads what a load balancer does not serve, and its certificates. `None` if the request leaves
+/// the previous report in place.
+///
+/// Entries with an invalid app or time are skipped. Rejecting the request would also discard its
+/// confirmations, which kills wait for.
+fn read_report(root: &Field<'_>) -> Option<BalancerReport> {
+    let problems = root.at("problems");
+    if problems.is_missing() {
+        return None;
+    }
+    let mut report = BalancerReport::default();
+    for problem in problems.objects() {
+        let text = problem.at("text").required().string().unwrap_or_default();
+        if let Ok(app) = problem.at("app").text().map(PathId::parse).transpose() {
+            report.problems.push((app, text));
+        }
+    }
+    let certificates = root.at("certificates");
+    let certificates = certificates
+        .objects()
+        .filter_map(|one| read_certificate(&one));
+    report.certificates.extend(certificates);
+    Some(report)
+}
+
+fn read_certificate(certificate: &Field<'_>) -> Option<ServedCertificate> {
+    let time = |key: &str| {
+        let seconds = certificate.at(key).value().as_f64()?;
+        Some(Wall(seconds.clamp(0.0, SECONDS_MAX) as i64 * 1_000))
+    };
+    Some(ServedCertificate {
+        app: PathId::parse(certificate.at("app").text()?).ok()?,
+        domain: certificate.at("domain").string()?,
+        validity: Validity {
+            from: time("from")?,
+            until: time("until")?,
+        },
+    })
 }
 
 pub async fn report(call: &Call) -> Answer {
@@ -42,9 +202,13 @@ pub async fn report(call: &Call) -> Answer {
             };
             Some((PathId::parse(id).ok()?, traffic))
         });
-        problems.or((name, removed, apps.collect::<Vec<_>>()))
+        problems.or((name, removed, apps.collect::<Vec<_>>(), read_report(&root)))
     });
-    let (name, removed, apps) = request.await?;
+    let (name, removed, apps, report) = request.await?;
+    let report = report.map(|report| RoutingRequest::BalancerReport {
+        name: name.clone(),
+        report,
+    });
     let traffic = (!apps.is_empty()).then(|| Request::Traffic {
         name: name.clone(),
         apps,
@@ -52,6 +216,9 @@ pub async fn report(call: &Call) -> Answer {
     call.ask(Request::Balancer { name, removed }).await?;
     if let Some(traffic) = traffic {
         call.ask(traffic).await?;
+    }
+    if let Some(report) = report {
+        call.route(report).await?;
     }
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -3,6 +3,7 @@
 use super::Api;
 use super::pending::{PendingChange, PendingRequest};
 use super::rights::sees;
+use crate::cli::SERVICE;
 use crate::hints::Hints;
 use crate::marathon::error::Error;
 use crate::marathon::request::Query;
@@ -15,10 +16,11 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tepui_core::model::HostServices;
 use tepui_core::time::Now;
 use tepui_formats::marathon;
 use tepui_node::access::Caller;
-use tepui_services::{App, Change, Changed, PathId, Reply, Request, Services};
+use tepui_services::{App, Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
 
 pub type Answer = Result<Response, Error>;
 
@@ -78,6 +80,10 @@ impl Call {
         aside(self.body.len(), read).await?
     }
 
+    pub fn raw_body(&self) -> &[u8] {
+        &self.body
+    }
+
     /// Reads the scheduler's state. `read` runs in the scheduler's loop.
     pub async fn read<T: Send + 'static>(
         &self,
@@ -88,6 +94,26 @@ impl Call {
 
     pub async fn ask(&self, request: Request) -> Result<Reply, Error> {
         Ok(self.api.instance.ask(request).await??)
+    }
+
+    pub async fn route(&self, request: RoutingRequest) -> Result<(), Error> {
+        self.ask(Request::Routing(request)).await?;
+        Ok(())
+    }
+
+    /// Fails unless agents follow this scheduler's cluster network and load balancers.
+    pub fn require_host_services(&self) -> Result<(), Error> {
+        let name = &self.api.settings.framework_name;
+        if format!("{}/{name}", SERVICE.command) == HostServices::SCHEDULER {
+            return Ok(());
+        }
+        let text = format!(
+            "This scheduler has the framework name '{name}', but agents take the cluster network \
+             and load balancers only from the `tepui service` with the default name '{}'. Send \
+             the request there.",
+            SERVICE.api
+        );
+        Err(Error::invalid_at("/", text))
     }
 
     pub fn is_dry_run(&self) -> Result<bool, Error> {
@@ -341,9 +367,27 @@ pub async fn aside<T: Send + 'static>(
 
 /// Returns a setting that the change adds and that release 0.2.0 does not support.
 fn setting_added_in_0_3(before: Option<&App>, after: &App) -> Option<&'static str> {
-    let has_min_uptime = |app: &App| app.rollout.min_uptime.is_some();
-    let is_added = has_min_uptime(after) && !before.is_some_and(has_min_uptime);
-    is_added.then_some("minUptimeSeconds")
+    let present = before.map(settings_of_0_3).unwrap_or_default();
+    let mut wanted = settings_of_0_3(after).into_iter();
+    wanted.find(|name| !present.contains(name))
+}
+
+fn settings_of_0_3(app: &App) -> Vec<&'static str> {
+    let routing = &app.routing;
+    let timeouts = [
+        routing.response_timeout,
+        routing.idle_timeout,
+        routing.drain_timeout,
+    ];
+    let settings = [
+        ("minUptimeSeconds", app.rollout.min_uptime.is_some()),
+        ("the cluster network", app.network.is_cluster()),
+        ("publish", !routing.published.is_empty()),
+        ("allowFrom", routing.is_open || !routing.allowed.is_empty()),
+        ("timeouts", timeouts.iter().any(Option::is_some)),
+    ];
+    let used = settings.into_iter().filter(|(_, is_used)| *is_used);
+    used.map(|(name, _)| name).collect()
 }
 
 /// Returns the first setting that the change adds and that releases before 0.2.0 do not support.
@@ -365,6 +409,32 @@ mod tests {
     use super::*;
     use tepui_core::resources::Scalar;
     use tepui_workload::{Container, PersistentVolume, Volume, VolumeSource};
+
+    #[test]
+    fn the_cluster_network_and_routing_need_release_0_3() {
+        let before = App::new(PathId::parse("/web").unwrap());
+        let check = |name, add: fn(&mut App)| {
+            let mut after = before.clone();
+            add(&mut after);
+            assert_eq!(setting_added_in_0_3(Some(&before), &after), Some(name));
+            assert_eq!(setting_added_in_0_3(None, &after), Some(name));
+            assert_eq!(setting_added_in_0_3(Some(&after), &after), None);
+            assert!(added_setting(Some(&before), &after).is_some());
+        };
+        check("the cluster network", |app| {
+            app.network = tepui_workload::Network::cluster();
+        });
+        check("publish", |app| {
+            app.routing.published.push(tepui_services::Publication {
+                listener: tepui_services::Listener::Tcp(5432),
+                target: tepui_services::TargetPort::First,
+            });
+        });
+        check("allowFrom", |app| app.routing.is_open = true);
+        check("timeouts", |app| {
+            app.routing.drain_timeout = Some(std::time::Duration::ZERO);
+        });
+    }
 
     #[test]
     fn each_added_setting_and_a_resize_need_the_upgrade() {

@@ -3,7 +3,6 @@
 //! The scheduler must enforce this. A running load balancer keeps the first certificate that it saw
 //! for each name, but a newly started one cannot tell which certificate came first.
 
-use crate::rights::{TLS_SECRET, secret_name};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object};
@@ -15,15 +14,19 @@ use tepui_workload::TaskSpec;
 /// not choose the certificate for a host name that another team's app serves.
 pub struct Hosts(Vec<Arc<Definition>>);
 
-/// The host names in `labels`, each with the secret of its certificate.
+/// The host names in `labels`, each with the secret of its certificate. Unlike
+/// `balancer_labels::PortLabels`, this includes ports with invalid labels, whose previous labels may
+/// still be served.
 fn hosts(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (String, Option<&str>)> {
     let lists = labels.iter().filter_map(|(key, names)| {
         let index = key.strip_prefix("HAPROXY_")?.strip_suffix("_VHOST")?;
-        Some((names, labels.get(&format!("HAPROXY_{index}{TLS_SECRET}"))))
+        let secret = labels.get(&format!("HAPROXY_{index}_TLS_SECRET"));
+        let secret = secret.map(|name| name.strip_prefix('/').unwrap_or(name));
+        Some((names, secret))
     });
     lists.flat_map(|(names, secret)| {
         let names = names.split([',', ' ']).filter(|name| !name.is_empty());
-        names.map(move |name| (name.to_lowercase(), secret.map(|name| secret_name(name))))
+        names.map(move |name| (name.to_lowercase(), secret))
     })
 }
 

@@ -2,10 +2,14 @@
 //! apps and tasks.
 
 use super::Api;
+use super::domains::earliest_expiry;
+use crate::marathon::write::routing::all_alerts;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, json};
+use std::sync::Arc;
 use tepui_http::server::prometheus::{head, sample};
+use tepui_services::{RoutingAlertKind, Services};
 
 /// The prefix of metric names up to Marathon 1.6.
 const OLD: &str = "service.mesosphere.marathon";
@@ -80,6 +84,40 @@ async fn collect(api: &Api) -> Vec<Metric> {
         for (name, old_name, value) in gauges {
             add(name, old_name, value as u64);
         }
+    }
+    metrics.extend(of_routing(api).await);
+    metrics
+}
+
+/// The number of routing alerts of each kind, and the earliest expiry of a certificate.
+async fn of_routing(api: &Api) -> Vec<Metric> {
+    use RoutingAlertKind::{Certificate, Network, Route};
+    let unchecked = Arc::clone(&api.unchecked);
+    let read = move |services: &Services, now| {
+        let alerts = all_alerts(services, now, &unchecked);
+        (alerts, earliest_expiry(services))
+    };
+    let mut metrics = Vec::new();
+    let Ok((alerts, expiry)) = api.instance.read(read).await else {
+        return metrics;
+    };
+    for (name, kind) in [
+        ("marathon.alerts.network.gauge", Network),
+        ("marathon.alerts.route.gauge", Route),
+        ("marathon.alerts.certificate.gauge", Certificate),
+    ] {
+        metrics.push(Metric {
+            name,
+            old_name: None,
+            value: alerts.iter().filter(|alert| alert.kind == kind).count() as u64,
+        });
+    }
+    if let Some(expiry) = expiry {
+        metrics.push(Metric {
+            name: "marathon.certificates.earliest-expiry.gauge.seconds",
+            old_name: None,
+            value: u64::try_from(expiry.0 / 1_000).unwrap_or(0),
+        });
     }
     metrics
 }

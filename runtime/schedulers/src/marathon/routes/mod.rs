@@ -6,10 +6,12 @@ mod apps;
 mod balancers;
 mod call;
 mod deployments;
+mod domains;
 mod groups;
 mod hosts;
 mod instance;
 mod metrics;
+mod network;
 mod pending;
 mod pods;
 mod rights;
@@ -23,6 +25,8 @@ use crate::instance::Instance;
 use crate::marathon::Settings;
 use crate::marathon::error::Error;
 use crate::marathon::events::Events;
+use crate::marathon::polls::Polls;
+use crate::marathon::probes::Unchecked;
 use crate::marathon::request::Route;
 use crate::marathon::volumes::Monitor;
 use axum::Router;
@@ -53,11 +57,20 @@ struct Api {
     settings: Settings,
     started: Instant,
     volumes: Monitor,
+    polls: Polls,
+    unchecked: Arc<Unchecked>,
 }
 
-pub fn router(instance: Instance<Services>, events: Arc<Events>, settings: Settings) -> Router {
+pub fn router(
+    instance: Instance<Services>,
+    events: Arc<Events>,
+    unchecked: Arc<Unchecked>,
+    settings: Settings,
+) -> Router {
     let api = Arc::new(Api {
         volumes: Monitor::start(&instance),
+        polls: Polls::start(&instance),
+        unchecked,
         instance,
         events,
         settings,
@@ -147,6 +160,14 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("DELETE", Route::Subscriptions) => subscriptions::change(call, false).await,
         ("GET", Route::Balancers) => balancers::list(call).await,
         ("POST", Route::Balancers) => balancers::report(call).await,
+        ("PUT", Route::BalancerHosts) => balancers::mark(call).await,
+        ("DELETE", Route::BalancerHost(name)) => balancers::unmark(call, name).await,
+        ("GET", Route::Network) => network::show(call).await,
+        ("PUT", Route::Network) => network::enable(call).await,
+        ("DELETE", Route::Network) => network::disable(call).await,
+        ("DELETE", Route::NetworkHost(host)) => network::forget(call, host).await,
+        ("POST", Route::NetworkPoll) => network::poll(call).await,
+        ("GET", Route::Domains) => domains::list(call).await,
         ("GET", Route::Info) => instance::info(call).await,
         ("DELETE", Route::Leader) => {
             call.require_admin()?;

@@ -10,13 +10,13 @@ use crate::rights::may_launch;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use std::sync::Arc;
-use tepui_core::access::{Action, Object, Rights};
+use tepui_core::access::{Action, Launch, Object, Rights};
 use tepui_node::access::{Caller, Need};
 use tepui_services::{Affected, Change, Group, PathId, Selection};
 use tepui_workload::TaskSpec;
 
 /// One example path for each [`Route`], for the server's list of routes.
-pub const PATHS: [&str; 39] = [
+pub const PATHS: [&str; 47] = [
     "/v2/apps",
     "/v2/apps/{id}",
     "/v2/apps/{id}/*",
@@ -46,6 +46,14 @@ pub const PATHS: [&str; 39] = [
     "/v2/events",
     "/v2/eventSubscriptions",
     "/v2/balancers",
+    "/v2/balancers/hosts",
+    "/v2/balancers/hosts/{name}",
+    "/v2/network",
+    "/v2/network/hosts/{host}",
+    "/v2/network/poll",
+    "/v2/domains",
+    "/v2/acme",
+    "/v2/acme/retry",
     "/v2/info",
     "/v2/leader",
     "/v2/leader/self",
@@ -66,6 +74,9 @@ pub fn need(head: &Parts) -> Option<Need> {
         Route::Ping | Route::Leads if reads => Need::Public,
         Route::Metrics | Route::Prometheus if reads => Need::Whole(Action::GetEndpoints),
         Route::Leader | Route::Info | Route::Plugins if reads => Need::Partly(Action::ViewCluster),
+        Route::Network | Route::Domains | Route::Acme if reads => Need::Partly(Action::ViewApps),
+        // An agent has no permissions. The handler requires the certificate of a host.
+        Route::NetworkPoll => Need::Named,
         // These routes are only for administrators, apart from the reads allowed above. A callback
         // subscription, for example, receives the events of all apps, and makes the scheduler send
         // requests.
@@ -76,9 +87,16 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Prometheus
         | Route::Leader
         | Route::Info
-        | Route::Plugins => return None,
+        | Route::Plugins
+        | Route::BalancerHosts
+        | Route::BalancerHost(_)
+        | Route::Network
+        | Route::NetworkHost(_)
+        | Route::Domains
+        | Route::Acme
+        | Route::AcmeRetry => return None,
         // A load balancer needs to view all apps. No further permission is required, because it can
-        // only delay kills and scale apps within their configured bounds.
+        // only delay kills, report problems, and scale apps within their configured bounds.
         Route::Balancers => Need::Whole(Action::ViewApps),
         // Check the permission to update apps up front. The usual check is for the permission to
         // kill tasks, so its error would name a permission that is not enough for these routes.
@@ -173,6 +191,15 @@ impl Call {
         decided.map_err(|refusal| forbidden(refusal.message))
     }
 
+    /// Checks a change of the cluster's network, load balancers or CA. `what` describes the change
+    /// in the audit log.
+    pub fn require_cluster_change(&self, what: &str) -> Result<(), Error> {
+        self.require_admin()?;
+        self.caller.specify(what);
+        self.refuse_dry_run()?;
+        self.require_upgraded()
+    }
+
     pub fn require_tasks(&self, action: Action, tasks: &Selection) -> Result<(), Error> {
         match tasks {
             Selection::Task(id, _) | Selection::App { id, .. } => self.require(action, id),
@@ -259,11 +286,31 @@ impl Guard {
 
     pub(crate) fn check(&self, affected: &Affected) -> Result<(), String> {
         match affected {
-            Affected::App { id, outlines } => self.check_app(id, outlines),
+            Affected::App {
+                id,
+                outlines,
+                certificates,
+            } => {
+                self.check_app(id, outlines)?;
+                self.check_certificates(id, certificates)
+            }
             Affected::Roles => self.check_app(&PathId::root(), &[]).map_err(|why| {
                 format!("Choosing roles requires the permission to change all apps: {why}")
             }),
         }
+    }
+
+    /// Load balancers do not check whether an app's author may use a certificate's secret.
+    fn check_certificates(&self, id: &PathId, secrets: &[String]) -> Result<(), String> {
+        let launch = Launch {
+            secrets: secrets.to_vec(),
+            ..Launch::default()
+        };
+        let object = Object::app(id.as_str());
+        self.caller.rights().may_launch(&launch).map_err(|what| {
+            let what = format!("{what} in {object}");
+            self.caller.forbid(Action::RunTasks, &object, &what)
+        })
     }
 
     fn check_app(&self, id: &PathId, outlines: &[TaskSpec]) -> Result<(), String> {

@@ -1,22 +1,28 @@
-//! Writes the volume problems that `tepui status` reports. They are included regardless of the
-//! status of their apps.
+//! Writes the problems of volumes and routing that `tepui status` reports. They are included
+//! regardless of the status of their apps.
 
-use super::{Object, volume};
+use super::{Object, routing, volume};
 use crate::marathon::volumes::{Alert, Measurements};
-use tepui_services::{AppView, DataWarning, PathId};
+use tepui_services::{AppView, DataWarning, PathId, RoutingAlert};
 
 const ALERTS_MAX: usize = 1_000;
 
-/// The volume problems to report: at most one alert per app from polling the agents, with missing
-/// data listed first, plus the scheduler's own warnings.
+/// The problems to report: at most one volume alert per app from polling the agents, with missing
+/// data listed first, plus the scheduler's own warnings and routing alerts.
 #[derive(Debug)]
 pub struct Alerts {
     measured: Vec<(PathId, Alert)>,
     warnings: Vec<DataWarning>,
+    routing: Vec<RoutingAlert>,
 }
 
 impl Alerts {
-    pub fn of(measured: &Measurements, apps: &[AppView], mut warnings: Vec<DataWarning>) -> Alerts {
+    pub fn of(
+        measured: &Measurements,
+        apps: &[AppView],
+        mut warnings: Vec<DataWarning>,
+        mut routing: Vec<RoutingAlert>,
+    ) -> Alerts {
         let ids = apps.iter().map(|view| &view.definition.app.id);
         let mut alerts: Vec<(PathId, Alert)> = ids
             .filter_map(|id| Some((id.clone(), measured.alert(id)?.clone())))
@@ -24,9 +30,11 @@ impl Alerts {
         alerts.sort_by_key(|(_, alert)| !alert.is_missing);
         alerts.truncate(ALERTS_MAX);
         warnings.truncate(ALERTS_MAX);
+        routing.truncate(ALERTS_MAX);
         Alerts {
             measured: alerts,
             warnings,
+            routing,
         }
     }
 
@@ -37,5 +45,6 @@ impl Alerts {
             json.put("text", &alert.text);
         });
         json.objects("dataWarnings", &self.warnings, volume::warning);
+        json.objects("routingAlerts", &self.routing, routing::alert);
     }
 }

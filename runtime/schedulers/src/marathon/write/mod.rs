@@ -10,6 +10,7 @@ pub mod group;
 pub mod hints;
 pub mod pod_status;
 pub mod queue;
+pub mod routing;
 pub mod silent;
 pub mod status;
 pub mod task;

@@ -1,11 +1,14 @@
 //! Formats apps as JSON for Marathon's API, including the status of their tasks.
 
+use super::routing::{self, Routing};
 use super::{Number, Object, Timestamp, adaptive, app, pod, silent, task};
+use crate::marathon::probes::Unchecked;
 use crate::marathon::request::Embed;
 use crate::marathon::volumes::Measurements;
 use std::collections::BTreeMap;
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
+use tepui_node::access::Caller;
 use tepui_services::{AppView, Failure, LoadView, PathId, RolloutView, Services, Task};
 
 /// How long a failure counts as recent. The masters use the same period.
@@ -21,6 +24,12 @@ pub struct Context {
     /// The state of `rollout` and `autoscale`, for apps that have either. Only filled in for
     /// `embed=tepui`.
     adaptive: BTreeMap<PathId, (Option<RolloutView>, Option<LoadView>)>,
+    /// The secrets with each app's automatic certificates. Only filled in for `embed=tepui`.
+    acme_secrets: BTreeMap<PathId, Vec<String>>,
+    /// Filled in by [`Context::add_routes`].
+    routing: BTreeMap<PathId, Routing>,
+    /// Filled in by [`Context::add_not_reachable`].
+    not_reachable: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -60,6 +69,7 @@ impl Context {
             }
         }
         let mut adaptive = BTreeMap::new();
+        let mut acme_secrets = BTreeMap::new();
         if embed.tepui {
             for view in apps {
                 let id = &view.definition.app.id;
@@ -68,6 +78,9 @@ impl Context {
                 if rollout.is_some() || load.is_some() {
                     adaptive.insert(id.clone(), (rollout, load));
                 }
+                if !view.definition.app.routing.published.is_empty() {
+                    acme_secrets.insert(id.clone(), routing::acme_secrets(services, view));
+                }
             }
         }
         Context {
@@ -75,6 +88,43 @@ impl Context {
             embed,
             now: now.wall,
             unsettled,
+            acme_secrets,
+            routing: BTreeMap::new(),
+            not_reachable: None,
+        }
+    }
+
+    /// Adds each app's routes, for `embed=routes`. Runs in the scheduler's loop.
+    pub fn add_routes(&mut self, services: &Services, apps: &[AppView], caller: &Caller) {
+        if !self.embed.routes {
+            return;
+        }
+        for view in apps {
+            let routing = Routing::read(services, view, caller);
+            self.routing.insert(view.definition.app.id.clone(), routing);
+        }
+    }
+
+    /// Adds what keeps traffic from reaching the app of a response about only that app. Runs in the
+    /// scheduler's loop.
+    pub fn add_not_reachable(
+        &mut self,
+        services: &Services,
+        now: Now,
+        id: &PathId,
+        unchecked: &Unchecked,
+    ) {
+        if !self.embed.tepui {
+            return;
+        }
+        let mut texts = Vec::from_iter(services.why_not_reachable(now, id));
+        for alert in unchecked.alerts(services) {
+            if alert.app.as_ref() == Some(id) {
+                texts.push(alert.text);
+            }
+        }
+        if !texts.is_empty() {
+            self.not_reachable = Some(texts.join(" "));
         }
     }
 
@@ -97,7 +147,8 @@ impl Context {
 
     /// Estimates the size of these apps' JSON, in bytes.
     pub fn size(&self, apps: &[AppView]) -> usize {
-        let reads_tasks = self.embed.tasks || self.embed.task_stats || self.embed.tepui;
+        let embed = self.embed;
+        let reads_tasks = embed.tasks || embed.task_stats || embed.tepui || embed.routes;
         let tasks: usize = if reads_tasks {
             apps.iter().map(|view| view.tasks.len()).sum()
         } else {
@@ -146,6 +197,9 @@ impl Context {
         if embed.task_stats {
             json.object("taskStats", |json| self.task_stats(json, view));
         }
+        if let Some(routing) = self.routing.get(&view.definition.app.id) {
+            json.object("routing", |json| routing.write(json, view));
+        }
         if embed.tepui {
             json.object("tepui", |json| {
                 self.progress(json, view);
@@ -182,13 +236,23 @@ impl Context {
     /// difference.
     pub fn progress(&self, json: &mut Object<'_>, view: &AppView) {
         let app = &view.definition.app;
-        if !app.secrets.is_empty() {
-            json.put("secrets", app.secret_names());
+        let mut secrets = app.secret_names();
+        secrets.extend(app.certificate_secrets());
+        let automatic = self.acme_secrets.get(&app.id).into_iter().flatten();
+        secrets.extend(automatic.map(String::as_str));
+        if !app.secrets.is_empty() || !secrets.is_empty() {
+            json.put("secrets", secrets);
         }
         let unsettled = self.unsettled.get(&app.id);
         json.put("status", self.status(view));
         let why = unsettled.map(|unsettled| unsettled.why.as_str());
-        json.put("why", silent::why(view, why));
+        let why = match (silent::why(view, why), &self.not_reachable) {
+            (Some(why), Some(more)) => Some(format!("{why} {more}")),
+            (None, Some(more)) => Some(more.clone()),
+            (why, None) => why,
+        };
+        json.put("why", why);
+        json.put_some("notReachable", self.not_reachable.as_ref());
         let unknown = silent::unknown(view).count();
         json.put_some("unknown", (unknown > 0).then_some(unknown));
         json.put("everyAgent", app.every_agent);

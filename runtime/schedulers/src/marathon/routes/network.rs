@@ -1,0 +1,269 @@
+//! `/v2/network`: the settings and the state of the cluster network, and the polls of its hosts.
+
+use super::call::{Answer, Call, aside, json};
+use super::rights::sees;
+use crate::marathon::error::Error;
+use crate::marathon::write::routing::all_alerts;
+use crate::marathon::write::{self, Object};
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use serde_json::Value;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use tepui_core::access::{self, Action, HostId};
+use tepui_core::model::HostRef;
+use tepui_core::time::Now;
+use tepui_formats::marathon::{self, read::Problems};
+use tepui_network::{AppEntry, Poll, Settings, Subnet, Tunnel};
+use tepui_node::access::{Caller, How};
+use tepui_services::{NetworkHost, Request, RoutingAlertKind, RoutingRequest, Services};
+
+/// Enough for a host that lists all others as unresponsive, in the largest network.
+const POLL_BYTES_MAX: usize = 512 << 10;
+
+/// What a caller may see of the network.
+struct Overview {
+    settings: Option<Settings>,
+    hosts: Vec<NetworkHost>,
+    apps: Vec<ListedApp>,
+    problems: Vec<String>,
+}
+
+struct ListedApp {
+    id: Arc<str>,
+    entry: AppEntry,
+    instances: usize,
+    ready: usize,
+}
+
+impl Overview {
+    fn read(services: &Services, now: Now, caller: &Caller) -> Overview {
+        let view = services.network();
+        let is_visible = |id: &str| caller.may(Action::ViewApps, &access::Object::app(id));
+        let mut hosts = services.network_hosts(now);
+        if !caller.sees_all() {
+            for host in &mut hosts {
+                let instances = view.instances_on(host.subnet);
+                host.instances = instances.filter(|(_, one)| is_visible(&one.app)).count();
+            }
+        }
+        let mut apps = Vec::new();
+        for (id, entry) in view.apps().iter().filter(|(id, _)| is_visible(id)) {
+            apps.push(ListedApp {
+                id: Arc::clone(id),
+                entry: entry.clone(),
+                instances: view.instances_of(id).count(),
+                ready: view
+                    .instances_of(id)
+                    .filter(|(_, one)| one.is_ready)
+                    .count(),
+            });
+        }
+        Overview {
+            settings: view.settings().copied(),
+            hosts,
+            apps,
+            problems: Vec::new(),
+        }
+    }
+
+    fn write(&self, json: &mut Object<'_>) {
+        let settings = self.settings;
+        json.put("enabled", settings.is_some());
+        json.put("tunnel", settings.map(|one| one.tunnel.name()));
+        json.put("subnet", settings.map(|one| one.subnet.to_string()));
+        json.put("port", settings.map(|one| one.port));
+        json.put("mtu", settings.map(|one| one.mtu));
+        let name_server: Option<Ipv4Addr> = settings.map(|one| one.name_server());
+        json.put("nameServer", name_server);
+        json.objects("hosts", &self.hosts, |json, host| {
+            json.put("name", &host.hostname);
+            json.put("agentId", host.agent_id.as_str());
+            json.put("address", &host.address);
+            json.put("subnet", host.subnet.to_string());
+            json.put("instances", host.instances);
+            json.put("polling", host.is_polling);
+            json.put("problem", &host.problem);
+        });
+        json.objects("apps", &self.apps, |json, app| {
+            json.put("id", &*app.id);
+            json.put("name", full_name(&app.id));
+            json.put("address", app.entry.address());
+            json.put("instances", app.instances);
+            json.put("ready", app.ready);
+            let mut allowed: Vec<&str> = Vec::new();
+            for zone in &app.entry.allowed {
+                allowed.push(zone.as_str());
+            }
+            if app.entry.is_open {
+                allowed.push("*");
+            }
+            json.put("allowFrom", allowed);
+        });
+        json.put("problems", &self.problems);
+    }
+}
+
+/// The DNS name under which all groups find an app, such as `db.shop` for `/shop/db`.
+fn full_name(id: &str) -> String {
+    let parts: Vec<&str> = id.rsplit('/').filter(|part| !part.is_empty()).collect();
+    parts.join(".")
+}
+
+pub async fn show(call: &Call) -> Answer {
+    let caller = call.caller.clone();
+    let unchecked = Arc::clone(&call.api.unchecked);
+    let read = call.read(move |services, now| {
+        let mut overview = Overview::read(services, now, &caller);
+        let alerts = all_alerts(services, now, &unchecked).into_iter();
+        for alert in alerts.filter(|alert| alert.kind == RoutingAlertKind::Network) {
+            match &alert.app {
+                None => overview.problems.push(alert.text),
+                Some(id) if sees(&caller, id) => {
+                    overview.problems.push(format!("{id}: {}", alert.text));
+                }
+                Some(_) => {}
+            }
+        }
+        overview
+    });
+    let overview = read.await?;
+    let size = 200 * (overview.hosts.len() + overview.apps.len());
+    let body = aside(size, move || write::object(|json| overview.write(json)));
+    Ok(json(body.await?))
+}
+
+/// The body of `PUT /v2/network`.
+struct SettingsUpdate {
+    tunnel: Option<Tunnel>,
+    subnet: Option<Subnet>,
+    port: Option<u16>,
+    mtu: Option<u16>,
+}
+
+impl SettingsUpdate {
+    fn read(body: &Value) -> Result<SettingsUpdate, marathon::Error> {
+        let problems = Problems::default();
+        let root = problems.root(body).required();
+        root.object();
+        let tunnels = [Tunnel::WireGuard, Tunnel::Vxlan].map(|one| (one.name(), one));
+        let mut subnet = None;
+        if let Some(text) = root.at("subnet").text() {
+            match tepui_http::excerpt(text).parse::<Subnet>() {
+                Ok(parsed) => subnet = Some(parsed),
+                Err(error) => root.at("subnet").invalid(error.to_string()),
+            }
+        }
+        problems.or(SettingsUpdate {
+            tunnel: root.at("tunnel").choice(&tunnels),
+            subnet,
+            port: root.at("port").whole(u16::MAX.into()),
+            mtu: root.at("mtu").whole(u16::MAX.into()),
+        })
+    }
+
+    fn apply_to(&self, current: Option<Settings>) -> Settings {
+        let defaults = Settings::new(self.tunnel.unwrap_or(Tunnel::WireGuard));
+        let current = current.unwrap_or(defaults);
+        Settings {
+            tunnel: self.tunnel.unwrap_or(current.tunnel),
+            subnet: self.subnet.unwrap_or(current.subnet),
+            port: self.port.unwrap_or(current.port),
+            mtu: self.mtu.unwrap_or(current.mtu),
+        }
+    }
+}
+
+pub async fn enable(call: &Call) -> Answer {
+    call.require_cluster_change("enable or change the cluster network")?;
+    call.require_host_services()?;
+    let update = call.body(SettingsUpdate::read).await?;
+    let prepare = move |services: &Services, _| {
+        let settings = update.apply_to(services.network().settings().copied());
+        Ok(Request::Routing(RoutingRequest::SetNetwork(Some(settings))))
+    };
+    call.api.instance.ask_prepared(prepare).await??;
+    show(call).await
+}
+
+pub async fn disable(call: &Call) -> Answer {
+    call.require_cluster_change("disable the cluster network")?;
+    // Store nothing in a cluster that has never used the network.
+    let read = call.read(|services, _| services.network().settings().is_some());
+    if read.await? {
+        call.route(RoutingRequest::SetNetwork(None)).await?;
+    }
+    show(call).await
+}
+
+/// Takes a host off the network. `wanted` is its name, its address or its subnet.
+pub async fn forget(call: &Call, wanted: &str) -> Answer {
+    let quoted = tepui_http::excerpt(wanted);
+    call.require_cluster_change(&format!("forget the host {quoted} of the cluster network"))?;
+    let hosts = call.read(Services::network_hosts).await?;
+    let mut subnets = Vec::new();
+    for host in hosts {
+        if host.hostname.eq_ignore_ascii_case(wanted)
+            || host.address == wanted
+            || wanted.parse::<Subnet>() == Ok(host.subnet)
+        {
+            subnets.push(host.subnet);
+        }
+    }
+    match subnets[..] {
+        [subnet] => call.route(RoutingRequest::ForgetHost(subnet)).await?,
+        [] => {
+            return Err(Error::not_found(format!(
+                "No host on the cluster network has the name, address or subnet '{quoted}'. \
+                 `tepui network` lists the hosts."
+            )));
+        }
+        [first, ..] => {
+            let message = format!(
+                "{} hosts have the name or address '{quoted}'. Give the subnet instead, such as \
+                 {first}.",
+                subnets.len()
+            );
+            return Err(Error::new(StatusCode::CONFLICT, message));
+        }
+    }
+    show(call).await
+}
+
+pub async fn poll(call: &Call) -> Answer {
+    let certified = certified_host(&call.caller);
+    if certified.is_none() && !call.caller.is_open() {
+        let what = "poll the cluster network: that needs the certificate of a host";
+        let cluster = &access::Object::CLUSTER;
+        let why = call.caller.forbid(Action::Administer, cluster, what);
+        return Err(Error::new(StatusCode::FORBIDDEN, why));
+    }
+    call.refuse_dry_run()?;
+    let body = call.raw_body();
+    if body.len() > POLL_BYTES_MAX {
+        let message = format!("A poll must have at most {POLL_BYTES_MAX} bytes.");
+        return Err(Error::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+    }
+    let poll: Poll = serde_json::from_slice(body)
+        .map_err(|error| Error::malformed(tepui_http::excerpt(&error.to_string())))?;
+    let host = match certified {
+        Some(HostId(id)) => HostRef::Certificate(id),
+        None => HostRef::Agent(poll.report.agent_id.clone()),
+    };
+    let update = call.api.polls.answer(host, poll).await?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], update).into_response())
+}
+
+/// The host whose own certificate the caller has presented. Unlike [`Caller::host`], this also
+/// works for a request that a follower has forwarded.
+fn certified_host(caller: &Caller) -> Option<HostId> {
+    let identity = caller.identity();
+    // A scheduler's certificate is issued for a token, and has the name of a principal.
+    if identity.how != How::Certificate || identity.token.is_some() {
+        return None;
+    }
+    match identity.name.split_once('/')? {
+        ("agent" | "master", id) => id.parse().ok(),
+        _ => None,
+    }
+}
