@@ -27,6 +27,6 @@ pub use failure::{Failure, excerpt};
 pub use link::{Link, Stream};
 pub use proxy::Proxies;
 pub use timeouts::Timeouts;
-pub use tls::{TlsError, connector, provider, unverified};
+pub use tls::{TlsError, connector, provider, trusting_only, unverified};
 pub use tokio_rustls::TlsConnector;
 pub use url::{Url, UrlError, encoded, escaped, split_login};

@@ -69,6 +69,23 @@ pub fn connector(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
     with_verifier(Verifier(Some(Trust { standard, trusted })), more)
 }
 
+/// A connector that trusts these certificates, in DER, instead of the host's.
+///
+/// # Errors
+/// If there is no certificate, or an invalid one.
+pub fn trusting_only(certificates: Vec<Vec<u8>>) -> Result<TlsConnector, TlsError> {
+    let trusted: Vec<CertificateDer<'static>> = certificates.into_iter().map(Into::into).collect();
+    let mut roots = RootCertStore::empty();
+    for certificate in &trusted {
+        let added = roots.add(certificate.clone());
+        added.map_err(TlsError::cannot("use a trusted certificate"))?;
+    }
+    let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), provider())
+        .build()
+        .map_err(TlsError::cannot("prepare TLS"))?;
+    with_verifier(Verifier(Some(Trust { standard, trusted })), None)
+}
+
 /// A connector that accepts every server certificate. `more` has the same format as in
 /// [`connector`], but only the client certificate in it is used.
 ///

@@ -8,9 +8,11 @@
 //! - [`counters`]: what the metrics count.
 //! - `zookeeper`: publishes the leader in ZooKeeper.
 
+mod acme_account;
 mod certificates;
 pub mod cli;
 pub mod counters;
+pub mod host_services;
 pub mod http;
 mod listening;
 pub mod node;

@@ -1,5 +1,5 @@
 //! The routes for the secrets of tasks. Values are encrypted (sealed) before they reach the log,
-//! and only [`fetch`] and [`certificates`] decrypt them.
+//! and only [`fetch`], [`certificates`] and [`crate::acme_account`] decrypt them.
 
 use crate::certificates;
 use crate::http::leader::to_leader;
@@ -55,6 +55,7 @@ pub fn router(master: MasterHttp) -> Routes {
         .route(api::DELETE, post(delete))
         .route(api::FETCH, post(fetch))
         .route(certificates::PATH, post(certificates::serve))
+        .route(api::ACME_ACCOUNT, get(crate::acme_account::serve))
         .with_state(master)
 }
 
@@ -67,6 +68,7 @@ pub fn need(path: &str) -> Option<Need> {
         api::LIST => Some(Need::Named),
         api::SET | api::DELETE => Some(Need::Partly(Action::UpdateSecrets)),
         api::FETCH => Some(Need::Node),
+        api::ACME_ACCOUNT => Some(Need::Master),
         certificates::PATH => Some(Need::Partly(Action::ViewSecrets)),
         _ => None,
     }

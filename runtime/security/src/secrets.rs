@@ -16,6 +16,12 @@ pub const SET: &str = "/security/secrets/set";
 pub const DELETE: &str = "/security/secrets/delete";
 /// `POST` by an agent takes a [`Fetch`], and returns [`Values`].
 pub const FETCH: &str = "/security/secrets/fetch";
+/// `GET` by a master's host returns the [`Value`] of [`ACME_ACCOUNT_SECRET`], or `null`.
+pub const ACME_ACCOUNT: &str = "/security/secrets/acme-account";
+
+/// The secret with the key of the cluster's ACME account. It is next to the domains' certificates,
+/// and no domain has an underscore.
+pub const ACME_ACCOUNT_SECRET: &str = "tepui-acme/_account";
 
 /// The bytes of a secret. In JSON, they are Base64.
 #[derive(Clone)]
