@@ -12,6 +12,8 @@ use tepui_core::scheduler::replicated::Entries;
 pub const ABSENT: &str = "absent:";
 /// The key of the entry that stores the account at the ACME CA.
 pub const ACME: &str = "acme";
+/// The key of the entry that stores which CA has issued the automatic certificates.
+pub const ACME_DIRECTORY: &str = "acme-directory";
 /// The key prefix of an app's virtual address on the cluster network.
 pub const ADDRESS: &str = "address:";
 /// The key prefix for the list of an app's versions. The last version in the list is the current

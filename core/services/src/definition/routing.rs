@@ -104,7 +104,7 @@ impl Routing {
     }
 
     /// Converts equivalent settings to one form, so that they compare as equal.
-    pub(super) fn normalise(&mut self) {
+    pub fn normalise(&mut self) {
         self.allowed.sort();
         self.allowed.dedup();
         for publication in &mut self.published {

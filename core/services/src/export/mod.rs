@@ -63,9 +63,11 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
             let zone: tepui_network::Zone = wire::decode(value)?;
             PathId::parse(zone.as_str()).ok().map(Owner::Group)
         }
-        keys::MOVES | keys::ACME | keys::CERTIFICATE | keys::HOST_SERVICES => {
-            Some(Owner::NotExported)
-        }
+        keys::MOVES
+        | keys::ACME
+        | keys::ACME_DIRECTORY
+        | keys::CERTIFICATE
+        | keys::HOST_SERVICES => Some(Owner::NotExported),
         _ if name == RESCUED => Some(Owner::Scheduler),
         keys::BALANCER | keys::CALLBACKS | keys::REVISION | keys::SETTINGS => {
             Some(Owner::NotExported)

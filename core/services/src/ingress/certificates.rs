@@ -4,7 +4,7 @@
 use super::Ingress;
 use crate::api::{Acme, CertificateOrder, Error, OrderStep, Validity};
 use crate::definition::Tls;
-use crate::keys::{ACME, CERTIFICATE, key};
+use crate::keys::{ACME, ACME_DIRECTORY, CERTIFICATE, key};
 use crate::{ACME_SECRET_PREFIX, Writes, plain_text};
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -19,6 +19,12 @@ use tepui_workload::SecretVersions;
 /// hour, which is what Let's Encrypt allows for one name.
 const BACKOFF_FIRST: Duration = Duration::from_secs(2 * 60);
 const BACKOFF_MAX: Duration = Duration::from_secs(6 * 3_600);
+
+/// The period in which Let's Encrypt counts the failures of a name.
+const FAILURES_COUNT_FOR: Duration = Duration::from_secs(3_600);
+
+/// The shortest time between two orders, in which the list of secrets gets the new certificate.
+const PAUSE: Duration = Duration::from_secs(10);
 
 /// The longest wait that a CA can request. Its weekly limits need this much.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -82,8 +88,8 @@ impl Ingress {
             return Ok(());
         };
         validate(&acme)?;
-        let previous = self.acme.as_ref().map(|previous| &previous.directory);
-        if previous.is_some_and(|directory| *directory != acme.directory) {
+        let previous = self.acme_directory.replace(acme.directory.clone());
+        if previous.is_some_and(|directory| directory != acme.directory) {
             for (domain, order) in &mut self.orders {
                 *order = CertificateOrder {
                     validity: order.validity,
@@ -94,6 +100,7 @@ impl Ingress {
             }
         }
         writes.put(ACME.into(), wire::encode(&acme));
+        writes.put(ACME_DIRECTORY.into(), wire::encode(&acme.directory));
         self.acme = Some(acme);
         Ok(())
     }
@@ -154,15 +161,16 @@ impl Ingress {
                 // Renew no later than the warning about expiry would appear, whatever the CA says.
                 let renew_at = renew_at.unwrap_or(validity.after_sixths(4));
                 let renew_at = renew_at.min(validity.after_sixths(5));
-                // A short pause prevents a loop of orders if the certificate is due at once, or
-                // while the list of secrets does not have it yet.
-                let pause = Duration::from_secs(10);
-                order = CertificateOrder {
-                    validity: Some(validity),
-                    renew_at: Some(renew_at),
-                    not_before: after(now, pause),
-                    ..CertificateOrder::default()
-                };
+                if now < renew_at {
+                    order = CertificateOrder::default();
+                } else if order.validity != Some(validity) {
+                    // The new certificate is due at once, perhaps because a clock is wrong. The
+                    // backoff continues, or orders would repeat until the CA refuses them.
+                    order.error = None;
+                }
+                order.validity = Some(validity);
+                order.renew_at = Some(renew_at);
+                order.not_before = order.not_before.max(after(now, PAUSE));
             }
         }
         self.store_order(domain, order, writes);
@@ -190,10 +198,10 @@ impl Ingress {
     }
 
     /// Deletes the records of unpublished domains. A record stays while its certificate is valid
-    /// or its backoff lasts, so that publishing the domain again does not cause another order.
+    /// or the CA counts its failures, so that publishing the domain again causes no extra order.
     pub fn prune_orders(&mut self, now: Wall, writes: &mut Writes) {
         self.orders.retain(|domain, order| {
-            let is_needed = now < order.not_before
+            let is_needed = now < after(order.not_before, FAILURES_COUNT_FOR)
                 || order.validity.is_some_and(|validity| now < validity.until)
                 || self.domains.tls(domain) == Tls::Automatic;
             if !is_needed {

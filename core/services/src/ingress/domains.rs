@@ -72,7 +72,7 @@ impl Domain {
 }
 
 /// The wildcard that covers a name, such as `*.shop.example` for `api.shop.example`.
-fn wildcard_of(name: &str) -> Option<String> {
+pub fn wildcard_of(name: &str) -> Option<String> {
     let (first, rest) = name.split_once('.')?;
     if first == "*" {
         return None;

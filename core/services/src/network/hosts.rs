@@ -87,7 +87,7 @@ impl ClusterNetwork {
         };
         let report = &poll.report;
         validate(report)?;
-        let subnet = self.choose_subnet(host, report, &settings)?;
+        let subnet = self.choose_subnet(host, report, &settings, now)?;
         let member = Member {
             host: host.clone(),
             agent_id: report.agent_id.clone(),
@@ -130,6 +130,7 @@ impl ClusterNetwork {
         host: &HostRef,
         report: &HostReport,
         settings: &Settings,
+        now: Time,
     ) -> Result<Subnet, Error> {
         if let Some(subnet) = self.subnet_of(host) {
             return Ok(subnet);
@@ -137,7 +138,12 @@ impl ClusterNetwork {
         // A host without a certificate is known by its agent's id. That changes with a new agent,
         // or when the cluster is secured, while the host's address stays the same.
         for (subnet, member) in &self.members {
-            if matches!(member.host, HostRef::Agent(_)) && member.entry.address == report.address {
+            if !matches!(member.host, HostRef::Agent(_)) || member.entry.address != report.address {
+                continue;
+            }
+            // Two running agents can share an address. They must not take turns with one subnet.
+            let uses_subnet = report.subnet == Some(*subnet) && report.problem.is_none();
+            if member.agent_id == report.agent_id || uses_subnet || !self.is_polling(subnet, now) {
                 return Ok(*subnet);
             }
         }

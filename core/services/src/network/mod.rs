@@ -143,15 +143,21 @@ impl ClusterNetwork {
         Ok(())
     }
 
-    /// Publishes an app's virtual address and who may connect. `latest` is the app's latest
-    /// definition, or `None` if it was deleted. An app that has left the network keeps its address
-    /// until its last instance there has stopped.
+    /// Whether an app needs a virtual address. `latest` is the app's latest definition, or `None`
+    /// if it was deleted. An app that has left the network keeps its address until its last
+    /// instance there has stopped.
+    pub fn needs_address(&self, id: &PathId, latest: Option<&App>) -> bool {
+        latest.is_some_and(|app| app.network.is_cluster())
+            || self.view().instances_of(id.as_str()).next().is_some()
+    }
+
+    /// Publishes an app's virtual address and who may connect, or withdraws them if it no longer
+    /// [needs an address](Self::needs_address).
     pub fn publish_app(&mut self, id: &PathId, latest: Option<&App>, writes: &mut Writes) {
         let Some(settings) = self.settings().copied() else {
             return;
         };
-        let is_wanted = latest.is_some_and(|app| app.network.is_cluster());
-        if !is_wanted && self.view().instances_of(id.as_str()).next().is_none() {
+        if !self.needs_address(id, latest) {
             if let Some(address) = self.addresses.remove(id) {
                 self.used_addresses.remove(&address);
                 writes.delete(key(ADDRESS, id));

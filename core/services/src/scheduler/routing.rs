@@ -4,6 +4,7 @@ use super::{Services, Turn};
 use crate::api::{Change, Error, Event, Problem, RoutingRequest};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
+use crate::ingress::wildcard_of;
 use crate::service::{NETWORK_BALANCER, Timer};
 use crate::{Writes, balancer_labels};
 use alloc::collections::BTreeSet;
@@ -31,12 +32,17 @@ impl Services {
             RoutingRequest::SetNetwork(settings) => {
                 self.shared.network.configure(settings, turn.step)?;
                 self.ingress.announce_network(settings.is_some(), turn.step);
+                // A rollback may have restored apps that still need a virtual address.
+                let apps = self.catalog.apps(&PathId::root());
+                let joined = apps.filter(|one| one.app.network.is_cluster());
+                self.touched.extend(joined.map(|one| one.app.id.clone()));
             }
             RoutingRequest::Poll { host, poll } => {
-                let network = &mut self.shared.network;
-                let changed = network.on_poll(&host, &poll, now.mono, turn.step)?;
+                // The load balancer also runs on a host that the network refuses.
                 let problem = poll.report.balancer_problem.as_deref();
                 self.ingress.on_poll(&host, problem, now.mono);
+                let network = &mut self.shared.network;
+                let changed = network.on_poll(&host, &poll, now.mono, turn.step)?;
                 for agent_id in &changed {
                     self.republish_agent(agent_id);
                 }
@@ -133,16 +139,19 @@ impl Services {
         if network.settings().is_none() {
             return;
         }
-        for (id, service) in &self.services {
+        for service in self.services.values() {
             for task in service.tasks().all().values() {
                 network.publish_task(&task.id, Some(task));
             }
+        }
+        let with_address: Vec<PathId> = network.apps().cloned().collect();
+        for id in &with_address {
             let latest = self.catalog.app(id).map(|definition| &*definition.app);
-            if network.has_app(id) && latest.is_some_and(|app| app.network.is_cluster()) {
+            if network.needs_address(id, latest) {
                 network.publish_app(id, latest, &mut Writes::default());
             }
         }
-        self.touched.extend(network.apps().cloned());
+        self.touched.extend(with_address);
     }
 
     /// Lets the kill of a task proceed, as far as the cluster network is concerned.
@@ -198,9 +207,15 @@ impl Services {
         };
         let network = &self.shared.network;
         let mut count = network.apps().len();
-        for after in proposal.apps.iter().filter_map(|app| app.after.as_ref()) {
-            let id = &after.app.id;
-            if !after.app.network.is_cluster() || network.has_app(id) {
+        for app in &proposal.apps {
+            let id = &app.id;
+            let [was_joined, is_joined] = [&app.before, &app.after].map(|version| {
+                version
+                    .as_ref()
+                    .is_some_and(|one| one.app.network.is_cluster())
+            });
+            // A rollback can leave an app without an address. Users must still be able to stop it.
+            if was_joined || !is_joined || network.has_app(id) {
                 continue;
             }
             count += 1;
@@ -254,9 +269,16 @@ impl Services {
         let changed: BTreeSet<&PathId> = proposal.apps.iter().map(|app| &app.id).collect();
         let mut labelled: BTreeSet<(String, Zone)> = BTreeSet::new();
         for other in self.catalog.apps(&PathId::root()) {
-            if !changed.contains(&other.app.id) {
-                let hosts = balancer_labels::host_names(&other.app.labels);
-                labelled.extend(hosts.map(|host| (host, Zone::of_app(other.app.id.as_str()))));
+            if changed.contains(&other.app.id) {
+                continue;
+            }
+            let zone = Zone::of_app(other.app.id.as_str());
+            for host in balancer_labels::host_names(&other.app.labels) {
+                // A new wildcard would own the name too, unless the name has an owner already.
+                if self.ingress.domains.owner_of(&host).is_none() {
+                    labelled.extend(wildcard_of(&host).map(|all| (all, zone.clone())));
+                    labelled.insert((host, zone.clone()));
+                }
             }
         }
         new.retain(|(id, _, domain)| {

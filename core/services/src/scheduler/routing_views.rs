@@ -27,6 +27,9 @@ const HISTORY_MAX: usize = 50;
 const NO_BALANCER: &str = "No load balancer serves its `publish`. An administrator can run \
                            `tepui balancer add HOST`.";
 
+const NETWORK_DISABLED: &str =
+    "The cluster network is disabled. An administrator can run `tepui network enable`.";
+
 impl Services {
     /// The cluster network as hosts see it.
     #[must_use]
@@ -181,7 +184,10 @@ impl Services {
             alerts.extend(self.ingress.host_alerts(now.mono));
         }
         let mut texts: Vec<String> = alerts.into_iter().map(|alert| alert.text).collect();
-        if app.network.is_cluster() {
+        if app.network.is_cluster() && self.network().settings().is_none() {
+            // A rollback has restored the app after the network was disabled.
+            texts.push(NETWORK_DISABLED.into());
+        } else if app.network.is_cluster() {
             let instances = self.network().instances_of(id.as_str());
             let used: BTreeSet<_> = instances
                 .map(|(address, _)| Settings::host_subnet_of(address))

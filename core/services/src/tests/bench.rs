@@ -2,6 +2,7 @@
 
 use super::*;
 use alloc::collections::{BTreeMap, BTreeSet};
+use core::net::Ipv4Addr;
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, OperationId, TaskId};
 use tepui_core::invariant::{Cost, check};
 use tepui_core::message::scheduler::Call;
@@ -14,6 +15,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event as MasterEvent;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
+use tepui_mesos_v1::{protobuf, v1};
 
 pub struct Bench {
     pub services: Services,
@@ -42,6 +44,8 @@ pub struct Bench {
     pub operation_ids: Vec<OperationId>,
     /// The tasks that were reported in a terminal state.
     pub ended: BTreeSet<TaskId>,
+    /// The IP address in the statuses of each task.
+    pub addresses: BTreeMap<TaskId, Ipv4Addr>,
     config: Config,
     pub term: u64,
 }
@@ -52,6 +56,29 @@ fn restore(config: &Config, now: Now, term: u64, entries: &Entries) -> Services 
 
 fn framework_id() -> FrameworkId {
     FrameworkId::new("framework").expect("valid")
+}
+
+fn status_with_address(address: Ipv4Addr) -> Arc<[u8]> {
+    let network = v1::NetworkInfo {
+        ip_addresses: vec![v1::network_info::IpAddress {
+            ip_address: Some(address.to_string()),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let container = v1::ContainerStatus {
+        network_infos: vec![network],
+        ..Default::default()
+    };
+    let status = v1::TaskStatus {
+        task_id: Some(v1::TaskId {
+            value: Some("unused".into()),
+        }),
+        state: Some(v1::TaskState::Running),
+        container_status: Some(container.into()),
+        ..Default::default()
+    };
+    protobuf::encode(&status).into()
 }
 
 impl Bench {
@@ -92,6 +119,7 @@ impl Bench {
             events: Vec::new(),
             operation_ids: Vec::new(),
             ended: BTreeSet::new(),
+            addresses: BTreeMap::new(),
             config,
             term: 0,
         };
@@ -118,6 +146,11 @@ impl Bench {
             framework_id: framework_id(),
             master,
         });
+    }
+
+    /// The scheduler that a failover would restore now, before its first step.
+    pub fn successor(&self) -> Services {
+        restore(&self.config, self.now, self.term + 1, &self.entries)
     }
 
     fn step<T>(&mut self, act: impl FnOnce(&mut Services, Now, &mut Writes) -> T) -> T {
@@ -206,6 +239,27 @@ impl Bench {
         let answer = self.step(|services, now, step| services.on_request(now, request, step));
         assert!(answer.is_ok() || before == (self.entries.clone(), self.events.len()));
         answer
+    }
+
+    /// Sends a request about routing that must be accepted.
+    #[track_caller]
+    pub fn route(&mut self, request: RoutingRequest) {
+        assert_eq!(self.request(Request::Routing(request)), Ok(Reply::Done));
+    }
+
+    /// The texts of the routing alerts.
+    pub fn alerts(&self) -> Vec<String> {
+        let alerts = self.services.routing_alerts(self.now);
+        alerts.into_iter().map(|alert| alert.text).collect()
+    }
+
+    /// The scheduler's reasons for rejecting a change.
+    #[track_caller]
+    pub fn refusal(&mut self, change: Change) -> Vec<Problem> {
+        match self.try_change(change, false) {
+            Err(Error::Invalid(problems)) => problems,
+            other => panic!("{other:?}"),
+        }
     }
 
     pub fn try_change(&mut self, change: Change, force: bool) -> Result<Changed, Error> {
@@ -302,6 +356,7 @@ impl Bench {
                 .checked_add(&task.resources.reserved())
                 .expect("fits");
         }
+        let address = self.addresses.get(task_id).copied();
         let status = Arc::new(TaskStatus {
             task_id: task_id.clone(),
             state,
@@ -315,7 +370,7 @@ impl Bench {
             healthy,
             data: Arc::default(),
             unreachable_at: None,
-            verbatim: Arc::default(),
+            verbatim: address.map(status_with_address).unwrap_or_default(),
         });
         self.event(&MasterEvent::Update { status });
     }

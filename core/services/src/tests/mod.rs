@@ -3,6 +3,7 @@
 mod approval;
 mod autoscale;
 mod bench;
+mod certificates;
 mod changes;
 mod data;
 mod data_rule;
@@ -10,7 +11,10 @@ mod drain;
 mod groups;
 mod health;
 mod hosts;
+mod ingress;
 mod min_uptime;
+mod network;
+mod network_hosts;
 mod pod_checks;
 mod pods;
 mod ports;
