@@ -2,11 +2,13 @@
 //! `tepui-jobs`.
 //!
 //! - [`cli`]: the flags of `tepui service` and `tepui cron`, and their start.
+//! - `acme`: orders the certificates of published domains.
 //! - [`node`]: the loop of one instance.
 //! - [`instance`]: that instance, as its HTTP API sees it.
 //! - [`marathon`], [`chronos`]: the two REST APIs. `tepui-formats` reads and writes their
 //!   definitions.
 
+mod acme;
 pub mod chronos;
 pub mod cli;
 mod hints;

@@ -2,6 +2,7 @@
 //!
 //! A handler takes a snapshot inside the scheduler's loop, and formats the JSON outside it.
 
+mod acme;
 mod apps;
 mod balancers;
 mod call;
@@ -57,6 +58,7 @@ struct Api {
     settings: Settings,
     started: Instant,
     volumes: Monitor,
+    acme: crate::acme::Handle,
     polls: Polls,
     unchecked: Arc<Unchecked>,
 }
@@ -69,6 +71,7 @@ pub fn router(
 ) -> Router {
     let api = Arc::new(Api {
         volumes: Monitor::start(&instance),
+        acme: crate::acme::start(&instance),
         polls: Polls::start(&instance),
         unchecked,
         instance,
@@ -168,6 +171,10 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("DELETE", Route::NetworkHost(host)) => network::forget(call, host).await,
         ("POST", Route::NetworkPoll) => network::poll(call).await,
         ("GET", Route::Domains) => domains::list(call).await,
+        ("GET", Route::Acme) => acme::show(call).await,
+        ("PUT", Route::Acme) => acme::enable(call).await,
+        ("DELETE", Route::Acme) => acme::disable(call).await,
+        ("POST", Route::AcmeRetry) => acme::retry(call).await,
         ("GET", Route::Info) => instance::info(call).await,
         ("DELETE", Route::Leader) => {
             call.require_admin()?;

@@ -1,0 +1,201 @@
+//! Requests to the CA, with Tepui's HTTP client.
+
+use super::error::{Error, Refusal};
+use axum::body::Bytes;
+use axum::http::{self, HeaderMap, header};
+use http_body_util::{BodyExt, Full};
+use instant_acme::{Account, AccountBuilder, BodyWrapper, BytesResponse, HttpClient, Problem};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tepui_http::{Http, Proxies, Request, Timeouts, Url, excerpt};
+use tepui_security::certificates::from_pem;
+use tepui_services::Acme;
+
+/// With its key, a chain of this size stays below the 64 KiB that load balancers accept.
+const RESPONSE_BYTES_MAX: usize = 48 << 10;
+
+/// How often a request is repeated if the CA rejects its nonce. instant-acme makes three attempts
+/// each time.
+const NONCE_RETRIES_MAX: u32 = 5;
+
+/// A client for one CA. Clones are cheap.
+#[derive(Clone)]
+pub struct Ca {
+    pub directory_url: String,
+    http: Arc<Http>,
+    /// The `Retry-After` of the latest successful response.
+    requested_pause: Arc<Mutex<Option<Duration>>>,
+}
+
+/// The parts of the CA's directory that instant-acme does not expose.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Directory {
+    /// Required, so that another JSON document is not taken for a directory.
+    #[serde(rename = "newOrder")]
+    _new_order: String,
+    pub renewal_info: Option<String>,
+    #[serde(default)]
+    pub meta: Meta,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Meta {
+    pub terms_of_service: Option<String>,
+    pub external_account_required: bool,
+}
+
+/// The member of a problem document that instant-acme does not read.
+#[derive(Deserialize)]
+struct Instructions {
+    instance: String,
+}
+
+/// Parses a URL of the CA. RFC 8555 requires HTTPS for all of them.
+fn https_url(text: &str) -> Result<Url, Error> {
+    // instant-acme panics if the crate `http` cannot parse the directory's URL.
+    let is_uri = http::Uri::try_from(text).is_ok();
+    match Url::parse(text) {
+        Ok(url) if url.secure && is_uri => Ok(url),
+        _ => Err(Error::Invalid(format!(
+            "'{}' is not a valid https:// URL, which ACME requires. Check the directory's URL",
+            excerpt(&tepui_http::split_login(text).0)
+        ))),
+    }
+}
+
+/// Reads `Retry-After`, which has seconds or a date.
+pub fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = httpdate::parse_http_date(text).ok()?;
+    Some(date.duration_since(now).unwrap_or_default())
+}
+
+/// Repeats a request while the CA rejects its nonce (RFC 8555, section 6.5).
+pub async fn with_fresh_nonce<T, F>(mut request: impl FnMut() -> F) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, instant_acme::Error>>,
+{
+    let mut retries = 0;
+    loop {
+        match request().await.map_err(Error::from) {
+            Err(Error::Refused(refusal))
+                if refusal.is_bad_nonce() && retries < NONCE_RETRIES_MAX =>
+            {
+                retries += 1;
+            }
+            result => return result,
+        }
+    }
+}
+
+impl Ca {
+    /// Prepares TLS, without a request.
+    pub async fn new(acme: &Acme) -> Result<Ca, Error> {
+        https_url(&acme.directory)?;
+        let invalid = |why: &dyn std::fmt::Display| {
+            Error::Invalid(format!("the CA's server cannot be verified: {why}"))
+        };
+        let tls = match &acme.trusted_roots {
+            Some(pem) => tepui_http::trusting_only(from_pem(pem).map_err(|why| invalid(&why))?),
+            None => {
+                let loading = tokio::task::spawn_blocking(|| tepui_http::connector(None));
+                loading.await.map_err(|why| invalid(&why))?
+            }
+        };
+        let timeouts = Timeouts {
+            connect: Duration::from_secs(5),
+            ..Timeouts::default()
+        };
+        let tls = tls.map_err(|why| invalid(&why))?;
+        let http = Http::new(tls, timeouts, Proxies::of_environment())
+            .with_advice("give its root certificate to `tepui acme enable --ca_file`");
+        Ok(Ca {
+            directory_url: acme.directory.clone(),
+            http: Arc::new(http),
+            requested_pause: Arc::default(),
+        })
+    }
+
+    pub fn account_builder(&self) -> AccountBuilder {
+        Account::builder_with_http(Box::new(self.clone()))
+    }
+
+    /// How long the latest successful response asks the client to wait before it polls again.
+    pub fn requested_pause(&self) -> Option<Duration> {
+        *self.requested_pause.lock()
+    }
+
+    pub async fn directory(&self) -> Result<Directory, Error> {
+        self.get(&self.directory_url).await
+    }
+
+    /// Fetches JSON that needs no account.
+    pub async fn get<T: DeserializeOwned>(&self, url: &str) -> Result<T, Error> {
+        let response = self.send(url, Request::get(HeaderMap::new())).await?;
+        serde_json::from_slice(response.body()).map_err(Error::protocol)
+    }
+
+    /// Sends a request, and reads the response. An error status becomes an error here, because
+    /// instant-acme would drop its `Retry-After`.
+    async fn send(&self, url: &str, request: Request) -> Result<http::Response<Bytes>, Error> {
+        let url = https_url(url)?;
+        let sent = self.http.send(&url, request).await;
+        let mut response = sent.map_err(Error::Unreachable)?;
+        let body = response.read(RESPONSE_BYTES_MAX).await;
+        let body = body.map_err(Error::Unreachable)?;
+        let mut headers = std::mem::take(&mut response.headers);
+        let retry_after = retry_after(&headers, SystemTime::now());
+        // instant-acme panics if it cannot add this header to the current time.
+        headers.remove(header::RETRY_AFTER);
+        if response.status.is_success() {
+            *self.requested_pause.lock() = retry_after;
+        } else {
+            let problem = serde_json::from_slice::<Problem>(&body);
+            let mut refusal = problem.map_or_else(|_| Refusal::default(), |one| Refusal::of(&one));
+            // instant-acme repeats the request with the nonce from this response.
+            if !refusal.is_bad_nonce() {
+                let instructions = serde_json::from_slice::<Instructions>(&body);
+                refusal.instance = instructions.ok().map(|one| excerpt(&one.instance));
+                refusal.status = Some(response.status.as_u16());
+                refusal.retry_after = retry_after;
+                return Err(Error::Refused(refusal));
+            }
+        }
+        let mut result = http::Response::new(Bytes::from(body));
+        *result.status_mut() = response.status;
+        *result.headers_mut() = headers;
+        Ok(result)
+    }
+}
+
+impl HttpClient for Ca {
+    fn request(
+        &self,
+        request: http::Request<BodyWrapper<Bytes>>,
+    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, instant_acme::Error>> + Send>> {
+        let ca = self.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let Ok(body) = body.collect().await;
+            let url = head.uri.to_string();
+            let request = Request {
+                method: head.method,
+                headers: head.headers,
+                body: body.to_bytes(),
+            };
+            match ca.send(&url, request).await {
+                Ok(response) => Ok(BytesResponse::from(response.map(Full::new))),
+                Err(error) => Err(instant_acme::Error::Other(Box::new(error))),
+            }
+        })
+    }
+}

@@ -1,0 +1,224 @@
+//! Tests the parts that need no CA. The tests of the binary order certificates from Pebble.
+
+use super::Enrollment;
+use super::ca::retry_after;
+use super::certificate::Certificate;
+use super::error::Refusal;
+use super::renewal::{RenewalInfo, Watch};
+use super::self_check::{self, Failure, Problem};
+use super::{queue, store};
+use axum::http::{HeaderMap, header};
+use rcgen::{CertificateParams, KeyIdMethod, KeyPair};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::time::{Duration, SystemTime};
+use tepui_core::time::Wall;
+use tepui_services::Acme;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpSocket};
+
+/// Starts a server that sends `response`, in which `TOKEN` stands for the end of the path.
+async fn server(response: &'static str) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        loop {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                assert_ne!(stream.read_line(&mut head).await.unwrap(), 0);
+            }
+            assert!(head.to_lowercase().contains("host: shop.test\r\n"));
+            let path = head.split(' ').nth(1).unwrap();
+            let token = path.strip_prefix("/.well-known/acme-challenge/").unwrap();
+            let response = response.replace("TOKEN", token);
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn the_self_check_names_the_one_wrong_address() {
+    let good = server("HTTP/1.0 200 OK\r\n\r\nTOKEN.thumb\n").await;
+    assert_eq!(
+        self_check::check("shop.test", &[good], "thumb").await,
+        Ok(())
+    );
+    let unused = TcpSocket::new_v4().unwrap();
+    unused.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+    let redirect = "HTTP/1.0 302 Found\r\nLocation: http://127.0.0.1:1/private\r\n\r\n";
+    for (bad, problem) in [
+        (unused.local_addr().unwrap(), Problem::Closed),
+        (
+            server("HTTP/1.0 404 private\r\n\r\nprivate").await,
+            Problem::Status(404),
+        ),
+        (
+            server("HTTP/1.0 200 OK\r\n\r\nTOKEN.private").await,
+            Problem::Foreign,
+        ),
+        (server("SSH-2.0-private\r\n").await, Problem::Foreign),
+        (server(redirect).await, Problem::Redirect),
+        // Without the check, this would reach the good server.
+        (
+            SocketAddr::from(([0, 0, 0, 0], good.port())),
+            Problem::Reserved,
+        ),
+    ] {
+        let failure = self_check::check("shop.test", &[good, bad], "thumb").await;
+        let failure = failure.unwrap_err();
+        let text = failure.to_string();
+        let address = bad.ip();
+        assert!(text.starts_with(&format!("its A record points to {address}, ")));
+        assert!(!text.contains("private"), "{text}");
+        assert_eq!(failure, Failure::Address { address, problem });
+    }
+}
+
+#[test]
+fn self_checks_slow_down_but_continue() {
+    let pauses = [0, 80, 1_000_000].map(|seconds| queue::pause(Duration::from_secs(seconds)));
+    assert_eq!(pauses.map(|pause| pause.as_millis()), [250, 10_000, 60_000]);
+}
+
+#[test]
+fn problems_get_a_cause_and_a_fix() {
+    for (kind, is_of_challenge, expected) in [
+        ("rateLimited", false, "Wait for the next attempt"),
+        ("rejectedIdentifier", false, "Correct the domain"),
+        ("caa", true, "CAA records"),
+        ("dns", true, "cannot resolve"),
+        ("connection", true, "Open port 80"),
+        ("unauthorized", true, "A and AAAA records"),
+        ("unauthorized", false, "to create a new one"),
+        ("accountDoesNotExist", false, "to create a new one"),
+        ("userActionRequired", false, "changed terms"),
+        ("badNonce", false, "nonces"),
+        ("somethingNew", false, "refuses the request"),
+    ] {
+        let part = json!({
+            "type": format!("urn:ietf:params:acme:error:{kind}"),
+            "detail": format!("two\nlines{}", "x".repeat(5_000)),
+        });
+        let compound = json!({ "type": "compound", "subproblems": [part] });
+        for problem in [part, compound] {
+            let refusal = Refusal {
+                is_of_challenge,
+                ..Refusal::of(&serde_json::from_value(problem).unwrap())
+            };
+            let text = refusal.to_string();
+            assert!(text.contains(expected), "{text}");
+            assert!(text.contains(&format!("({kind}: two lines")), "{text}");
+            // The scheduler cuts longer errors, and the fix is at the end.
+            assert!(text.len() <= 600, "{text}");
+        }
+    }
+}
+
+#[test]
+fn retry_after_has_seconds_or_a_date() {
+    let now = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
+    for (text, seconds) in [
+        ("3600", Some(3_600)),
+        ("Thu, 01 Jan 1970 00:03:00 GMT", Some(120)),
+        ("Thu, 01 Jan 1970 00:00:00 GMT", Some(0)),
+        ("-1", None),
+    ] {
+        let headers = HeaderMap::from_iter([(header::RETRY_AFTER, text.parse().unwrap())]);
+        assert_eq!(retry_after(&headers, now), seconds.map(Duration::from_secs));
+    }
+}
+
+#[test]
+fn a_certificate_has_the_id_of_rfc_9773() {
+    let mut params = CertificateParams::new([String::from("Shop.test")]).unwrap();
+    params.serial_number = Some(0x8765_4321_u64.into());
+    params.key_identifier_method = KeyIdMethod::PreSpecified(vec![0x69, 0x88, 0x5b, 0x6b]);
+    params.use_authority_key_identifier_extension = true;
+    let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    let certificate = Certificate::parse(signed.der(), "shop.test").unwrap();
+    // The serial number keeps the zero byte that makes it positive.
+    assert_eq!(certificate.id.unwrap().to_string(), "aYhbaw.AIdlQyE");
+    assert_eq!(Certificate::parse(signed.der(), "blog.test"), None);
+}
+
+#[test]
+fn enabling_again_keeps_the_ca_and_stores_no_key() {
+    let key = KeyPair::generate().unwrap();
+    let root = CertificateParams::default().self_signed(&key).unwrap();
+    let first = Enrollment {
+        directory: Some("https://ca.test/dir".into()),
+        email: Some("ana@shop.test".into()),
+        trusted_roots: Some(key.serialize_pem() + &root.pem()),
+        ..Enrollment::default()
+    };
+    let current = first.settings(None).unwrap();
+    assert_eq!(current.trusted_roots, Some(root.pem()));
+    let again = Enrollment::default().settings(Some(&current));
+    assert_eq!(again.unwrap(), current);
+    let other = Enrollment {
+        directory: Some("https://other.test/dir".into()),
+        ..Enrollment::default()
+    };
+    let expected = Acme {
+        directory: "https://other.test/dir".into(),
+        ..Acme::default()
+    };
+    assert_eq!(other.settings(Some(&current)).unwrap(), expected);
+    for email in [
+        "ana",
+        "a@b.test,c@d.test",
+        "a@b.test?subject=x",
+        "a b@c.test",
+    ] {
+        let invalid = Enrollment {
+            email: Some(email.into()),
+            ..Enrollment::default()
+        };
+        assert!(invalid.settings(Some(&current)).is_err(), "{email}");
+    }
+}
+
+#[test]
+fn a_domain_must_fit_into_the_name_of_its_secret() {
+    assert!(store::secret_name(&"a".repeat(244)).is_ok());
+    let error = store::secret_name(&"a".repeat(245)).unwrap_err();
+    assert!(error.to_string().contains("at most 244"), "{error}");
+}
+
+#[test]
+fn a_renewal_window_must_not_be_empty() {
+    let window = |start: &str, end: &str| {
+        let info = json!({ "suggestedWindow": { "start": start, "end": end } });
+        serde_json::from_value::<RenewalInfo>(info)
+            .unwrap()
+            .window()
+            .ok()
+    };
+    let start = "1970-01-01T00:00:01.500000001Z";
+    let end = "1970-01-01T01:00:02+01:00";
+    assert_eq!(window(start, end), Some(Wall(1_500)..Wall(2_000)));
+    assert_eq!(window(end, start), None);
+    assert_eq!(window(end, end), None);
+    assert_eq!(window("soon", end), None);
+}
+
+#[test]
+fn renewals_follow_the_window_without_flooding_the_ca() {
+    let now = Wall(1_000_000);
+    let planned = Wall(9_000_000);
+    let future = Wall(2_000_000)..Wall(3_000_000);
+    let past = Wall(0)..Wall(1_000);
+    let mut watch = Watch::default();
+    let chosen = watch.choose(&future, planned, now).unwrap();
+    assert!(future.contains(&chosen));
+    assert_eq!(watch.choose(&future, chosen, now), None);
+
+    let times = [(); 3].map(|()| watch.choose(&past, planned, now).unwrap().0 - now.0);
+    assert_eq!(times, [0, 60_000, 120_000]);
+    // Asking again about the same certificate does not postpone its renewal.
+    assert_eq!(watch.choose(&past, Wall(now.0 + 120_000), now), None);
+    watch.choose(&future, planned, now);
+    assert_eq!(watch.choose(&past, planned, now), Some(now));
+}
