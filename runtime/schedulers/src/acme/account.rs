@@ -8,11 +8,10 @@ use instant_acme::{Account, LetsEncrypt, NewAccount};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use tepui_core::time::Wall;
 use tepui_http::excerpt;
 use tepui_security::certificates::{from_pem, to_pem};
 use tepui_security::secrets::{ACME_ACCOUNT_SECRET, Value};
-use tepui_services::{Acme, OrderStep, RoutingRequest, Services};
+use tepui_services::{Acme, RoutingRequest, Services};
 
 /// How long the CA may take for all requests of [`Handle::enable`].
 const ENABLE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -155,11 +154,7 @@ async fn register(
     }
     if !agrees_to_terms {
         let terms = meta.terms_of_service.as_deref().unwrap_or(&acme.directory);
-        return Err(Error::Invalid(format!(
-            "the CA requires agreement to its terms. Read {} and repeat the command with \
-             --agree_to_terms",
-            excerpt(terms)
-        )));
+        return Err(Error::NoAgreement(excerpt(terms)));
     }
     let contact = acme.email.as_ref().map(|email| format!("mailto:{email}"));
     let contacts: Vec<&str> = contact.iter().map(String::as_str).collect();
@@ -226,10 +221,6 @@ impl Handle {
         let registering = register(&acme, enrollment.agrees_to_terms, stored.as_ref());
         let registration = tokio::time::timeout(ENABLE_TIMEOUT, registering).await;
         let registration = registration.map_err(|_| Error::Timeout(ENABLE_TIMEOUT.as_secs()))??;
-        // While ACME is disabled, only the secret tells which CA has issued the certificates.
-        if current.is_none() && stored.is_some_and(|stored| stored.directory != acme.directory) {
-            self.renew_all().await?;
-        }
         if let Some(created) = registration.created {
             let value = serde_json::to_vec(&created).expect("plain data");
             store::write(instance, ACME_ACCOUNT_SECRET, &value).await?;
@@ -240,19 +231,5 @@ impl Handle {
         let is_unchanged = move |services: &Services| services.acme() == current.as_ref();
         self.ask_if(request, is_unchanged).await?;
         Ok(acme)
-    }
-
-    /// Makes all certificates due, such as those of a staging CA.
-    async fn renew_all(&self) -> Result<(), Error> {
-        let read = |services: &Services, _| services.certificate_orders().clone();
-        for (domain, order) in self.instance.read(read).await? {
-            if let Some(validity) = order.validity {
-                let renew_at = Some(Wall(0));
-                let step = OrderStep::Issued { validity, renew_at };
-                self.ask_if(RoutingRequest::Order(domain, step), |_| true)
-                    .await?;
-            }
-        }
-        Ok(())
     }
 }

@@ -11,7 +11,7 @@ pub struct Certificate {
     pub validity: Validity,
     /// The `SubjectPublicKeyInfo`.
     pub public_key: Vec<u8>,
-    /// The certificate's name in ARI. `None` without an authority key identifier.
+    /// The certificate's name in ARI. `None` if it does not identify the CA's key.
     pub id: Option<CertificateIdentifier<'static>>,
 }
 

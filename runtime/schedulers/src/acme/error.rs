@@ -22,6 +22,9 @@ pub enum Error {
     Protocol(String),
     #[error("the CA did not finish within {0} seconds. Check the CA's status page")]
     Timeout(u64),
+    /// Has the URL of the terms.
+    #[error("the CA requires agreement to its terms. Read {0} and then add --agree_to_terms")]
+    NoAgreement(String),
     /// The message is complete.
     #[error("{0}")]
     Invalid(String),
@@ -119,7 +122,7 @@ impl Refusal {
             ),
             "unauthorized" | "incorrectResponse" => (
                 "the CA got a wrong response to its challenge",
-                "Point all public A and AAAA records of the domain to this cluster's load balancers",
+                "Point the domain's public A and AAAA records to this cluster's load balancers",
             ),
             "userActionRequired" => (
                 "the CA requires an action, such as agreeing to changed terms",
@@ -176,9 +179,11 @@ impl Error {
             Error::Unreachable(failure) => failure.temporary,
             Error::Secrets { is_temporary, .. } => *is_temporary,
             Error::Timeout(_) | Error::Unavailable(_) => true,
-            Error::Protocol(_) | Error::Invalid(_) | Error::NotOnMaster | Error::Rejected(_) => {
-                false
-            }
+            Error::Protocol(_)
+            | Error::NoAgreement(_)
+            | Error::Invalid(_)
+            | Error::NotOnMaster
+            | Error::Rejected(_) => false,
         }
     }
 

@@ -55,7 +55,15 @@ fn read_enrollment(body: &Value) -> Result<Enrollment, tepui_formats::marathon::
 }
 
 fn refusal(error: acme::Error) -> Error {
+    let message = format!("Cannot enable ACME: {error}.");
     let status = match error {
+        // `tepui acme enable` finds this detail by its path, and then asks for the agreement.
+        acme::Error::NoAgreement(terms) => {
+            let why = format!("The CA requires agreement to its terms: {terms}");
+            let mut error = Error::invalid_at("/agreeToTerms", why);
+            error.body["message"] = json!(message);
+            return error;
+        }
         acme::Error::Unavailable(why) => return why.into(),
         acme::Error::Rejected(why) => return why.into(),
         acme::Error::Secrets {
@@ -64,7 +72,7 @@ fn refusal(error: acme::Error) -> Error {
         // Also for a failure of the CA, because clients take a 5xx for a dead scheduler.
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    Error::new(status, format!("Cannot enable ACME: {error}."))
+    Error::new(status, message)
 }
 
 pub async fn show(call: &Call) -> Answer {
