@@ -6,6 +6,7 @@ mod forms;
 mod names;
 mod program;
 mod rollouts;
+mod routing;
 mod schedulers;
 mod sessions;
 mod top;

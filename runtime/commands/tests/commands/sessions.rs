@@ -30,6 +30,7 @@ fn set(place: &mut Place, line: &str) {
         }
         ("types", text) => place.fake.answers.push_back(text.to_string()),
         ("colour", _) => place.has_colour = true,
+        ("published", _) => place.fake.scheduler = crate::routing::published,
         ("denied", _) => place.deny(),
         _ => panic!("% {line}?"),
     }
