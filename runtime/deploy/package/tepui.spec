@@ -21,7 +21,9 @@ Packager: @MAINTAINER@
 Requires: systemd
 Requires(post,preun,postun): systemd
 Recommends: ca-certificates containernetworking-plugins iptables bzip2 curl gzip tar unzip xz zstd
+Recommends: iproute nftables conntrack-tools wireguard-tools
 Recommends: tepui-libmesos
+# Only load balancers need it.
 Suggests: haproxy
 
 %description

@@ -88,7 +88,7 @@ hosts_root() {
     "$hosts_scripts/root.sh" "$TEPUI_TOOLS/systemd-root" || fail 'cannot build the root file system of the hosts'
     hosts_layers=$(realpath "$TEPUI_TOOLS/systemd-root")
     hosts_layer openssh-server python3 python3-apt sudo ca-certificates \
-      containernetworking-plugins iptables bzip2 unzip xz-utils zstd
+      bzip2 unzip xz-utils zstd
   fi
   [ $# = 0 ] || hosts_layer "$@"
 }

@@ -1,5 +1,6 @@
 # Alerting rules for Prometheus. They require one job that scrapes /metrics on all masters and
-# agents. The thresholds are starting points: adjust them for your cluster.
+# agents. The group tepui-traffic also requires /metrics/prometheus of the app schedulers. The
+# thresholds are starting points: adjust them for your cluster.
 groups:
   - name: tepui
     rules:
@@ -59,6 +60,41 @@ groups:
         annotations:
           summary: "10% of tasks take over {{ $value | humanizeDuration }} to start"
           description: Large images are the usual cause. Agents can pull them in advance.
+
+  - name: tepui-traffic
+    rules:
+      - alert: TepuiNetworkProblem
+        expr: max(marathon_alerts_network_gauge) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Hosts cannot use the cluster network
+          description: "'tepui network' shows the cause."
+      - alert: TepuiRouteNotServed
+        expr: max(marathon_alerts_route_gauge) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A load balancer does not run, or leaves out a route
+          description: "'tepui balancer' shows the cause."
+      - alert: TepuiCertificateProblem
+        expr: max(marathon_alerts_certificate_gauge) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A certificate cannot be ordered, or expires soon
+          description: "'tepui domains' shows the cause."
+      - alert: TepuiCertificateExpires
+        expr: min(marathon_certificates_earliest_expiry_gauge_seconds) - time() < 86400
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: A certificate expires within a day, or has expired
+          description: "'tepui domains' shows which one."
 
   # Warn when tasks are about to stop fitting, even though the cluster's totals show free capacity.
   - name: tepui-placement

@@ -120,3 +120,30 @@ tests:
             exp_annotations:
               summary: Not enough spare capacity for 2 of the hosts
               description: "'tepui status' shows the worst case, and the command that simulates it."
+
+  - name: a renewal fails until the certificate has less than a day left
+    interval: 1m
+    input_series:
+      - series: marathon_alerts_certificate_gauge{instance="m1"}
+        values: "1x90"
+      - series: marathon_certificates_earliest_expiry_gauge_seconds{instance="m1"}
+        values: "90000x90"
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: TepuiCertificateProblem
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+            exp_annotations:
+              summary: A certificate cannot be ordered, or expires soon
+              description: "'tepui domains' shows the cause."
+      - eval_time: 30m
+        alertname: TepuiCertificateExpires
+      - eval_time: 80m
+        alertname: TepuiCertificateExpires
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+            exp_annotations:
+              summary: A certificate expires within a day, or has expired
+              description: "'tepui domains' shows which one."

@@ -39,7 +39,13 @@ tepui-package:
 # dpkg does not install recommended packages.
 tepui-recommended:
   pkg.installed:
-    - pkgs: [ca-certificates, containernetworking-plugins, iptables]
+    - pkgs:
+      - ca-certificates
+      - containernetworking-plugins
+      - iptables
+      - nftables
+      - wireguard-tools
+      - {{ 'conntrack' if grains['os_family'] == 'Debian' else 'conntrack-tools' }}
     - resolve_capabilities: true
 
 {% if salt['file.file_exists'](config) %}

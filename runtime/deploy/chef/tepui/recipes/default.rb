@@ -10,7 +10,8 @@ cached = "#{Chef::Config[:file_cache_path]}/tepui.#{debian ? 'deb' : 'rpm'}"
 
 # dpkg and rpm do not install recommended packages, and a new machine has no package lists yet.
 apt_update 'tepui' if debian
-package %w(ca-certificates containernetworking-plugins iptables)
+package %w(ca-certificates containernetworking-plugins iptables nftables wireguard-tools)
+package debian ? 'conntrack' : 'conntrack-tools'
 
 remote_file cached do
   source tepui['package'].sub(%r{\A/}, 'file:///')

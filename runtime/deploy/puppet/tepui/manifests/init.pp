@@ -21,7 +21,10 @@ class tepui (
   Optional[String[1]]            $token_file  = undef,
   Optional[String[1]]            $ip          = undef,
   Hash[String[1], ScalarData]    $settings    = {},
-  Array[String[1]]               $recommended = ['ca-certificates', 'containernetworking-plugins', 'iptables'],
+  Array[String[1]]               $recommended = [
+    'ca-certificates', 'containernetworking-plugins', 'iptables', 'nftables', 'wireguard-tools',
+    $facts['os']['family'] ? { 'Debian' => 'conntrack', default => 'conntrack-tools' },
+  ],
 ) {
   [$provider, $file] = $facts['os']['family'] ? {
     'Debian' => ['dpkg', '/var/cache/tepui.deb'],
