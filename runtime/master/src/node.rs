@@ -1,6 +1,7 @@
 //! The master's ports, which perform the effects of its state machine on disks and connections.
 
 use crate::counters::Counters;
+use crate::host_services::AssignmentReader;
 use crate::http::leader::Leader;
 use crate::http::masters::Masters;
 use crate::http::operator::{Events, Requests};
@@ -65,6 +66,8 @@ pub struct MasterPorts {
     pub leader: Leader,
     /// The principals and their permissions, for the tokio tasks that serve clients.
     pub access: crate::security::Replica,
+    /// What the app scheduler asks hosts to run.
+    pub assignment: AssignmentReader,
     /// The open connections. When the state machine refuses an action, the refusal is passed here
     /// to be written to the audit log.
     pub connections: Connections,
@@ -130,7 +133,12 @@ impl Ports<MasterNode> for MasterPorts {
     fn perform(&mut self, now: Now, effect: Effect) -> ControlFlow<Ended> {
         match effect {
             Effect::ToMaster { to, message } => self.masters.send(to, message),
-            Effect::ToAgent { peer, message } => {
+            Effect::ToAgent { peer, mut message } => {
+                // The state machine cannot add this: a flight recording hides the scheduler's
+                // entries, so a replay would produce a different message.
+                if let agent::ToAgent::Alive { assignment, .. } = &mut message {
+                    *assignment = self.assignment.current.get();
+                }
                 self.counters.sent_to_agent(&message);
                 self.agents.send(peer, message);
             }
@@ -202,6 +210,7 @@ impl Ports<MasterNode> for MasterPorts {
         // Update the access state before the leader: a handler that sees this master as the leader
         // must also see the up-to-date access state.
         self.access.observe(machine);
+        self.assignment.observe(machine);
         self.leader.observe(machine);
         let membership = machine.log().membership();
         self.cluster.set(membership.cluster_id());

@@ -11,6 +11,11 @@ use crate::v1::volume::Mode;
 use crate::v1::{self, executor_info, linux_info::IpcMode, mount_propagation};
 use tepui_core::access::{HostPath, Launch};
 use tepui_core::model::{CommandInfo, ExecutorInfo, TaskInfo};
+use tepui_network::JOIN_NAME;
+
+/// The privilege of attaching a container to the cluster network. Whoever launches the container
+/// chooses its group, and so could reach the apps of every group.
+pub const CLUSTER_NETWORK: &str = "the network '_cluster'";
 
 /// The parameters of `docker run` that affect only the container itself.
 const HARMLESS: &str = "add-host cap-drop dns dns-opt dns-option dns-search domainname e \
@@ -167,6 +172,10 @@ fn add_parts(
     let Some(container) = container else {
         return;
     };
+    for network in &container.network_infos {
+        let is_cluster = network.name.as_deref() == Some(JOIN_NAME);
+        add_privilege(launch, is_cluster, CLUSTER_NETWORK);
+    }
     let docker = container.docker.as_deref();
     let has_driver = docker.is_some_and(|docker| docker.volume_driver.is_some());
     for volume in &container.volumes {
@@ -347,6 +356,23 @@ mod tests {
             ..ExecutorInfo::clone(forged.executor.as_ref().unwrap())
         };
         assert!(of_task(&forged, Some(&executor), "own").is_err());
+    }
+
+    #[test]
+    fn only_the_cluster_network_needs_a_privilege() {
+        for (name, expected) in [(JOIN_NAME, vec![CLUSTER_NETWORK]), ("bridge", vec![])] {
+            let networks = format!(r#""network_infos": [{{ "name": "{name}" }}]"#);
+            let container = format!(r#""container": {{ "type": "MESOS", {networks} }}"#);
+            let executor = format!(r#""executor_id": {{ "value": "e" }}, {container}"#);
+            for fields in [
+                format!(r#""command": {{}}, {container}"#),
+                format!(r#""executor": {{ {executor}, "command": {{}} }}"#),
+            ] {
+                let task = task(&fields);
+                let launch = of_task(&task, task.executor.as_deref(), "own").unwrap();
+                assert_eq!(launch.privileges, expected, "{fields}");
+            }
+        }
     }
 
     #[test]

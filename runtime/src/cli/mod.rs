@@ -18,6 +18,7 @@ use std::ffi::OsStr;
 use std::process::ExitCode;
 use tepui_agent::container::watchdog;
 use tepui_commands::{daily, exec, execute};
+use tepui_discovery::dns::cluster as name_server;
 use tepui_isolation::launch::{HELPER, helper};
 use tepui_node::cli::{Failure, logging, report};
 use tepui_schedulers::cli as schedulers;
@@ -112,6 +113,10 @@ pub fn main() -> ExitCode {
             Ok(()) => Ok(ExitCode::SUCCESS),
             Err(error) => Err(Failure::run(format!("the watchdog has failed: {error}"))),
         });
+    }
+    if first == Some(name_server::ARGUMENT) {
+        let result = name_server::run().map_err(Failure::run);
+        return finish(result.map(|()| ExitCode::SUCCESS));
     }
     let result = match parse_arguments().command {
         Command::Init(flags) => host::init(&flags),

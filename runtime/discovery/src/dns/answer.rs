@@ -1,12 +1,33 @@
 //! Answers a query for a name in the zone.
 
+use super::server::{Authority, Ends};
 use super::wire::{self, Code, Data, Query, Response, Section};
 use super::zone::{Records, Zone};
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The types of queries that transfer a whole zone.
 const TRANSFERS: [u16; 2] = [251, 252];
+
+impl Authority for watch::Receiver<Arc<Zone>> {
+    fn ttl(&self) -> u32 {
+        self.borrow().settings.ttl
+    }
+
+    fn answer(&self, query: &Query, ends: Ends, response: &mut Response<'_>) -> Option<Code> {
+        let zone = Arc::clone(&self.borrow());
+        if !zone.covers(&query.name) {
+            return None;
+        }
+        // Rotate the records randomly. With a counter, a client that sends A and AAAA queries in
+        // pairs would always get the same first address for a name with two addresses.
+        let turn = RandomState::new().hash_one(()) as usize;
+        Some(answer(&zone, query, ends.local, turn, response))
+    }
+}
 
 /// Fills in `response`. `turn` rotates the records, to spread the load of the many clients that use
 /// only the first record. `local` is the address that received the query.

@@ -16,7 +16,8 @@ pub struct Datagrams(UdpSocket);
 /// The two addresses needed to answer a query: the client's address, and the local address at which
 /// the query arrived.
 pub struct ReturnPath {
-    client: sockaddr_storage,
+    /// A `sockaddr_in` or a `sockaddr_in6`.
+    client: [u8; size_of::<sockaddr_storage>()],
     client_bytes: socklen_t,
     local: Control,
 }
@@ -34,6 +35,18 @@ struct Control {
 const _: () = assert!(size_of::<cmsghdr>().is_multiple_of(size_of::<usize>()));
 
 impl ReturnPath {
+    /// The address from which the query was sent.
+    pub fn client_address(&self) -> IpAddr {
+        let family = u16::from_ne_bytes([self.client[0], self.client[1]]);
+        if c_int::from(family) == libc::AF_INET6 {
+            let octets: [u8; 16] = std::array::from_fn(|index| self.client[8 + index]);
+            Ipv6Addr::from(octets).to_canonical()
+        } else {
+            let octets: [u8; 4] = std::array::from_fn(|index| self.client[4 + index]);
+            IpAddr::from(octets)
+        }
+    }
+
     /// The address of this host that has received the query.
     pub fn local_address(&self) -> IpAddr {
         let [address @ .., _, _, _, _] = self.local.data;

@@ -1,6 +1,7 @@
 //! `tepui dns`: a name server for tasks, with the names of mesos-dns.
 
 mod answer;
+pub mod cluster;
 mod datagram;
 mod forward;
 mod names;

@@ -1,17 +1,13 @@
 //! Receives queries over UDP and TCP. Slow resolvers and idle clients do not delay other queries.
 
-use super::answer::answer;
 use super::datagram::Datagrams;
 use super::forward::{Resolver, forward, read_message, write_message};
 use super::wire::{Code, Query, RECURSION_AVAILABLE, Response, Transport};
-use super::zone::Zone;
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -23,8 +19,24 @@ const CONNECTIONS_MAX: usize = 256;
 /// closed.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The addresses between which a query has travelled.
+#[derive(Clone, Copy)]
+pub struct Ends {
+    pub client: IpAddr,
+    pub local: IpAddr,
+}
+
+/// The names for which a server answers itself.
+pub trait Authority: Send + Sync + 'static {
+    /// How many seconds clients may cache an answer.
+    fn ttl(&self) -> u32;
+
+    /// Fills in `response`. Returns `None` if the query is for the resolvers.
+    fn answer(&self, query: &Query, ends: Ends, response: &mut Response<'_>) -> Option<Code>;
+}
+
 struct Server {
-    zones: watch::Receiver<Arc<Zone>>,
+    authority: Box<dyn Authority>,
     resolvers: Vec<Arc<Resolver>>,
 }
 
@@ -36,11 +48,14 @@ enum Outcome {
 pub async fn serve(
     udp: Datagrams,
     tcp: TcpListener,
-    zones: watch::Receiver<Arc<Zone>>,
+    authority: impl Authority,
     resolvers: Vec<SocketAddr>,
 ) {
     let resolvers = resolvers.into_iter().map(Resolver::new).collect();
-    let server = Arc::new(Server { zones, resolvers });
+    let server = Arc::new(Server {
+        authority: Box::new(authority),
+        resolvers,
+    });
     tokio::join!(serve_udp(&server, Arc::new(udp)), serve_tcp(&server, tcp));
 }
 
@@ -53,19 +68,12 @@ impl Server {
         response
     }
 
-    fn handle(&self, message: &[u8], local: IpAddr, transport: Transport) -> Option<Outcome> {
+    fn handle(&self, message: &[u8], ends: Ends, transport: Transport) -> Option<Outcome> {
         let query = Query::parse(message)?;
-        let zone = Arc::clone(&self.zones.borrow());
-        let mut response = self.response(&query, transport, zone.settings.ttl);
-        let code = match query.error {
+        let mut response = self.response(&query, transport, self.authority.ttl());
+        let answer = || self.authority.answer(&query, ends, &mut response);
+        let code = match query.error.or_else(answer) {
             Some(code) => code,
-            None if zone.covers(&query.name) => {
-                // Rotate the records randomly. With a counter, a client that sends A and AAAA
-                // queries in pairs would always get the same first address for a name with two
-                // addresses.
-                let turn = RandomState::new().hash_one(()) as usize;
-                answer(&zone, &query, local, turn, &mut response)
-            }
             None if self.resolvers.is_empty() => Code::Refused,
             None => return Some(Outcome::Forward(query)),
         };
@@ -85,8 +93,11 @@ impl Server {
     /// Answers one query. Returns `None` if the connection must be closed.
     async fn exchange(&self, stream: &mut TcpStream) -> Option<()> {
         let message = read_message(stream).await.ok()?;
-        let local = stream.local_addr().ok()?.ip().to_canonical();
-        let reply = match self.handle(&message, local, Transport::Tcp)? {
+        let ends = Ends {
+            client: stream.peer_addr().ok()?.ip().to_canonical(),
+            local: stream.local_addr().ok()?.ip().to_canonical(),
+        };
+        let reply = match self.handle(&message, ends, Transport::Tcp)? {
             Outcome::Reply(reply) => reply,
             Outcome::Forward(query) => self.forward(&query, &message, Transport::Tcp).await,
         };
@@ -103,7 +114,11 @@ async fn serve_udp(server: &Arc<Server>, socket: Arc<Datagrams>) {
             continue;
         };
         while forwards.try_join_next().is_some() {}
-        let reply = match server.handle(&buffer[..length], path.local_address(), Transport::Udp) {
+        let ends = Ends {
+            client: path.client_address(),
+            local: path.local_address(),
+        };
+        let reply = match server.handle(&buffer[..length], ends, Transport::Udp) {
             None => continue,
             Some(Outcome::Reply(reply)) => reply,
             Some(Outcome::Forward(query)) if forwards.len() >= FORWARDS_MAX => {

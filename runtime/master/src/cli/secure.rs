@@ -58,6 +58,7 @@ impl Flags {
             leader: ports.leader.clone(),
             requests: ports.requests.clone(),
             replica: ports.access.clone(),
+            assignment: ports.assignment.current.clone(),
             connections: ports.connections.clone(),
             directory: directory.clone(),
             audit: Audit::new(Some(&self.work_dir)),

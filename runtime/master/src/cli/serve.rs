@@ -12,6 +12,7 @@ use crate::http::scheduler::{SchedulerHttp, Streams};
 use crate::http::ui::{Mirror, Unexplained, absence};
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
 use crate::peers::{Connections, PeerGuard};
+use crate::host_services::AssignmentReader;
 use crate::security::{AccessManager, Replica, perform_duties};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -335,6 +336,7 @@ fn ports(
         streams,
         leader: Leader::default(),
         access: Replica::default(),
+        assignment: AssignmentReader::default(),
         connections: Connections::default(),
         requests: Requests::default(),
         changes: Requests::default(),

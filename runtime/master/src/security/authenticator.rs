@@ -2,6 +2,7 @@
 
 use super::keys::Keyring;
 use super::{AccessManagerParts, Replica, networks};
+use crate::host_services::SharedAssignment;
 use crate::http::leader::{Leader, LeaderView};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,7 @@ const CHECKED_MAX: usize = 1_024;
 #[derive(Debug)]
 pub(super) struct Authenticator {
     replica: Replica,
+    assignment: SharedAssignment,
     leader: Leader,
     keyring: Arc<Keyring>,
     /// Cached results of password checks, keyed by a digest of the stored hash and the presented
@@ -129,17 +131,11 @@ fn identify_token(access: &Access, id: TokenId) -> Result<Identity, Denied> {
     }
 }
 
-fn identify_host(access: &Access, id: HostId, is_master: bool) -> Result<Identity, Denied> {
-    match access.is_revoked(id) {
-        true => Err(refused(access::why_revoked(id))),
-        false => Ok(Identity::host(id, is_master)),
-    }
-}
-
 impl Authenticator {
     pub(super) fn new(parts: &AccessManagerParts, keyring: Arc<Keyring>) -> Authenticator {
         Authenticator {
             replica: parts.replica.clone(),
+            assignment: parts.assignment.clone(),
             leader: parts.leader.clone(),
             keyring,
             verdicts: Arc::default(),
@@ -150,6 +146,17 @@ impl Authenticator {
 
     fn access(&self) -> Access {
         self.replica.0.borrow().clone()
+    }
+
+    fn identify_host(&self, id: HostId, is_master: bool) -> Result<Identity, Denied> {
+        if self.access().is_revoked(id) {
+            return Err(refused(access::why_revoked(id)));
+        }
+        let mut identity = Identity::host(id, is_master);
+        if !is_master && let Some(rights) = self.assignment.balancer_rights(id) {
+            identity.rights = rights;
+        }
+        Ok(identity)
     }
 
     /// Returns the access state as soon as the predicate `lists` is true for it. If the predicate
@@ -192,7 +199,7 @@ impl Authenticator {
         }
         let text = match credential {
             Credential::Host { id, is_master } => {
-                return identify_host(&self.access(), *id, *is_master);
+                return self.identify_host(*id, *is_master);
             }
             Credential::Instance(id) => {
                 let access = self.caught_up(|access| access.tokens.contains_key(id));

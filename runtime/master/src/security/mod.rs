@@ -15,6 +15,7 @@ pub(crate) use routes::json_body;
 pub use routes::{need, router};
 pub(crate) use tokens::setting;
 
+use crate::host_services::SharedAssignment;
 use crate::http::leader::Leader;
 use crate::http::operator::Requests;
 use crate::http::ui::releases;
@@ -62,6 +63,7 @@ pub struct AccessManagerParts {
     pub leader: Leader,
     pub requests: Requests,
     pub replica: Replica,
+    pub assignment: SharedAssignment,
     pub connections: crate::peers::Connections,
     pub directory: Directory,
     pub audit: Audit,

@@ -128,7 +128,7 @@ fn read(path: &Path) -> Result<NetworkConfig, String> {
 }
 
 /// Parses a file with one plugin, or with a list of `plugins`.
-fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
+pub(super) fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
     let parsed: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let Value::Object(mut fields) = parsed else {
         return Err(String::from("it is not a JSON object"));

@@ -123,6 +123,26 @@ pub fn host_name_servers() -> Vec<String> {
         .collect()
 }
 
+/// The name servers and search domains that the host's own programs use.
+#[must_use]
+pub fn host_dns() -> Dns {
+    dns_in(&fs::read_to_string(RESOLVERS[0]).unwrap_or_default())
+}
+
+fn dns_in(resolv_conf: &str) -> Dns {
+    let mut dns = Dns::default();
+    for line in resolv_conf.lines() {
+        dns.nameservers.extend(server_in(line).map(str::to_owned));
+        let before_comment = line.split(['#', ';']).next().unwrap_or_default();
+        let mut words = before_comment.split_ascii_whitespace();
+        // As in resolv.conf(5), the last of these lines counts.
+        if matches!(words.next(), Some("search" | "domain")) {
+            dns.search = words.map(str::to_owned).collect();
+        }
+    }
+    dns
+}
+
 /// The host's `resolv.conf`, without the name servers that only the host can reach.
 fn of_host(has_ipv6: bool) -> String {
     let read = RESOLVERS
@@ -204,6 +224,13 @@ mod tests {
             let files = attached(&[]).etc_files(hostname, |_| Dns::default());
             assert!(files.is_err(), "{hostname}");
         }
+    }
+
+    #[test]
+    fn the_hosts_own_settings_include_local_caches() {
+        let dns = dns_in("domain old\nnameserver 127.0.0.53\nsearch a b # c\n; search d\n");
+        assert_eq!(dns.nameservers, ["127.0.0.53"]);
+        assert_eq!(dns.search, ["a", "b"]);
     }
 
     #[test]

@@ -35,10 +35,10 @@ mod traffic;
 
 pub use attached::{Attached, Dns, Interface};
 pub use error::Error;
-pub use etc::{EtcFiles, host_name_servers};
+pub use etc::{EtcFiles, host_dns, host_name_servers};
 pub use join::{Join, Label, PortMapping};
 pub use namespace::within;
-pub use networks::{Detaching, Networks, Settings};
+pub use networks::{Detaching, Member, Networks, Settings};
 pub use program::{Children, OwnChildren, Running};
 pub use socket::{ClientSocket, client_socket};
 pub use traffic::Traffic;

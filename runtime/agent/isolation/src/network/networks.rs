@@ -1,9 +1,9 @@
 //! Attaches containers to networks and detaches them, including those left by a crashed agent.
 
 use super::Error;
-use super::attached::{Attached, Interface};
+use super::attached::{Attached, Interface, addresses};
 use super::chain::Joined;
-use super::config::{Configurations, is_name};
+use super::config::{self, Configurations, is_name};
 use super::join::Join;
 use super::plugin::{Plugins, Target};
 use super::program::Children;
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
@@ -53,6 +54,17 @@ pub struct Networks {
     detaching: Arc<(Mutex<BTreeSet<String>>, Condvar)>,
 }
 
+/// A container on one network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The container's ID.
+    pub container: String,
+    /// The request with which the container has joined.
+    pub request: Join,
+    /// The container's addresses on the network.
+    pub addresses: Vec<IpAddr>,
+}
+
 /// A container that is being detached from its networks. As long as this value exists, the
 /// container cannot be attached again.
 #[derive(Debug)]
@@ -73,6 +85,12 @@ impl Detaching {
             networks: networks.clone(),
             container: container.to_owned(),
         }
+    }
+
+    /// The container's ID.
+    #[must_use]
+    pub fn container(&self) -> &str {
+        &self.container
     }
 
     /// Calls the plugins to detach the container, and blocks until they exit.
@@ -118,8 +136,36 @@ impl Networks {
     /// If a network does not exist, or one of its plugins fails. Nothing is left behind in that
     /// case.
     pub fn attach(&self, container: &str, requests: &[Join]) -> Result<Attached, Error> {
+        let found = Configurations::read(&self.settings.config_dir);
+        self.attach_to(container, requests, found)
+    }
+
+    /// Like [`Networks::attach`], for one network whose configuration the caller supplies, as the
+    /// text of a configuration file.
+    ///
+    /// # Errors
+    /// Also if the configuration is invalid.
+    pub fn attach_with(
+        &self,
+        container: &str,
+        request: &Join,
+        configuration: &str,
+    ) -> Result<Attached, Error> {
+        let network = config::parse(configuration, Path::new("the agent"));
+        let mut found = Configurations::default();
+        let name = request.name.clone();
+        found.networks.insert(name, network.map_err(Error::Attach)?);
+        self.attach_to(container, std::slice::from_ref(request), found)
+    }
+
+    fn attach_to(
+        &self,
+        container: &str,
+        requests: &[Join],
+        found: Configurations,
+    ) -> Result<Attached, Error> {
         let directory = self.directory(container)?;
-        let joined = self.plan(requests)?;
+        let joined = self.plan(requests, found)?;
         drop(Detaching::begin(self, container));
         let failed = |error| Error::Directory {
             action: "create",
@@ -143,8 +189,7 @@ impl Networks {
     }
 
     /// Looks up the requested networks.
-    fn plan(&self, requests: &[Join]) -> Result<Vec<Joined>, Error> {
-        let mut found = Configurations::read(&self.settings.config_dir);
+    fn plan(&self, requests: &[Join], mut found: Configurations) -> Result<Vec<Joined>, Error> {
         let mut names = BTreeSet::new();
         let joined = requests.iter().enumerate().map(|(index, request)| {
             let name = &request.name;
@@ -218,6 +263,31 @@ impl Networks {
         }
         let record = Record::read(&directory.join(RECORD)).map_err(Error::Record)?;
         Ok(Some(attached(namespace, &record)))
+    }
+
+    /// The containers that were attached to the network with this name since the host's last
+    /// reboot. Containers with an invalid record are skipped.
+    #[must_use]
+    pub fn members(&self, network: &str) -> Vec<Member> {
+        let mut members = Vec::new();
+        let entries = fs::read_dir(&self.settings.state_dir);
+        for entry in entries.into_iter().flatten().flatten() {
+            let directory = entry.path();
+            if !namespace::exists(&directory.join(NAMESPACE)) {
+                continue;
+            }
+            let record = Record::read(&directory.join(RECORD)).unwrap_or_default();
+            for joined in record.joined {
+                if joined.request.name == network {
+                    members.push(Member {
+                        container: entry.file_name().to_string_lossy().into_owned(),
+                        request: joined.request,
+                        addresses: joined.result.as_ref().map(addresses).unwrap_or_default(),
+                    });
+                }
+            }
+        }
+        members
     }
 
     /// Runs the plugins' `CHECK` command to verify a container's networks.
@@ -351,7 +421,7 @@ impl Networks {
 fn attached(namespace: PathBuf, record: &Record) -> Attached {
     let interfaces = record.joined.iter().map(|network| {
         let result = network.result.clone().unwrap_or_default();
-        Interface::parse(&network.config.name, &network.interface, &result)
+        Interface::parse(&network.request.name, &network.interface, &result)
     });
     Attached {
         namespace,

@@ -5,6 +5,7 @@ use crate::http::cluster::{Cluster, UsageSums, place};
 use crate::http::operator::settings::drain_to_v1;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
+use tepui_core::access::HostId;
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::master::leading::AgentPart;
 use tepui_core::model::{AgentInfo, TaskState};
@@ -111,6 +112,9 @@ impl Agent<'_> {
     fn full<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error> {
         let agent = self.part();
         let sums = self.sums();
+        if let Some(host) = agent.info.host {
+            map.serialize_entry("host_id", &HostId(host).to_string())?;
+        }
         let full = |resources: &Resources| to_v1(resources, Form::Both);
         map.serialize_entry("reserved_resources_full", &ByRole(&agent.total, true))?;
         let unreserved = full(&agent.total.unreserved());
