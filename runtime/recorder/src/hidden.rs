@@ -33,8 +33,10 @@ pub enum Hidden {
     /// and value.
     Values,
     /// The values of labels are hidden, as with `Values`. The value `true` stays visible, because
-    /// labels use it to enable features.
+    /// labels use it to enable features. So do the values of [`is_read_by_scheduler`].
     Labels,
+    /// The key of a single label in `Labels`. It is not hidden, but decides about its value.
+    LabelKey,
     /// The value of a single label in `Labels`.
     Label,
     /// A URI. Nodes reject URIs with certain characters, so the placeholder for such a URI is
@@ -67,6 +69,9 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         // The arguments of a job's run are also part of its task's ID, which is not hidden. So hide
         // only the logins in them.
         (b"arguments", b"Run") => Hidden::Logins,
+        (b"directory", b"Acme") | (b"acme_directory", _) => Hidden::Logins,
+        // The scheduler compares the errors of certificate orders, so a replay needs them whole.
+        (b"why", b"Failed") => Hidden::Nothing,
         (b"uri", _) => Hidden::Uri,
         (b"environment" | b"env" | b"parameters", _) => Hidden::Values,
         (b"labels", b"App" | b"PodContainer" | b"Port" | b"NamedNetwork") => Hidden::Labels,
@@ -75,6 +80,7 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         | (b"value", b"CommandInfo" | b"Label")
         | (b"command", b"HealthCheck" | b"Job")
         | (b"note", b"Token")
+        | (b"email", b"Acme")
         // These error messages may quote an app's or job's definition.
         | (b"message", b"Problem")
         | (b"why", b"Invalid") => Hidden::Texts,
@@ -88,6 +94,28 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         }
         _ => Hidden::Nothing,
     }
+}
+
+/// Whether the scheduler of apps reads the value of this label to find conflicts of domains and
+/// invalid routes. These labels have no secrets, unlike marathon-lb's templates and passwords.
+#[inline]
+pub fn is_read_by_scheduler(key: &str) -> bool {
+    const SUFFIXES: [&str; 9] = [
+        "BALANCE",
+        "ENABLED",
+        "MODE",
+        "PATH",
+        "PORT",
+        "REDIRECT_TO_HTTPS",
+        "STICKY",
+        "TLS_SECRET",
+        "VHOST",
+    ];
+    let Some(rest) = key.strip_prefix("HAPROXY_") else {
+        return false;
+    };
+    let parts = rest.split_once('_');
+    parts.is_some_and(|(index, suffix)| index.parse::<u16>().is_ok() && SUFFIXES.contains(&suffix))
 }
 
 /// Whether the strings in the single unnamed field of a variant are hidden.

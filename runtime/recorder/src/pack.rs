@@ -47,6 +47,8 @@ pub struct Packer {
     /// Whether the current value is an element of a list. This is how a list of `u8` is recognized
     /// as a byte string.
     is_listed: bool,
+    /// Whether the value of the label whose key was packed last stays readable.
+    is_label_readable: bool,
     is_checksum: bool,
     /// Whether checksums leave out all hidden values (those that a recording replaces by
     /// placeholders).
@@ -64,6 +66,7 @@ impl Packer {
             key,
             hidden: Hidden::Nothing,
             is_listed: false,
+            is_label_readable: false,
             is_checksum: false,
             omits_hidden: false,
             is_scheduler: false,
@@ -135,6 +138,10 @@ impl Packer {
     fn hidden_text(&mut self, text: &str) {
         let is_forbidden = |c: char| c.is_control() || " \"<>\\^`{|}".contains(c);
         match self.hidden {
+            Hidden::LabelKey => {
+                self.is_label_readable = hidden::is_read_by_scheduler(text);
+                self.plain(text.as_bytes());
+            }
             Hidden::Logins => self.plain(&hidden::without_logins(text)),
             Hidden::Quotes => self.plain(hidden::without_quotes(text).as_bytes()),
             Hidden::Query => match self.key {
@@ -215,7 +222,9 @@ impl Parts<'_> {
     #[inline]
     fn of_pair(&mut self, is_key: bool) -> &mut Packer {
         self.packer.hidden = match self.outer {
-            Hidden::Values | Hidden::Labels if is_key => Hidden::Nothing,
+            Hidden::Values if is_key => Hidden::Nothing,
+            Hidden::Labels if is_key => Hidden::LabelKey,
+            Hidden::Labels if self.packer.is_label_readable => Hidden::Nothing,
             Hidden::Labels => Hidden::Label,
             Hidden::Values => Hidden::Texts,
             outer => outer,

@@ -89,6 +89,26 @@ fn placeholders_keep_lengths_and_equality_and_depend_on_the_key() {
 }
 
 #[test]
+fn only_the_labels_that_the_scheduler_reads_stay_readable() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct App {
+        labels: std::collections::BTreeMap<String, String>,
+    }
+    let keys = [
+        "HAPROXY_0_AUTH",
+        "HAPROXY_0_VHOST",
+        "HAPROXY_1_ACL_WITH_AUTH_AND_PATH",
+        "VHOST",
+    ];
+    let value = "shop.example";
+    let labels = keys.map(|key| (key.to_owned(), value.to_owned())).into();
+    let mut recorded = again(&App { labels }, Some(Key([1, 2]))).labels;
+    assert_eq!(recorded.len(), keys.len());
+    recorded.retain(|_, kept| kept == value);
+    assert_eq!(Vec::from_iter(recorded.into_keys()), ["HAPROXY_0_VHOST"]);
+}
+
+#[test]
 fn bytes_are_hidden_even_as_a_plain_list_but_ids_are_not() {
     let value = (b"secret".to_vec(), [7_u8; 16]);
     assert_eq!(again(&value, Some(Key([1, 2]))), (vec![0; 6], [7; 16]));

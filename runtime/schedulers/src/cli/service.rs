@@ -158,6 +158,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         failover_timeout: Duration::from_secs(flags.instance.failover_timeout.into()),
         user: Some(flags.instance.user()?),
         webui_url: None,
+        has_password: flags.instance.http_credentials.is_some(),
         config: config.clone(),
     };
     let router = |instance, audit| {

@@ -28,8 +28,12 @@ pub fn classify(view: &View, task: &Task, host: &str) -> Address {
 }
 
 fn classify_reported(view: &View, app: &str, is_on_network: bool, host: &str) -> Address {
-    let (Some(settings), Some(address)) = (view.settings(), ipv4(host)) else {
-        if is_on_network {
+    let Some(settings) = view.settings() else {
+        return Address::Outside;
+    };
+    let Some(address) = ipv4(host) else {
+        // Text that is not an IP address could resolve to that of any container.
+        if is_on_network || host.parse::<IpAddr>().is_err() {
             return Address::Foreign;
         }
         return Address::Outside;
@@ -87,6 +91,8 @@ mod tests {
             (true, "db.example", Address::Foreign),
             (false, "10.76.0.3", Address::Foreign),
             (false, "::ffff:10.76.0.3", Address::Foreign),
+            (false, "0x0a4c0003", Address::Foreign),
+            (false, "2001:db8::1", Address::Outside),
             (false, "10.79.0.9", Address::Foreign),
             (false, "10.76.0.4", Address::Outside),
             (false, "192.0.2.1", Address::Outside),

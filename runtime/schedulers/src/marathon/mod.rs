@@ -55,6 +55,8 @@ pub struct Settings {
     pub user: Option<String>,
     /// The URL of the web UI, if the operator has set one.
     pub webui_url: Option<String>,
+    /// Whether `--http_credentials` is set.
+    pub has_password: bool,
     /// The scheduler's own settings.
     pub config: Config,
 }

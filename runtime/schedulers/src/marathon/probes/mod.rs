@@ -94,12 +94,15 @@ async fn address_of(
     probe: &Probe,
     subnet: &KnownSubnet,
 ) -> Option<Address> {
-    let Some(address) = ipv4(&probe.host) else {
-        return Some(Address::Outside);
-    };
     let read = |services: &Services, _| services.network().settings().map(|one| one.subnet);
     let subnet = subnet.get_or_try_init(|| instance.read(read)).await.ok()?;
-    if !subnet.is_some_and(|subnet| subnet.contains(address)) {
+    let may_be_inside = match (subnet, ipv4(&probe.host)) {
+        (None, _) => false,
+        (Some(subnet), Some(address)) => subnet.contains(address),
+        // A name can resolve to any address.
+        (Some(_), None) => true,
+    };
+    if !may_be_inside {
         return Some(Address::Outside);
     }
     let task_id = probe.id.task_id.clone();
@@ -167,7 +170,7 @@ impl Prober {
             Some(Address::Outside) => None,
             Some(Address::Own(address)) => {
                 let gateway = Settings::host_subnet_of(address).gateway();
-                Some(SocketAddr::from((gateway, reach::GATEWAY_PORT)))
+                Some(SocketAddr::from((gateway, reach::DISCARD_PORT)))
             }
         };
         let target = Target {
@@ -215,6 +218,9 @@ impl Prober {
                 return Verdict::Skipped;
             }
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                if target.gateway.is_some() && reach::is_blocked_locally(target.host).await {
+                    return Verdict::NoRoute;
+                }
                 return failed(format!("cannot connect: {error}"));
             }
             Ok(Err(error)) => format!("cannot connect: {error}"),

@@ -6,16 +6,16 @@
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_services::{PathId, RoutingAlert, RoutingAlertKind, Services, Task};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UdpSocket};
 
-/// The port of a host's gateway address to which the leader connects. The host's name server for
-/// containers listens there, so its firewall does not drop the connection.
-pub const GATEWAY_PORT: u16 = 5354;
+/// The port that is used to test a route. Hosts refuse connections from the tunnel on all ports,
+/// and this one is reserved for data that is to be discarded.
+pub const DISCARD_PORT: u16 = 9;
 
 /// It allows for one lost packet, and ends before the scheduler gives up on the probe's result.
 const GATEWAY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,6 +30,17 @@ pub async fn answers(gateway: SocketAddr) -> bool {
         Ok(Err(error)) => error.kind() == io::ErrorKind::ConnectionRefused,
         Err(_) => false,
     }
+}
+
+/// Whether this host's own firewall rejects this process's packets to `address`, as it does for
+/// most users on the cluster network. For TCP that looks like a refusal by the task, but sending a
+/// datagram fails with a distinct error.
+pub async fn is_blocked_locally(address: &str) -> bool {
+    let Ok(socket) = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await else {
+        return false;
+    };
+    let sent = socket.send_to(&[], (address, DISCARD_PORT)).await;
+    sent.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// The tasks whose latest probe did not count, because the leader cannot reach their host.
@@ -89,6 +100,7 @@ fn explain(hosts: &BTreeSet<&str>) -> String {
     format!(
         "The scheduler's health and readiness checks cannot reach {place} on the cluster network, \
          so their results are ignored. Check with `tepui network` that the scheduler's host is on \
-         the network too. MESOS_HTTP health checks avoid this, because they run on the task's host."
+         the network too, and that the scheduler runs as root or tepui. MESOS_HTTP health checks \
+         avoid this, because they run on the task's host."
     )
 }

@@ -98,6 +98,12 @@ pub async fn mark(call: &Call) -> Answer {
     call.require_cluster_change("add a load balancer")?;
     call.require_host_services()?;
     let is_secure = !call.caller.is_open() || tepui_http::secure::is_on();
+    if !is_secure && call.api.settings.has_password {
+        let text = "A load balancer that an agent starts cannot send the password of \
+                    --http_credentials. Secure the cluster with `tepui security enable`, or run \
+                    `tepui haproxy` yourself.";
+        return Err(Error::invalid_at("/", text));
+    }
     let (host, balancer) = call.body(move |body| read_mark(body, is_secure)).await?;
     // The host gets the keys of all certificates, so the audit log must say which host it is.
     let name = tepui_http::excerpt(&balancer.hostname);

@@ -15,8 +15,8 @@ use tepui_workload::TaskSpec;
 pub struct Hosts(Vec<Arc<Definition>>);
 
 /// The host names in `labels`, each with the secret of its certificate. Unlike
-/// `balancer_labels::PortLabels`, this includes ports with invalid labels, whose previous labels may
-/// still be served.
+/// `balancer_labels::PortLabels`, this includes ports with invalid labels, whose previous labels
+/// may still be served.
 fn hosts(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (String, Option<&str>)> {
     let lists = labels.iter().filter_map(|(key, names)| {
         let index = key.strip_prefix("HAPROXY_")?.strip_suffix("_VHOST")?;

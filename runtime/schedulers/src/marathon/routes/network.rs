@@ -2,6 +2,7 @@
 
 use super::call::{Answer, Call, aside, json};
 use super::rights::sees;
+use crate::marathon::addresses::ipv4;
 use crate::marathon::error::Error;
 use crate::marathon::write::routing::all_alerts;
 use crate::marathon::write::{self, Object};
@@ -16,7 +17,9 @@ use tepui_core::time::Now;
 use tepui_formats::marathon::{self, read::Problems};
 use tepui_network::{AppEntry, Poll, Settings, Subnet, Tunnel};
 use tepui_node::access::{Caller, How};
-use tepui_services::{NetworkHost, Request, RoutingAlertKind, RoutingRequest, Services};
+use tepui_services::{
+    NetworkHost, PathId, Problem, Request, RoutingAlertKind, RoutingRequest, Services,
+};
 
 /// Enough for a host that lists all others as unresponsive, in the largest network.
 const POLL_BYTES_MAX: usize = 512 << 10;
@@ -174,15 +177,51 @@ impl SettingsUpdate {
     }
 }
 
+/// Finds an address in `subnet` that a master, a scheduler or an agent has. `servers` are written
+/// as `host:port`.
+///
+/// Hosts check their own routes too, but that misses a peer which they reach by the default route.
+fn host_within(subnet: Subnet, services: &Services, servers: &[String]) -> Option<Ipv4Addr> {
+    let mut addresses = Vec::new();
+    for server in servers {
+        addresses.extend(server.rsplit_once(':').and_then(|(host, _)| ipv4(host)));
+    }
+    for host in services.network().hosts().values() {
+        addresses.extend(ipv4(&host.address));
+    }
+    for app in services.apps(&PathId::root()) {
+        let tasks = app.tasks.values();
+        addresses.extend(tasks.filter_map(|task| ipv4(&task.agent.hostname)));
+    }
+    addresses.into_iter().find(|one| subnet.contains(*one))
+}
+
 pub async fn enable(call: &Call) -> Answer {
     call.require_cluster_change("enable or change the cluster network")?;
     call.require_host_services()?;
     let update = call.body(SettingsUpdate::read).await?;
+    let instance = &call.api.instance;
+    let mut servers = vec![instance.address().to_owned()];
+    servers.extend(instance.status().master);
+    servers.extend(call.api.settings.master.split(',').map(str::to_owned));
     let prepare = move |services: &Services, _| {
-        let settings = update.apply_to(services.network().settings().copied());
+        let current = services.network().settings().copied();
+        let settings = update.apply_to(current);
+        if current.map(|one| one.subnet) != Some(settings.subnet)
+            && settings.validate().is_ok()
+            && let Some(address) = host_within(settings.subnet, services, &servers)
+        {
+            let text = format!(
+                "The subnet {} contains {address}, which is the address of a host of this cluster. \
+                 Choose a range that your network does not use, with `--subnet`.",
+                settings.subnet
+            );
+            let problems = vec![Problem::new("/subnet", text)];
+            return Err(Err(tepui_services::Error::Invalid(problems)));
+        }
         Ok(Request::Routing(RoutingRequest::SetNetwork(Some(settings))))
     };
-    call.api.instance.ask_prepared(prepare).await??;
+    instance.ask_prepared(prepare).await??;
     show(call).await
 }
 

@@ -3,11 +3,13 @@
 
 mod definitions;
 mod hints;
+mod network;
 mod pods;
 mod readers;
 mod refusals;
 mod requests;
 mod rights;
+mod routing;
 
 use crate::marathon::Settings;
 use axum::Router;

@@ -12,7 +12,11 @@ use tepui_node::access::{Caller, How, Identity};
 /// Two clients of the same scheduler: an administrator, and a team with permissions on `/shop`
 /// only.
 pub(super) fn both(verb: Verb) -> (Api, Api) {
-    let router = crate::marathon::start(Api::instance(), Settings::default());
+    let settings = Settings {
+        framework_name: "marathon".into(),
+        ..Settings::default()
+    };
+    let router = crate::marathon::start(Api::instance(), settings);
     let rights = Rights {
         may: vec![verb],
         apps: vec!["/shop/%".into()],
