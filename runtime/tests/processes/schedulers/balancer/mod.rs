@@ -1,6 +1,7 @@
 //! Tests `tepui haproxy`: its TLS support, and how the traffic that it reports scales apps and
 //! wakes sleeping ones.
 
+mod acme;
 mod certificates;
 mod scaling;
 
