@@ -9,6 +9,7 @@ mod authority;
 mod clients;
 mod commands;
 mod gate;
+mod marked_hosts;
 mod previous_release;
 mod rotation;
 mod secrets;

@@ -145,7 +145,7 @@ pub async fn unmark(call: &Call, wanted: &str) -> Answer {
     }
 }
 
-/// Reads what a load balancer does not serve, and its certificates. `None` if the request leaves
+/// Reads the problems and certificates that a load balancer reports. `None` if the request leaves
 /// the previous report in place.
 ///
 /// Entries with an invalid app or time are skipped. Rejecting the request would also discard its
