@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A host name or an IP address, and a port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,10 +50,89 @@ pub struct App {
     pub ports: Vec<ServicePort>,
     /// The tasks in the state `TASK_RUNNING`, except those that are being killed.
     pub tasks: Vec<Task>,
-    /// The ids of the tasks that are about to be killed. Only Marathon's API reports them.
-    pub draining: Vec<String>,
+    /// The tasks that are about to be killed. Only Marathon's API reports them.
+    pub draining: Vec<Task>,
     /// The minimum number of instances of an autoscaled app.
     pub instances_min: Option<u64>,
+    /// Empty unless the source is a `tepui service` that supports `publish`.
+    pub routing: Routing,
+}
+
+/// How load balancers must route an app's traffic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Routing {
+    pub published: Vec<Publication>,
+    /// If the app's `HAPROXY_*` labels are invalid: the last valid ones.
+    pub fallback_labels: Option<BTreeMap<String, String>>,
+    pub response_timeout: Option<Duration>,
+    pub idle_timeout: Option<Duration>,
+    pub drain_timeout: Option<Duration>,
+}
+
+/// An entry of an app's `publish`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Publication {
+    pub listener: Listener,
+    /// The tasks that have the published port, including those that are draining.
+    pub upstreams: Vec<Upstream>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Listener {
+    Domain(Site),
+    Tcp(u16),
+}
+
+/// A domain, or a path under it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Site {
+    /// It may start with `*.`.
+    pub domain: String,
+    /// The path prefix, without a final slash.
+    pub path: Option<String>,
+    /// Whether the app speaks HTTP/2 without TLS.
+    pub is_http2: bool,
+    /// Whether plain HTTP is served even though the domain has a certificate.
+    pub allows_http: bool,
+    /// The secret with the domain's certificate. It may not exist yet.
+    pub certificate_secret: Option<String>,
+    /// The ACME account's thumbprint, if the domain's challenges must be answered.
+    pub acme_thumbprint: Option<String>,
+}
+
+/// Where a task receives the traffic of a publication.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Upstream {
+    pub task: String,
+    pub endpoint: Endpoint,
+    pub accepts_traffic: bool,
+}
+
+impl Listener {
+    /// A text such as `shop.example/api` or `port 5432`, which is unique in the cluster.
+    pub fn address(&self) -> String {
+        match self {
+            Listener::Domain(site) => {
+                let path = site.path.as_deref().unwrap_or_default();
+                format!("{}{path}", site.domain)
+            }
+            Listener::Tcp(port) => format!("port {port}"),
+        }
+    }
+}
+
+impl Routing {
+    pub fn sites(&self) -> impl Iterator<Item = &Site> {
+        self.published.iter().filter_map(|one| match &one.listener {
+            Listener::Domain(site) => Some(site),
+            Listener::Tcp(_) => None,
+        })
+    }
+
+    /// The upstreams of all publications.
+    pub fn upstreams(&self) -> impl Iterator<Item = &Upstream> {
+        self.published.iter().flat_map(|one| &one.upstreams)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,7 +152,7 @@ pub struct Task {
     /// The addresses of the container.
     pub addresses: Vec<IpAddr>,
     pub ports: Vec<Port>,
-    /// True if all health checks pass, or if there are none.
+    /// True if all health checks pass, or if there are none, and no readiness check is pending.
     pub is_healthy: bool,
 }
 
@@ -112,8 +192,12 @@ impl Catalog {
     pub fn hosts(&self) -> impl Iterator<Item = &str> {
         let schedulers = self.schedulers.iter().map(|(_, endpoint)| endpoint);
         let nodes = self.leader.iter().chain(&self.masters).chain(&self.agents);
-        let tasks = self.apps.iter().flat_map(|app| &app.tasks);
-        let hosts = nodes.chain(schedulers).map(|endpoint| &*endpoint.host);
+        let tasks = (self.apps.iter()).flat_map(|app| app.tasks.iter().chain(&app.draining));
+        let upstreams = self.apps.iter().flat_map(|app| app.routing.upstreams());
+        let endpoints = nodes
+            .chain(schedulers)
+            .chain(upstreams.map(|one| &one.endpoint));
+        let hosts = endpoints.map(|endpoint| &*endpoint.host);
         hosts.chain(tasks.map(|task| &*task.host))
     }
 }

@@ -77,7 +77,7 @@ pub async fn serve(
             }
             None => {
                 let problem = format!("it does not exist: tepui secret set {name} --file FILE");
-                json!({ "version": 0, "problem": problem })
+                json!({ "version": 0, "problem": problem, "missing": true })
             }
             Some(secret) if secret.version == *known => continue,
             Some(secret) => {

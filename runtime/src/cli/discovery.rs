@@ -1,6 +1,7 @@
 //! `tepui dns` and `tepui haproxy`: the processes through which clients find tasks.
 
 use clap::Args;
+use std::os::unix::process::parent_id;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -10,6 +11,9 @@ use tepui_node::cli::flags::{EndWithParent, Logging};
 use tepui_node::cli::process::{self, Signals};
 use tepui_node::cli::{Failure, logging};
 use tepui_security::directory::Directory;
+
+/// How often a managed load balancer checks that its agent still runs.
+const PARENT_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(super) struct DnsFlags {
@@ -25,6 +29,9 @@ pub(super) struct DnsFlags {
 pub(super) struct HaproxyFlags {
     #[command(flatten)]
     own: haproxy::Flags,
+    /// With --managed: the process that has started this one. It may have exited already.
+    #[arg(long = "parent_pid", hide = true, requires = "managed")]
+    parent_pid: Option<u32>,
     #[command(flatten)]
     credentials: Credentials,
     #[command(flatten)]
@@ -74,6 +81,22 @@ impl Credentials {
             ))),
         }
     }
+
+    /// Installs the identity of a host that is marked as a load balancer. A token in the agent's
+    /// environment is meant for other commands, so it is ignored.
+    fn install_host(&self) -> Result<Option<Directory>, Failure> {
+        let Some(path) = &self.security_dir else {
+            return Ok(None);
+        };
+        let directory = Directory::new(path);
+        match directory.install().map_err(Failure::run)? {
+            Some(_) => Ok(Some(directory)),
+            None => Err(Failure::usage(format!(
+                "--security_dir: {} does not contain a host's identity. Run `tepui join` first",
+                path.display()
+            ))),
+        }
+    }
 }
 
 /// Loads the host's certificate again whenever its master has renewed it.
@@ -90,19 +113,38 @@ async fn follow_renewals(directory: Directory) {
 
 pub(super) fn dns(flags: DnsFlags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "dns")?;
-    until_signal(&flags.credentials, dns::run(flags.own))
+    until_signal(flags.credentials.install()?, dns::run(flags.own))
 }
 
 pub(super) fn haproxy(flags: HaproxyFlags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "haproxy")?;
-    until_signal(&flags.credentials, haproxy::run(flags.own))
+    if !flags.own.is_managed() {
+        return until_signal(flags.credentials.install()?, haproxy::run(flags.own));
+    }
+    let parent = flags.parent_pid.unwrap_or_else(parent_id);
+    std::thread::spawn(move || exit_after(parent));
+    let directory = flags.credentials.install_host()?;
+    until_signal(directory, haproxy::run(flags.own.clone()))?;
+    // The agent may open the same ports again as soon as this process has exited.
+    process::block_on(1, async {
+        haproxy::stop(&flags.own).await.map_err(Failure::run)?;
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+/// Exits when the process `parent` has exited. No destructor runs, so HAProxy keeps serving until
+/// the next agent's load balancer adopts it.
+fn exit_after(parent: u32) {
+    while parent_id() == parent {
+        std::thread::sleep(PARENT_POLL);
+    }
+    std::process::exit(0);
 }
 
 fn until_signal(
-    credentials: &Credentials,
+    directory: Option<Directory>,
     work: impl Future<Output = Result<(), tepui_discovery::Error>>,
 ) -> Result<ExitCode, Failure> {
-    let directory = credentials.install()?;
     process::block_on(2, async {
         let mut signals = Signals::listen(&EndWithParent {
             end_with_parent: false,

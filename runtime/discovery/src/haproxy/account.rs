@@ -1,11 +1,17 @@
-//! The user as which HAProxy serves connections.
+//! The user as which HAProxy serves connections, and the directory to which it is confined.
 
+use super::file::beside;
 use nix::libc::{EINVAL, EPERM};
 use nix::unistd::{Group, User, geteuid};
+use rustix::thread::{CapabilitySet, capabilities};
 use serde::Serialize;
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use tepui_services::balancer_labels::is_word;
+
+/// The empty directory that distributions create for HAProxy's `chroot`.
+const PACKAGED_CHROOT: &str = "/var/lib/haproxy";
 
 /// A user and a group. They are given by name, because the file may be loaded on another host,
 /// where the IDs differ.
@@ -75,10 +81,30 @@ fn choose(is_child: bool, named: impl Fn(&str) -> Option<Account>) -> Option<Acc
     found
 }
 
+/// The directory for HAProxy's `chroot`, if HAProxy will be allowed to use one. `own_output` is the
+/// configuration file, if this process starts HAProxy.
+pub fn chroot(own_output: Option<&Path>) -> Option<String> {
+    let own = capabilities(None).ok()?;
+    if !geteuid().is_root() || !own.effective.contains(CapabilitySet::SYS_CHROOT) {
+        return None;
+    }
+    let directory = match own_output {
+        Some(output) => {
+            let directory = beside(output, ".chroot");
+            std::fs::create_dir_all(&directory).ok()?;
+            directory
+        }
+        // Another program starts HAProxy, which may not see the directories of this process.
+        None => PathBuf::from(PACKAGED_CHROOT),
+    };
+    let text = directory.display().to_string();
+    (directory.is_dir() && is_word(&text)).then_some(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+    use rustix::thread::set_capabilities;
 
     #[test]
     fn the_default_is_a_user_that_haproxy_can_become() {

@@ -2,19 +2,66 @@
 //! of the service catalog.
 
 use super::certificates::Certificates;
-use super::file;
+use super::drain::Drains;
 use super::meter::Meter;
 use super::model::{Model, Settings};
 use super::process::Process;
+use super::servers::Changes;
 use super::template::Template;
 use super::waiting::WaitingRooms;
+use super::warnings::Warnings;
+use super::{file, sessions, sockets};
 use crate::catalog::Snapshot;
+use crate::source::{ServedCertificate, Status};
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::process::Command;
+
+/// How often a failed update, or a port that was unavailable, is tried again.
+const RETRY: Duration = Duration::from_secs(1);
+/// A line that makes [`Balancer::loaded`] differ from every rendered configuration, so that the
+/// next update reloads HAProxy.
+const NOT_LOADED: &str = "\n# not loaded";
+/// How many removed servers may remain in HAProxy's memory before a reload drops them.
+const DISABLED_SERVERS_MAX: usize = 2_000;
+
+/// Why a configuration was not loaded.
+enum Failure {
+    Template(String),
+    Disk(String),
+    Rejected(String),
+    Reload(String),
+}
+
+impl Failure {
+    /// The text for the authors of all apps. It omits the messages that can quote any app's lines.
+    fn summary(&self) -> String {
+        let why = match self {
+            Failure::Template(_) => "the --template fails",
+            Failure::Disk(why) => why,
+            Failure::Rejected(_) => "HAProxy rejects the new configuration",
+            Failure::Reload(_) => "HAProxy cannot start or reload",
+        };
+        format!(
+            "no change of any app takes effect, because {why}. An administrator finds the details \
+             in the load balancer's log"
+        )
+    }
+
+    fn into_details(self) -> String {
+        match self {
+            Failure::Template(why)
+            | Failure::Disk(why)
+            | Failure::Rejected(why)
+            | Failure::Reload(why) => why,
+        }
+    }
+}
 
 /// How HAProxy is made to use a new file.
 pub enum Reload {
@@ -33,8 +80,17 @@ pub struct Balancer {
     /// The configuration that HAProxy has loaded, as far as it is known.
     loaded: Option<String>,
     /// The warnings that were already logged and still apply. They are not logged again.
-    warnings: BTreeSet<String>,
+    warnings: Warnings,
+    /// The certificates in the loaded configuration.
+    served: Vec<ServedCertificate>,
+    /// What the scheduler is told about the latest update.
+    pub status: Option<Arc<Status>>,
     lacks_port: bool,
+    has_failed: bool,
+    applied_at: Instant,
+    /// How many servers were removed since the last reload.
+    disabled_servers: usize,
+    pub drains: Drains,
     /// The certificates for HTTPS. `None` if the source has no secrets.
     pub certificates: Option<Certificates>,
     /// The traffic meter and the waiting rooms for requests, which autoscaling needs. `None` if no
@@ -57,8 +113,14 @@ impl Balancer {
             path,
             reload,
             loaded: None,
-            warnings: BTreeSet::new(),
+            warnings: Warnings::default(),
+            served: Vec::new(),
+            status: None,
             lacks_port: false,
+            has_failed: false,
+            applied_at: Instant::now(),
+            disabled_servers: 0,
+            drains: Drains::default(),
             certificates: None,
             scaling: None,
         }
@@ -74,12 +136,21 @@ impl Balancer {
             return true;
         }
         let text = std::fs::read_to_string(&self.path).ok();
-        let is_loaded = text.is_some() && process.load().await.is_ok();
+        // HAProxy would silently share a port that another HAProxy has taken in the meantime.
+        let is_taken = |(ip, port): (Option<IpAddr>, u16)| {
+            ip.is_some_and(|ip| TcpListener::bind((ip, port)).is_err())
+        };
+        let may_load = match &text {
+            Some(text) if self.settings.is_managed && !process.is_running().await => {
+                !binds(text).any(is_taken)
+            }
+            other => other.is_some(),
+        };
+        let is_loaded = may_load && process.load().await.is_ok();
         let is_running = is_loaded || process.is_running().await;
         // After a failed reload, for example because of an invalid certificate, HAProxy keeps
-        // running and keeps its ports. Append a marker line, so that `loaded` differs from every
-        // rendered configuration and `apply` tries again.
-        let mark = if is_loaded { "" } else { "\n# not loaded" };
+        // running and keeps its ports.
+        let mark = if is_loaded { "" } else { NOT_LOADED };
         self.loaded = if is_running {
             text.map(|text| text + mark)
         } else {
@@ -88,12 +159,27 @@ impl Balancer {
         self.loaded.is_some()
     }
 
-    /// Renders the snapshot and reloads HAProxy. After an error, HAProxy keeps its last
+    /// Renders the snapshot and updates HAProxy. After an error, HAProxy keeps its last
     /// configuration.
     pub(crate) async fn apply(&mut self, snapshot: &Snapshot) -> Result<(), String> {
+        let result = self.update(snapshot).await;
+        self.applied_at = Instant::now();
+        self.has_failed = result.is_err();
+        let mut warnings = self.warnings.clone();
+        if let Err(failure) = &result {
+            warnings.add_general(&failure.summary());
+        }
+        self.status = Some(Arc::new(Status {
+            problems: warnings.problems(),
+            certificates: self.served.clone(),
+        }));
+        result.map_err(Failure::into_details)
+    }
+
+    async fn update(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
         let start = Instant::now();
-        let model = self.complete(snapshot).await?;
-        let text = self.template.render(&model)?;
+        let model = self.complete(snapshot).await.map_err(Failure::Disk)?;
+        let text = self.template.render(&model).map_err(Failure::Template)?;
         if self.loaded.as_ref() != Some(&text) {
             self.load(text).await?;
             let millis = start.elapsed().as_millis();
@@ -101,32 +187,99 @@ impl Balancer {
         }
         if let Some(certificates) = &mut self.certificates {
             certificates.remove_unused();
+            self.served = certificates.report(&model);
         }
         if let Some((meter, rooms)) = &mut self.scaling {
             meter.watch(&model);
             rooms.close_unused(&model);
         }
+        self.drains.update(snapshot, &model, Instant::now());
         Ok(())
     }
 
-    async fn load(&mut self, text: String) -> Result<(), String> {
-        file::replace(&self.haproxy, &self.path, &text).await?;
+    async fn load(&mut self, text: String) -> Result<(), Failure> {
+        // A rejected configuration stays in the new file, because HAProxy's messages refer to its
+        // lines.
+        let new = file::write_new(&self.path, &text).map_err(Failure::Disk)?;
+        if self.change_servers(&text).await {
+            self.loaded = Some(text);
+            return file::rename(&new, &self.path).map_err(Failure::Disk);
+        }
+        (file::check(&self.haproxy, &new).await).map_err(Failure::Rejected)?;
+        file::rename(&new, &self.path).map_err(Failure::Disk)?;
         if let Some((meter, _)) = &self.scaling {
             meter.before_reload().await;
         }
         match &mut self.reload {
-            Reload::Own(process) => process.load().await?,
-            Reload::Command(line) => file::run(Command::new("/bin/sh").args(["-c", line])).await?,
+            Reload::Own(process) => {
+                process.load().await.map_err(Failure::Reload)?;
+                sessions::limit_old_workers(process, sessions::OLD_WORKERS_MAX).await;
+            }
+            Reload::Command(line) => {
+                let reloaded = file::run(Command::new("/bin/sh").args(["-c", line])).await;
+                reloaded.map_err(Failure::Reload)?;
+            }
             Reload::Never => {}
         }
+        self.disabled_servers = 0;
         self.loaded = Some(text);
         Ok(())
+    }
+
+    /// Tries to bring HAProxy to the configuration `text` without a reload, and returns whether
+    /// that worked.
+    async fn change_servers(&mut self, text: &str) -> bool {
+        let (Reload::Own(process), Some(loaded)) = (&self.reload, &mut self.loaded) else {
+            return false;
+        };
+        // In another template, disabling a server may have other effects, such as ending its
+        // sessions.
+        if !self.template.is_default || self.disabled_servers >= DISABLED_SERVERS_MAX {
+            return false;
+        }
+        let Some(changes) = Changes::between(loaded, text) else {
+            return false;
+        };
+        self.disabled_servers += changes.removed.len();
+        if let Err(why) = changes.apply(process).await {
+            tracing::debug!("reloading, because HAProxy cannot change its servers: {why}");
+            // Some of the changes may have been applied.
+            loaded.push_str(NOT_LOADED);
+            return false;
+        }
+        true
     }
 
     /// Whether the configuration should be generated again even though the snapshot is unchanged,
     /// for example because a port may have become free.
     pub fn is_due(&self) -> bool {
-        self.lacks_port || self.certificates.as_ref().is_some_and(Certificates::is_due)
+        let is_incomplete = self.lacks_port || self.has_failed;
+        (is_incomplete && self.applied_at.elapsed() >= RETRY)
+            || self.certificates.as_ref().is_some_and(Certificates::is_due)
+    }
+
+    /// Finds out which draining tasks have finished their requests.
+    pub async fn watch_drains(&mut self) {
+        if !self.drains.is_waiting() {
+            return;
+        }
+        let open = match &self.reload {
+            Reload::Own(process) => {
+                let forwarded = self.scaling.as_ref().map(|(_, rooms)| rooms.forwarded());
+                sessions::open(process, &forwarded.unwrap_or_default()).await
+            }
+            Reload::Command(_) | Reload::Never => {
+                let sockets = sockets::established().await;
+                Some(self.drains.estimate(&sockets))
+            }
+        };
+        self.drains.settle(open.as_ref(), Instant::now());
+    }
+
+    pub async fn end_requests_to_lost_hosts(&self) {
+        if let Reload::Own(process) = &self.reload {
+            sessions::end_requests_to_lost_hosts(process).await;
+        }
     }
 
     /// Builds the template's data for a snapshot, including the certificates and sockets.
@@ -144,9 +297,7 @@ impl Balancer {
             meter.add_to(&mut model);
             self.lacks_port |= !rooms.add_to(&mut model);
         }
-        for warning in model.warnings.difference(&self.warnings) {
-            tracing::warn!("{warning}");
-        }
+        model.warnings.log_new(&self.warnings);
         self.warnings.clone_from(&model.warnings);
         Ok(model)
     }
@@ -165,10 +316,7 @@ impl Balancer {
         let lacks_port = Cell::new(false);
         let can_listen = |address: SocketAddr| {
             if is_own && !bound.contains(&address.port()) {
-                TcpListener::bind(address)
-                    .map(drop)
-                    .inspect_err(|_| lacks_port.set(true))
-                    .map_err(|error| error.to_string())
+                try_port(address).inspect_err(|_| lacks_port.set(true))
             } else {
                 Ok(())
             }
@@ -182,6 +330,20 @@ impl Balancer {
         self.lacks_port = lacks_port.get();
         model
     }
+}
+
+/// Tests whether HAProxy can listen on an address. The error explains why not.
+fn try_port(address: SocketAddr) -> Result<(), String> {
+    let Err(error) = TcpListener::bind(address) else {
+        return Ok(());
+    };
+    let hint = match error.kind() {
+        ErrorKind::AddrInUse => "; `ss -ltnp` names the program that listens on it",
+        ErrorKind::PermissionDenied => "; only root can listen on a port below 1024",
+        ErrorKind::AddrNotAvailable => "; --ip must be an address of this host",
+        _ => "",
+    };
+    Err(format!("{error}{hint}"))
 }
 
 /// The ports in the `bind` lines of a configuration, each with its IP address if it has one.

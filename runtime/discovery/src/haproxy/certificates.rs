@@ -5,9 +5,10 @@
 //! and the files of the running configuration stay valid until the new configuration is loaded.
 
 use super::file::{self, beside, digest};
-use super::model::{Claim, Model};
+use super::model::{Claim, Model, wildcard_of};
 use super::secrets::{self, Certificate, Secrets};
-use crate::source::Scheduler;
+use super::warnings::Warnings;
+use crate::source::{Scheduler, ServedCertificate};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -17,8 +18,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
+use tepui_services::ACME_SECRET_PREFIX;
 use tepui_services::balancer_labels::is_word;
-use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -27,6 +28,9 @@ const SERVED: &str = "served.json";
 /// How often the certificates are checked again, including those that failed a check. A certificate
 /// may have become valid or expired in the meantime, or a failing disk may have recovered.
 const RECHECK: Duration = Duration::from_secs(60);
+/// How many exact names a line of the `crt-list` excludes from a wildcard. HAProxy limits a line to
+/// 64 KiB.
+const EXCLUDED_MAX: usize = 200;
 
 /// The last good certificate of a host name.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -36,6 +40,10 @@ struct Served {
     /// app named earlier.
     secret: String,
     file: String,
+    /// The start and end of the certificate's validity, in seconds since 1970. Earlier releases
+    /// did not store it.
+    #[serde(default)]
+    validity: Option<(i64, i64)>,
 }
 
 pub struct Certificates {
@@ -48,6 +56,8 @@ pub struct Certificates {
     /// The result of HAProxy's validation of each certificate file, by file name.
     checked: BTreeMap<String, Result<(), String>>,
     checked_at: Instant,
+    /// When the next certificate that is not valid yet becomes valid, in seconds since 1970.
+    next_valid_at: Option<i64>,
     /// The files that the latest configuration needs.
     used: BTreeSet<String>,
     _task: JoinSet<()>,
@@ -65,6 +75,7 @@ impl Certificates {
             served: serde_json::from_slice(&served).unwrap_or_default(),
             checked: BTreeMap::new(),
             checked_at: Instant::now(),
+            next_valid_at: None,
             used: BTreeSet::new(),
             _task: task,
             haproxy,
@@ -76,7 +87,8 @@ impl Certificates {
 
     pub fn is_due(&self) -> bool {
         let is_old = self.checked_at.elapsed() >= RECHECK && !self.wanted.borrow().is_empty();
-        is_old || self.secrets.has_changed().unwrap_or(false)
+        let has_become_valid = self.next_valid_at.is_some_and(|at| at <= unix_seconds());
+        is_old || has_become_valid || self.secrets.has_changed().unwrap_or(false)
     }
 
     /// Adds HTTPS to `model`, and a warning for each problem. If `waits` is false, this does not
@@ -101,43 +113,85 @@ impl Certificates {
             self.checked_at = Instant::now();
         }
         let secrets = self.secrets.borrow_and_update().clone();
+        // A CA's clock may be slightly ahead, so a new certificate must not wait for `RECHECK`.
+        let certificates = secrets.values().filter_map(|one| one.certificate.as_ref());
+        let now = unix_seconds();
+        let starts = certificates.map(|certificate| certificate.from);
+        self.next_valid_at = starts.filter(|from| *from > now).min();
         let mut served = BTreeMap::new();
+        let mut problems = BTreeMap::new();
         self.used.clear();
         for claim in owners(&model.claims, &self.served, &mut model.warnings) {
-            let (Claim { app, host, .. }, secret) = (claim, claim.secret.clone());
-            let last = self.served.get(host).map(|last| last.file.clone());
-            // An app that takes over the host name must not inherit another app's key.
-            let is_own = |last: &Served| last.app == *app || last.secret == secret;
-            let may_keep = self.served.get(host).is_some_and(is_own);
-            let last = last.filter(|file| may_keep && self.directory.join(file).is_file());
-            let file = self.newest(claim, &secrets).await.unwrap_or_else(|why| {
+            let Claim { host, secret, .. } = claim;
+            let last = self.last_good(claim);
+            let newest = self.newest(claim, &secrets).await.unwrap_or_else(|why| {
                 let effect = match last {
                     Some(_) => "keeps its last good certificate",
                     None => "is not served with HTTPS",
                 };
-                let text = format!("{app:?}: {host} {effect}. The secret {secret}: {why}");
-                model.warnings.insert(text);
+                let text = format!("{host} {effect}. The secret {secret}: {why}");
+                problems.insert((host, secret), text);
                 None
             });
-            let app = app.clone();
-            served.extend((file.or(last)).map(|file| (host.clone(), Served { app, secret, file })));
+            served.extend(newest.or(last).map(|one| (host.clone(), one)));
+        }
+        for claim in &model.claims {
+            if let Some(text) = problems.get(&(&claim.host, &claim.secret)) {
+                model.warnings.add(&claim.app, text);
+            }
         }
         if let Some(list) = self.store(served).map_err(|error| self.failed(&error))? {
-            model.serve_https(ip, list, |claim| {
-                (self.served.get(&claim.host)).is_some_and(|one| one.secret == claim.secret)
-            });
+            model.serve_https(ip, list, |claim| self.served_for(claim).is_some());
         }
         Ok(())
     }
 
-    /// The file with the secret's current value. `None` if the value has not been read yet.
-    async fn newest(&mut self, claim: &Claim, all: &Secrets) -> Result<Option<String>, String> {
+    fn served_for(&self, claim: &Claim) -> Option<&Served> {
+        let served = self.served.get(&claim.host)?;
+        (served.secret == claim.secret).then_some(served)
+    }
+
+    /// The certificates that `model` serves, for each app that uses them.
+    pub fn report(&self, model: &Model) -> Vec<ServedCertificate> {
+        let served = model.claims.iter().filter_map(|claim| {
+            let (from, until) = self.served_for(claim)?.validity?;
+            Some(ServedCertificate {
+                app: claim.app.clone(),
+                domain: claim.host.clone(),
+                from,
+                until,
+            })
+        });
+        Vec::from_iter(BTreeSet::from_iter(served))
+    }
+
+    /// The certificate that the claim's host name has had so far, if the claim may keep it.
+    fn last_good(&self, claim: &Claim) -> Option<Served> {
+        let last = self.served.get(&claim.host)?;
+        // An app that takes over the host name must not inherit another app's key.
+        let is_own = last.app == claim.app || last.secret == claim.secret;
+        (is_own && self.directory.join(&last.file).is_file()).then(|| Served {
+            app: claim.app.clone(),
+            secret: claim.secret.clone(),
+            ..last.clone()
+        })
+    }
+
+    /// The secret's current value. `None` if it has not been read or issued yet.
+    async fn newest(&mut self, claim: &Claim, all: &Secrets) -> Result<Option<Served>, String> {
         let Some(secret) = all.get(&claim.secret) else {
             return Ok(None);
         };
+        // The scheduler reports the state of its own orders.
+        if secret.is_missing && claim.secret.starts_with(ACME_SECRET_PREFIX) {
+            return Ok(None);
+        }
         let certificate = secret.certificate.as_ref().ok_or(&secret.problem)?;
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        fits(certificate, &claim.host, now.as_secs().cast_signed())?;
+        let fix = format!(
+            "Store a suitable one with `tepui secret set {}`",
+            claim.secret
+        );
+        fits(certificate, &claim.host, unix_seconds()).map_err(|why| format!("{why}. {fix}"))?;
         let name = format!("{}.pem", digest(certificate.pem.as_bytes()));
         let is_lost =
             |result: &Result<_, _>| result.is_ok() && !self.directory.join(&name).is_file();
@@ -146,7 +200,13 @@ impl Certificates {
             self.checked.insert(name.clone(), result);
         }
         self.used.insert(name.clone());
-        self.checked[&name].clone().map(|()| Some(name))
+        self.checked[&name].clone()?;
+        Ok(Some(Served {
+            app: claim.app.clone(),
+            secret: claim.secret.clone(),
+            file: name,
+            validity: Some((certificate.from, certificate.until)),
+        }))
     }
 
     /// Writes a certificate, and lets HAProxy validate it in isolation. In the full configuration,
@@ -160,11 +220,8 @@ impl Certificates {
             format!("frontend check\n bind 127.0.0.1:1 ssl crt {path}\n timeout client 1s\n");
         let written = (self.write(name, pem)).and_then(|()| self.write("check.cfg", &text));
         written.map_err(|error| self.failed(&error))?;
-        let mut command = Command::new(&self.haproxy);
-        command
-            .args(["-c", "-f"])
-            .arg(self.directory.join("check.cfg"));
-        file::run(&mut command).await.map_err(|output| {
+        let config = self.directory.join("check.cfg");
+        file::check(&self.haproxy, &config).await.map_err(|output| {
             let _ = fs::remove_file(&path);
             match output.lines().find(|line| line.contains(name)) {
                 Some(line) if line.contains("inconsistencies") => {
@@ -179,7 +236,16 @@ impl Certificates {
     /// name, so that any other names in the certificate have no effect.
     fn store(&mut self, served: BTreeMap<String, Served>) -> io::Result<Option<String>> {
         let line = |(host, one): (&String, &Served)| {
-            format!("{} {host}\n", self.directory.join(&one.file).display())
+            let mut line = format!("{} {host}", self.directory.join(&one.file).display());
+            if host.starts_with("*.") {
+                // HAProxy would prefer a wildcard's ECDSA key to an exact name's RSA key.
+                let is_covered = |name: &&String| wildcard_of(name).as_ref() == Some(host);
+                for name in served.keys().filter(is_covered).take(EXCLUDED_MAX) {
+                    line.push_str(" !");
+                    line.push_str(name);
+                }
+            }
+            line + "\n"
         };
         let list: String = served.iter().map(line).collect();
         let name = format!("{}.list", digest(list.as_bytes()));
@@ -240,7 +306,7 @@ impl Certificates {
 fn owners<'a>(
     claims: &'a [Claim],
     served: &BTreeMap<String, Served>,
-    warnings: &mut BTreeSet<String>,
+    warnings: &mut Warnings,
 ) -> Vec<&'a Claim> {
     let mut ordered = Vec::from_iter(claims);
     ordered.sort_by_key(|claim| {
@@ -256,24 +322,29 @@ fn owners<'a>(
             continue;
         }
         let was_served = |last: &Served| last.app == owner.app || last.secret == owner.secret;
-        let why = if owner.app == *app || served.get(host).is_some_and(was_served) {
-            String::from("another app has that host name with another secret")
+        let text = format!("{host} is not served with HTTPS");
+        let fix = "Remove one of the labels, or name the same secret in both";
+        if owner.app == *app || served.get(host).is_some_and(was_served) {
+            let why = "another app has that host name with another secret";
+            warnings.add(app, &format!("{text}: {why}. {fix}"));
         } else {
             contested.insert(host.as_str());
-            format!(
-                "{:?} names another secret for it. Remove one of the labels, or name the same \
-                 secret in both",
-                owner.app
-            )
-        };
-        warnings.insert(format!("{app:?}: {host} is not served with HTTPS: {why}"));
+            warnings.add_conflict(app, &owner.app, |other| {
+                format!("{text}: {other} names another secret for it. {fix}")
+            });
+        }
     }
     owners.retain(|host, _| !contested.contains(host));
     owners.into_values().collect()
 }
 
+fn unix_seconds() -> i64 {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    now.as_secs().cast_signed()
+}
+
 fn fits(certificate: &Certificate, host: &str, now: i64) -> Result<(), String> {
-    let wildcard = host.split_once('.').map(|(_, rest)| format!("*.{rest}"));
+    let wildcard = wildcard_of(host);
     let covers = |name: &String| name == host || Some(name) == wildcard.as_ref();
     let names = &certificate.names;
     if !names.iter().any(covers) {

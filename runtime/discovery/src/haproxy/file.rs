@@ -1,4 +1,4 @@
-//! Replaces the configuration file, after HAProxy has checked the new one.
+//! Writes and validates configuration files.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -45,9 +45,8 @@ pub(crate) async fn run(command: &mut Command) -> Result<(), String> {
     ))
 }
 
-/// Validates `text`, and atomically replaces the file at `path`. A rejected configuration is left
-/// next to it, because HAProxy's messages refer to its lines.
-pub(crate) async fn replace(haproxy: &Path, path: &Path, text: &str) -> Result<(), String> {
+/// Writes a new configuration next to `path`, and returns the new file's path.
+pub(crate) fn write_new(path: &Path, text: &str) -> Result<PathBuf, String> {
     let new = beside(path, ".new");
     let failed = |error: io::Error| format!("cannot write {}: {error}", new.display());
     path.parent()
@@ -59,6 +58,14 @@ pub(crate) async fn replace(haproxy: &Path, path: &Path, text: &str) -> Result<(
     }
     file.write_all(text.as_bytes()).map_err(failed)?;
     file.sync_all().map_err(failed)?;
-    run(Command::new(haproxy).args(["-c", "-f"]).arg(&new)).await?;
-    fs::rename(&new, path).map_err(failed)
+    Ok(new)
+}
+
+/// Lets HAProxy validate a configuration file.
+pub(crate) async fn check(haproxy: &Path, path: &Path) -> Result<(), String> {
+    run(Command::new(haproxy).args(["-c", "-f"]).arg(path)).await
+}
+
+pub(crate) fn rename(new: &Path, path: &Path) -> Result<(), String> {
+    fs::rename(new, path).map_err(|error| format!("cannot write {}: {error}", path.display()))
 }

@@ -79,7 +79,7 @@ impl Meter {
             model.counters = Some(Counters { path, uid });
         } else {
             let text = "traffic is not measured: HAProxy needs a short --output without spaces";
-            model.warnings.insert(text.to_owned());
+            model.warnings.add_general(text);
         }
     }
 

@@ -1,19 +1,24 @@
-//! `tepui haproxy`: writes HAProxy's configuration from a template, and reloads it as tasks come
-//! and go.
+//! `tepui haproxy`: writes HAProxy's configuration from a template, and updates HAProxy as tasks
+//! come and go.
 
 mod account;
 mod balancer;
 mod certificates;
+mod drain;
 mod file;
 mod meter;
 mod model;
 mod process;
 mod secrets;
+mod servers;
+mod sessions;
+mod sockets;
 mod template;
 mod waiting;
+mod warnings;
 
-use crate::catalog::{Catalog, Snapshot};
-use crate::source::{self, Source};
+use crate::catalog::Snapshot;
+use crate::source::{self, Confirmation, Source};
 use account::Account;
 use balancer::{Balancer, Reload};
 use certificates::Certificates;
@@ -21,22 +26,28 @@ use meter::Meter;
 use model::{Model, Settings};
 use process::Process;
 use std::collections::BTreeSet;
+use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use template::Template;
 use tokio::time::{sleep, timeout};
 use waiting::WaitingRooms;
+use warnings::Warnings;
 
 /// How long `--once` waits for data from the discovery source.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum time between two reloads. Each reload leaves a process behind until its connections
 /// close.
 const RELOAD_GAP: Duration = Duration::from_millis(100);
-/// How often a failed update is tried again, and HAProxy is checked to be running.
-const RETRY: Duration = Duration::from_secs(1);
+/// How often HAProxy is checked to be running, and to have no requests for lost hosts.
+const WATCH_INTERVAL: Duration = Duration::from_millis(400);
+/// The default ports of Chronos' API, masters, agents and Marathon's API.
+const TEPUI_PORTS: [u16; 4] = [4400, 5050, 5051, 8080];
+/// HAProxy accepts only 64 words on a line.
+const TRUSTED_PROXIES_MAX: usize = 32;
 /// How many trailing bytes of `--output` go into the load balancer's name, which is limited to 300
 /// bytes.
 const NAME_PATH_BYTES_MAX: usize = 180;
@@ -70,11 +81,10 @@ pub struct Flags {
     /// The address on which HAProxy listens.
     #[arg(long, default_value = "0.0.0.0")]
     ip: IpAddr,
-    /// The port for host names and paths (HAPROXY_0_VHOST, HAPROXY_0_PATH).
+    /// The port for domains and paths (publish, HAPROXY_0_VHOST, HAPROXY_0_PATH).
     #[arg(long, value_name = "PORT", default_value_t = 80)]
     http_port: u16,
-    /// The port for host names with a certificate (HAPROXY_0_TLS_SECRET). It is opened only if
-    /// there are any.
+    /// The port for domains with a certificate. It is opened only if there are any.
     #[arg(long, value_name = "PORT", default_value_t = 443)]
     https_port: u16,
     /// How many seconds a request waits for a sleeping app to start.
@@ -91,6 +101,87 @@ pub struct Flags {
     /// [default for root: `haproxy`, or else `nobody` if this command starts HAProxy].
     #[arg(long, value_name = "NAME", value_parser = Account::named)]
     user: Option<Account>,
+    /// The addresses or subnets of load balancers in front of this one. Their X-Forwarded-* headers
+    /// are trusted.
+    #[arg(long, value_name = "SUBNETS", value_delimiter = ',', value_parser = subnet)]
+    trusted_proxies: Vec<String>,
+    /// Run as an agent does on a host that `tepui balancer add` has marked: open only what
+    /// definitions publish, and leave HAProxy running when the parent process exits.
+    #[arg(long, conflicts_with_all = ["master", "group", "reload_command"])]
+    managed: bool,
+    /// With --managed: further ports that no app may use.
+    #[arg(long, hide = true, value_delimiter = ',', requires = "managed")]
+    reserved_ports: Vec<u16>,
+    /// A file with the scheduler's current address, which replaces --marathon while it is valid.
+    #[arg(long, hide = true, requires = "marathon")]
+    marathon_file: Option<PathBuf>,
+    /// Stop the HAProxy that an earlier run with this --output has left running, and exit.
+    #[arg(long, group = "source", requires = "output")]
+    stop: bool,
+}
+
+impl Flags {
+    /// Whether an agent runs this load balancer.
+    #[must_use]
+    pub fn is_managed(&self) -> bool {
+        self.managed
+    }
+
+    /// Whether this process starts and supervises HAProxy.
+    fn is_supervising(&self) -> bool {
+        self.reload_command.is_none() && !self.once
+    }
+
+    /// The absolute path of `--output`. HAProxy may change its working directory before it rereads
+    /// the file.
+    fn output(&self) -> Result<Option<PathBuf>, String> {
+        let path = self.output.as_ref().map(std::path::absolute).transpose();
+        path.map_err(|error| format!("invalid --output: {error}"))
+    }
+
+    fn settings(&self, template: &Template, output: Option<&Path>) -> Settings {
+        let is_supervised = self.is_supervising();
+        let mut settings = Settings {
+            ip: self.ip,
+            http_port: self.http_port,
+            https_port: self.https_port,
+            health_port: self.health_port,
+            template_ports: BTreeSet::new(),
+            group: self.group.clone(),
+            account: (self.user.clone()).or_else(|| Account::by_default(is_supervised)),
+            chroot: None,
+            trusted_proxies: self.trusted_proxies.clone(),
+            is_managed: self.managed,
+            reserved_ports: BTreeSet::new(),
+            is_supervised,
+            supports_publish: template.supports_publish,
+        };
+        if is_supervised {
+            settings.chroot = account::chroot(output);
+        } else if settings.account.is_some() {
+            settings.chroot = account::chroot(None);
+        }
+        if self.managed {
+            (settings.reserved_ports).extend(TEPUI_PORTS.iter().chain(&self.reserved_ports));
+        }
+        settings.template_ports = template_ports(template, &settings);
+        settings
+    }
+}
+
+/// Validates an entry of `--trusted_proxies`.
+fn subnet(text: &str) -> Result<String, String> {
+    let invalid = || String::from("use an IP address or a subnet, such as 10.0.0.0/24");
+    let (address, prefix) = match text.split_once('/') {
+        Some((address, prefix)) => (address, Some(prefix)),
+        None => (text, None),
+    };
+    let address: IpAddr = address.parse().map_err(|_| invalid())?;
+    let bits = if address.is_ipv4() { 32 } else { 128 };
+    match prefix.map_or(Ok(bits), str::parse::<u8>) {
+        Ok(prefix) if prefix <= bits => Ok(format!("{address}/{prefix}")),
+        _ => Err(invalid()),
+    }
 }
 
 /// Updates HAProxy's configuration as the cluster's tasks change, until the future is dropped. If
@@ -102,45 +193,69 @@ pub async fn run(flags: Flags) -> Result<(), crate::Error> {
     serve(flags).await.map_err(crate::Error::Haproxy)
 }
 
+/// Stops the HAProxy that was started for these flags, if it is running, and waits for its exit.
+///
+/// # Errors
+/// If HAProxy does not stop.
+pub async fn stop(flags: &Flags) -> Result<(), crate::Error> {
+    if !flags.is_supervising() || flags.print_template {
+        return Ok(());
+    }
+    stop_process(flags).await.map_err(crate::Error::Haproxy)
+}
+
+async fn stop_process(flags: &Flags) -> Result<(), String> {
+    match flags.output()? {
+        Some(path) => Process::new(&flags.haproxy, &path).stop().await,
+        None => Ok(()),
+    }
+}
+
 async fn serve(flags: Flags) -> Result<(), String> {
     if flags.print_template {
         return print(template::DEFAULT);
+    }
+    if flags.stop {
+        return stop_process(&flags).await;
+    }
+    if flags.trusted_proxies.len() > TRUSTED_PROXIES_MAX {
+        return Err(format!(
+            "--trusted_proxies has more than {TRUSTED_PROXIES_MAX} entries: use subnets"
+        ));
     }
     let template = Template::new(match &flags.template {
         Some(path) => std::fs::read_to_string(path)
             .map_err(|error| format!("cannot read --template={}: {error}", path.display()))?,
         None => template::DEFAULT.to_owned(),
     })?;
-    let is_child = flags.reload_command.is_none() && !flags.once;
-    let mut settings = Settings {
-        ip: flags.ip,
-        http_port: flags.http_port,
-        https_port: flags.https_port,
-        health_port: flags.health_port,
-        template_ports: BTreeSet::new(),
-        group: flags.group,
-        account: flags.user.or_else(|| Account::by_default(is_child)),
-    };
-    settings.template_ports = template_ports(&template, &settings);
-    let mut source = Source::start(&flags.source)?;
-    let Some(path) = flags.output else {
+    let output = flags.output()?;
+    let settings = flags.settings(&template, output.as_deref());
+    let mut source = Source::start_with_file(&flags.source, flags.marathon_file.clone())?;
+    let Some(path) = output else {
         let snapshot = source.next_within(ONCE_TIMEOUT).await?;
         let mut model = Model::new(&settings, &snapshot, "", &|_| Ok(()));
         model.leave_out_https();
-        model
-            .warnings
-            .iter()
-            .for_each(|text| tracing::warn!("{text}"));
+        model.warnings.log_new(&Warnings::default());
         return print(&template.render(&model)?);
     };
-    // Use an absolute path, because HAProxy may change its working directory before it rereads the
-    // file.
-    let path = std::path::absolute(path).map_err(|error| format!("invalid --output: {error}"))?;
-    let haproxy = find(flags.haproxy);
+    let haproxy = find(flags.haproxy.clone());
+    // Another template may work with an older HAProxy.
+    if template.is_default {
+        check_version(&haproxy).await?;
+    }
+    let _lock = if flags.managed && !flags.once {
+        Some(lock(&path).await?)
+    } else {
+        None
+    };
     let reload = match flags.reload_command {
         Some(line) => Reload::Command(line),
         None if flags.once => Reload::Never,
-        None => Reload::Own(Box::new(Process::new(&haproxy, &path))),
+        None => {
+            let mut process = Process::new(&haproxy, &path);
+            process.is_detached = flags.managed;
+            Reload::Own(Box::new(process))
+        }
     };
     let name = name(flags.ip, flags.health_port, &path);
     let mut balancer = Balancer::new(settings, template, haproxy.clone(), path.clone(), reload);
@@ -161,7 +276,42 @@ async fn serve(flags: Flags) -> Result<(), String> {
         let snapshot = source.next_within(ONCE_TIMEOUT).await?;
         return balancer.apply(&snapshot).await;
     }
-    follow(source, balancer, &name).await
+    follow(source, balancer, &name, flags.managed).await
+}
+
+async fn check_version(haproxy: &Path) -> Result<(), String> {
+    match process::version(haproxy).await? {
+        Some((major, minor)) if (major, minor) < process::VERSION_MIN => {
+            let (major_min, minor_min) = process::VERSION_MIN;
+            Err(format!(
+                "{} is HAProxy {major}.{minor}, but Tepui needs {major_min}.{minor_min} or later. \
+                 Install a newer HAProxy, or name one with --haproxy",
+                haproxy.display()
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Waits until no other process manages the HAProxy of this configuration file. After an agent's
+/// restart, the previous agent's child may still be running.
+async fn lock(output: &Path) -> Result<File, String> {
+    let path = file::beside(output, ".lock");
+    let failed = |error: std::io::Error| format!("cannot lock {}: {error}", path.display());
+    (path.parent().map_or(Ok(()), std::fs::create_dir_all)).map_err(failed)?;
+    let file = File::create(&path).map_err(failed)?;
+    let mut is_logged = false;
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::Error(error)) => return Err(failed(error)),
+            Err(TryLockError::WouldBlock) if is_logged => sleep(RELOAD_GAP).await,
+            Err(TryLockError::WouldBlock) => {
+                tracing::info!("waiting for the process that has locked {}", path.display());
+                is_logged = true;
+            }
+        }
+    }
 }
 
 /// The ports on which a template listens even without apps, except those bound to an address other
@@ -213,30 +363,62 @@ fn name(ip: IpAddr, health_port: u16, output: &Path) -> String {
     )
 }
 
-async fn follow(mut source: Source, mut balancer: Balancer, name: &str) -> Result<(), String> {
+async fn follow(
+    mut source: Source,
+    mut balancer: Balancer,
+    name: &str,
+    is_managed: bool,
+) -> Result<(), String> {
+    let confirmation = |balancer: &Balancer| Confirmation {
+        name: name.to_owned(),
+        removed: balancer.drains.finished(),
+        status: balancer.status.clone(),
+    };
     // Register before loading the first configuration, so that the scheduler already waits for this
     // load balancer before it kills tasks.
-    source.confirm(name, &Catalog::default());
+    source.confirm(confirmation(&balancer));
     // If an earlier run left a configuration file, keep HAProxy running with it, so that traffic is
     // served even while the source of service data is unavailable.
     let is_serving = balancer.keep_running().await;
-    let mut snapshot = source.next().await?;
+    let mut snapshot = loop {
+        if let Ok(first) = timeout(WATCH_INTERVAL, source.next()).await {
+            break first?;
+        }
+        if is_serving {
+            balancer.keep_running().await;
+            balancer.end_requests_to_lost_hosts().await;
+        }
+    };
     let mut result = balancer.apply(&snapshot).await;
     // If HAProxy is not running at all, exit on an error: the cause is probably a mistake in the
-    // flags.
-    if !is_serving {
+    // flags. Nobody watches a managed load balancer start, so it reports the error instead.
+    if !is_serving && !is_managed {
         result.clone()?;
     }
-    let mut logged = None;
+    let mut logged = Ok(());
+    let mut watch_at = Instant::now();
     loop {
-        match &result {
-            Ok(()) => source.confirm(name, &snapshot.catalog),
-            Err(why) if logged.as_ref() == Some(why) => {}
-            Err(why) => tracing::error!("the configuration was not updated: {why}"),
+        if let Err(why) = &result
+            && result != logged
+        {
+            tracing::error!("the configuration was not updated: {why}");
         }
-        logged = result.err();
+        logged.clone_from(&result);
+        balancer.watch_drains().await;
+        source.confirm(confirmation(&balancer));
+        let start = Instant::now();
+        if start >= watch_at {
+            balancer.end_requests_to_lost_hosts().await;
+            // With many servers, spend at most a fifth of the time on reading their counters.
+            watch_at = start + WATCH_INTERVAL.max(5 * start.elapsed());
+        }
         sleep(RELOAD_GAP).await;
-        let is_changed = match timeout(RETRY, source.next()).await {
+        let pause = if balancer.drains.is_waiting() {
+            RELOAD_GAP
+        } else {
+            WATCH_INTERVAL
+        };
+        let is_changed = match timeout(pause, source.next()).await {
             Ok(next) => {
                 snapshot = next?;
                 true
@@ -244,12 +426,9 @@ async fn follow(mut source: Source, mut balancer: Balancer, name: &str) -> Resul
             Err(_) => false,
         };
         let is_running = balancer.keep_running().await;
-        let is_due = is_changed || !is_running || logged.is_some() || balancer.is_due();
-        result = if is_due {
-            balancer.apply(&snapshot).await
-        } else {
-            Ok(())
-        };
+        if is_changed || !is_running || balancer.is_due() {
+            result = balancer.apply(&snapshot).await;
+        }
     }
 }
 

@@ -14,6 +14,12 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
 const POLL: Duration = Duration::from_millis(5);
+/// How long a worker may take to answer a command.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum size of a response, enough for the counters of 100,000 servers.
+const ANSWER_BYTES_MAX: u64 = 64 << 20;
+/// The oldest HAProxy that accepts the default template.
+pub const VERSION_MIN: (u32, u32) = (2, 6);
 
 /// A handle to an HAProxy process. Dropping the handle stops HAProxy.
 pub struct Process {
@@ -24,6 +30,69 @@ pub struct Process {
     /// it.
     child: Option<Child>,
     pid: Option<Pid>,
+    /// Whether HAProxy gets its own process group, so that it does not receive the signals for the
+    /// group of this process.
+    pub is_detached: bool,
+}
+
+/// The process IDs of HAProxy's workers.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Workers {
+    pub current: Vec<u32>,
+    /// The workers that reloads have replaced, and that still have connections.
+    pub old: Vec<u32>,
+}
+
+impl Workers {
+    /// Parses the response to `show proc`.
+    fn parse(answer: &str) -> Workers {
+        let mut workers = Workers::default();
+        let mut is_old = false;
+        for line in answer.lines() {
+            is_old |= line.starts_with("# old workers");
+            if let [pid, "worker", ..] = Vec::from_iter(line.split_whitespace())[..]
+                && let Ok(pid) = pid.parse()
+            {
+                if is_old {
+                    workers.old.push(pid);
+                } else {
+                    workers.current.push(pid);
+                }
+            }
+        }
+        workers
+    }
+
+    pub fn all(&self) -> Vec<u32> {
+        [&self.current[..], &self.old[..]].concat()
+    }
+}
+
+/// The major and minor version of the HAProxy `program`. `None` if its output has none.
+pub(crate) async fn version(program: &Path) -> Result<Option<(u32, u32)>, String> {
+    let mut command = Command::new(program);
+    command.arg("-v").stdin(Stdio::null()).kill_on_drop(true);
+    let Ok(output) = timeout(COMMAND_TIMEOUT, command.output()).await else {
+        return Ok(None);
+    };
+    let output = output.map_err(|error| cannot_run(program, &error))?;
+    Ok(parse_version(&String::from_utf8_lossy(&output.stdout)))
+}
+
+/// Parses a text such as `HAProxy version 2.6.12-1` or `HA-Proxy version 2.2-dev3`.
+fn parse_version(text: &str) -> Option<(u32, u32)> {
+    let (_, version) = text.split_once("Proxy version ")?;
+    let mut numbers = version.split(|letter: char| !letter.is_ascii_digit());
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+}
+
+fn cannot_run(program: &Path, error: &std::io::Error) -> String {
+    let program = program.display();
+    let (major, minor) = VERSION_MIN;
+    format!(
+        "cannot run {program}: {error}. Install HAProxy {major}.{minor} or later, or name it with \
+         --haproxy"
+    )
 }
 
 /// The status of HAProxy's master process, parsed from its line in the response to `show proc`.
@@ -55,6 +124,7 @@ impl Process {
             socket: beside(config, ".sock"),
             child: None,
             pid: None,
+            is_detached: false,
         }
     }
 
@@ -67,13 +137,48 @@ impl Process {
             stream.shutdown().await.ok()?;
             let mut answer = String::new();
             stream
-                .take(1 << 20)
+                .take(ANSWER_BYTES_MAX)
                 .read_to_string(&mut answer)
                 .await
                 .ok()?;
             Some(answer)
         };
         timeout(COMMAND_TIMEOUT, exchange).await.ok()?
+    }
+
+    /// Like [`Self::ask`], for the worker with this process ID.
+    pub async fn ask_worker(&self, pid: u32, command: &str) -> Option<String> {
+        let line = format!("@!{pid} {command}\n");
+        timeout(WORKER_TIMEOUT, self.ask(&line)).await.ok()?
+    }
+
+    /// `None` if HAProxy does not answer, or has no current worker.
+    pub async fn workers(&self) -> Option<Workers> {
+        let answer = timeout(WORKER_TIMEOUT, self.ask("show proc\n"))
+            .await
+            .ok()??;
+        let workers = Workers::parse(&answer);
+        (!workers.current.is_empty()).then_some(workers)
+    }
+
+    /// Stops HAProxy if it is running, and waits until it has exited.
+    pub(crate) async fn stop(&mut self) -> Result<(), String> {
+        if let Some(status) = self.status().await {
+            let _ = kill_process(status.pid, Signal::TERM);
+        }
+        self.pid = None;
+        let end = Instant::now() + COMMAND_TIMEOUT;
+        // HAProxy's master closes its socket after all workers have exited.
+        while UnixStream::connect(&self.socket).await.is_ok() {
+            if Instant::now() >= end {
+                let socket = self.socket.display();
+                return Err(format!(
+                    "the HAProxy that listens on {socket} does not stop"
+                ));
+            }
+            sleep(10 * POLL).await;
+        }
+        Ok(())
     }
 
     async fn status(&mut self) -> Option<Status> {
@@ -123,10 +228,11 @@ impl Process {
             .arg(&self.config)
             .arg("-S");
         command.arg(format!("unix@{},mode,600", self.socket.display()));
-        let child = command.stdin(Stdio::null()).spawn().map_err(|error| {
-            let program = self.program.display();
-            format!("cannot run {program}: {error}. Install HAProxy, or name it with --haproxy")
-        })?;
+        if self.is_detached {
+            command.process_group(0);
+        }
+        let spawned = command.stdin(Stdio::null()).spawn();
+        let child = spawned.map_err(|error| cannot_run(&self.program, &error))?;
         self.pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         self.child = Some(child);
         Ok(())
@@ -153,4 +259,16 @@ impl Drop for Process {
             let _ = kill_process(pid, Signal::TERM);
         }
     }
+}
+
+#[test]
+fn versions_and_workers_are_parsed() {
+    assert_eq!(parse_version("HA-Proxy version 2.2.9-2 2021"), Some((2, 2)));
+    assert_eq!(parse_version("HAProxy version 3.10-dev1"), Some((3, 10)));
+    assert_eq!(parse_version("usage"), None);
+    let workers = Workers::parse(
+        "#<PID> <type> <reloads>\n7 master 2 [failed: 0]\n# workers\n10 worker 0\n\
+         # old workers\n9 worker 1\n8 worker 2\n# programs\n",
+    );
+    assert_eq!((workers.current, workers.old), (vec![10], vec![9, 8]));
 }

@@ -19,6 +19,9 @@ pub struct Secret {
     version: u64,
     pub certificate: Option<Arc<Certificate>>,
     pub problem: String,
+    /// Whether the problem is that the secret does not exist.
+    #[serde(rename = "missing")]
+    pub is_missing: bool,
 }
 
 #[derive(Default, PartialEq, Deserialize)]

@@ -10,11 +10,19 @@ pub const DEFAULT: &str = include_str!("default.cfg.j2");
 /// uses a tenth of it.
 const FUEL: u64 = 200_000_000;
 
-pub struct Template(Environment<'static>);
+pub struct Template {
+    environment: Environment<'static>,
+    pub is_default: bool,
+    /// Whether the template treats the routes of `publish` differently from those of labels. A copy
+    /// of an earlier release's template does not.
+    pub supports_publish: bool,
+}
 
 impl Template {
     pub(crate) fn new(text: String) -> Result<Template, String> {
         let invalid = |error| format!("the template is invalid: {error}");
+        let is_default = text == DEFAULT;
+        let supports_publish = text.contains(".published");
         let mut syntax = SyntaxConfig::builder();
         syntax.trim_blocks(true).lstrip_blocks(true);
         let mut environment = Environment::new();
@@ -29,11 +37,15 @@ impl Template {
         environment
             .add_template_owned("template", text)
             .map_err(invalid)?;
-        Ok(Template(environment))
+        Ok(Template {
+            environment,
+            is_default,
+            supports_publish,
+        })
     }
 
     pub(crate) fn render(&self, model: &Model) -> Result<String, String> {
-        let template = self.0.get_template("template");
+        let template = self.environment.get_template("template");
         let rendered = template.and_then(|template| template.render(Serde(model)));
         rendered.map_err(|error| format!("the template has failed: {error}"))
     }

@@ -1,13 +1,16 @@
 //! Renders configurations, and runs HAProxy with them if it is installed.
 
 use super::*;
-use crate::catalog::{App, Port, ServicePort, Task};
+use crate::catalog::{App, Catalog, Port, ServicePort, Task};
 use crate::source::Traffic;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+
+/// The number of backends that the default template has for routes without HTTPS.
+const FIXED_BACKENDS: usize = 6;
 
 fn app(id: &str, service_port: u16, labels: &[(&str, &str)], ports: &[u16]) -> App {
     let task = |port: &u16| Task {
@@ -49,6 +52,12 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
         template_ports: BTreeSet::new(),
         group: None,
         account: Account::by_default(true),
+        chroot: None,
+        trusted_proxies: Vec::new(),
+        is_managed: false,
+        reserved_ports: BTreeSet::new(),
+        is_supervised: true,
+        supports_publish: true,
     }
 }
 
@@ -64,7 +73,10 @@ fn lines(settings: &Settings, apps: &[App], word: &str) -> (Vec<String>, usize) 
     let found = text
         .lines()
         .filter_map(|line| line.trim().strip_prefix(word));
-    (found.map(str::to_owned).collect(), model.warnings.len())
+    (
+        found.map(str::to_owned).collect(),
+        model.warnings.problems().len(),
+    )
 }
 
 #[test]
@@ -121,7 +133,7 @@ fn hostile_labels_reach_no_configuration() {
                 !text.contains("evil") && text.contains("127.0.0.1:2"),
                 "{text}"
             );
-            assert_eq!(model.warnings.len(), 1, "{key}={value}");
+            assert_eq!(model.warnings.problems().len(), 1, "{key}={value}");
         }
     }
 }
@@ -135,21 +147,15 @@ fn ports_names_and_routes_are_not_used_twice() {
         app("/api", 80, &[host, ("0_PATH", "/api")], &[]),
     ];
     let found = |word| lines(&settings(80, 9090), &apps, word);
-    assert_eq!(
-        found("backend "),
-        (
-            ["reloaded", "a_b_0", "api_0", "a_b_0:2"]
-                .map(String::from)
-                .into(),
-            3
-        )
-    );
+    let (backends, warnings) = found("backend ");
+    assert_eq!(backends[FIXED_BACKENDS..], ["a_b_0", "api_0", "a_b_0:2"]);
+    assert_eq!(warnings, 3);
     assert_eq!(found("bind 127.0.0.1:").0, ["9090", "80", "10001"]);
     let routes = [
         "api_0 if { req.hdr(host),field(1,:) -i shop.example } { path_beg /api }",
         "a_b_0 if { req.hdr(host),field(1,:) -i shop.example }",
     ];
-    assert_eq!(found("use_backend ").0[1..3], routes);
+    assert_eq!(found("use_backend ").0[2..4], routes);
 }
 
 #[test]
@@ -176,7 +182,7 @@ fn no_two_sections_have_the_same_name() {
         .collect();
     let names = ["frontend ", "backend "].map(|word| lines(&settings(80, 9090), &apps, word).0);
     let names = BTreeSet::from_iter(names.concat());
-    assert_eq!(names.len(), 2 * ids.len() + 3, "{names:?}");
+    assert_eq!(names.len(), 2 * ids.len() + 2 + FIXED_BACKENDS, "{names:?}");
 }
 
 #[test]
@@ -406,6 +412,11 @@ fn a_path_without_the_secret_of_its_host_gets_a_warning() {
     let apps = snapshot(&[app("/api", 0, &plain, &[]), app("/shop", 0, &tls, &[])]);
     let mut model = Model::new(&settings(80, 9090), &apps, "", &|_| Ok(()));
     model.serve_https(Ipv4Addr::LOCALHOST.into(), String::new(), |_| true);
-    let warning = model.warnings.pop_first().unwrap();
-    assert!(warning.starts_with("https://shop.example/api does not reach"));
+    let warning = model.warnings.problems().remove(0);
+    assert_eq!(warning.app.as_deref(), Some("/api"));
+    assert!(
+        warning
+            .text
+            .starts_with("https://shop.example/api does not reach")
+    );
 }

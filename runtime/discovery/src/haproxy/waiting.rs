@@ -7,7 +7,7 @@
 //! stops.
 
 use super::file::digest;
-use super::model::{self, Model, Service, Waiting};
+use super::model::{self, Model, Service, Target, Waiting};
 use crate::source::{Scheduler, Snapshots};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -47,12 +47,16 @@ struct Shared {
     snapshots: Snapshots,
     wake_timeout: Duration,
     places: Semaphore,
+    /// The number of connections that are being forwarded, by backend and instance.
+    forwarded: Mutex<BTreeMap<(String, SocketAddr), usize>>,
 }
 
 struct Room {
     shared: Arc<Shared>,
     app: String,
-    index: usize,
+    backend: String,
+    target: Target,
+    /// Whether a refusal can be explained in an HTTP/1 response.
     is_http: bool,
     places: Semaphore,
     woken_at: Mutex<Option<Instant>>,
@@ -70,6 +74,7 @@ impl WaitingRooms {
             snapshots,
             wake_timeout,
             places: Semaphore::new(ALL_MAX),
+            forwarded: Mutex::default(),
         };
         WaitingRooms {
             shared: Arc::new(shared),
@@ -81,10 +86,11 @@ impl WaitingRooms {
     /// The name of a service's socket. It is the same after a restart, so that the running HAProxy
     /// finds the new process.
     fn socket_name(&self, service: &Service) -> String {
-        let parts = format!(
-            "{:?}",
-            (&self.name, &service.id, service.index, service.mode)
-        );
+        let Service { id, mode, .. } = service;
+        let parts = match &service.target {
+            Target::Port(index) => format!("{:?}", (&self.name, id, index, mode)),
+            Target::Published(address) => format!("{:?}", (&self.name, id, address, service.http2)),
+        };
         format!("tepui-{}", digest(parts.as_bytes()))
     }
 
@@ -94,8 +100,8 @@ impl WaitingRooms {
         for service in (model.services.iter_mut()).filter(|one| one.instances_min == Some(0)) {
             let name = self.socket_name(service);
             if let Err(error) = self.listen(&name, service) {
-                let text = format!("{:?}: requests cannot wait for it: {error}", service.id);
-                model.warnings.insert(text);
+                let text = format!("requests cannot wait for the app to start: {error}");
+                model.warnings.add(&service.id, &text);
                 has_all = false;
                 continue;
             }
@@ -113,6 +119,12 @@ impl WaitingRooms {
         let waiting = model.services.iter().filter(|one| one.waiting.is_some());
         let used: BTreeSet<String> = waiting.map(|one| self.socket_name(one)).collect();
         self.open.retain(|name, _| used.contains(name));
+    }
+
+    /// The instances to which connections are being forwarded, each with its backend. HAProxy's
+    /// counters do not attribute those connections to the instances.
+    pub fn forwarded(&self) -> Vec<(String, SocketAddr)> {
+        self.shared.forwarded.lock().keys().cloned().collect()
     }
 
     fn listen(&mut self, name: &str, service: &Service) -> io::Result<()> {
@@ -133,8 +145,9 @@ impl WaitingRooms {
         let room = Arc::new(Room {
             shared: Arc::clone(&self.shared),
             app: service.id.clone(),
-            index: service.index,
-            is_http: service.mode == "http",
+            backend: service.name.clone(),
+            target: service.target.clone(),
+            is_http: service.mode == "http" && !service.http2,
             places: Semaphore::new(EACH_MAX),
             woken_at: Mutex::default(),
         });
@@ -158,10 +171,7 @@ impl Room {
         let places = (self.places.try_acquire(), self.shared.places.try_acquire());
         let why = match places {
             (Ok(_own), Ok(_any)) => match timeout(self.shared.wake_timeout, self.connect()).await {
-                // No timeout is needed here: HAProxy's timeouts close the connection.
-                Ok(mut instance) => {
-                    return drop(copy_bidirectional(&mut stream, &mut instance).await);
-                }
+                Ok((instance, address)) => return self.forward(stream, instance, address).await,
                 Err(_) => "The app has not started in time.",
             },
             _ => "Too many requests are waiting for the app to start.",
@@ -181,8 +191,20 @@ impl Room {
         }
     }
 
+    async fn forward(&self, mut stream: UnixStream, mut instance: TcpStream, address: SocketAddr) {
+        let key = (self.backend.clone(), address);
+        *self.shared.forwarded.lock().entry(key.clone()).or_default() += 1;
+        // No timeout is needed here: HAProxy's timeouts close the connection.
+        let _ = copy_bidirectional(&mut stream, &mut instance).await;
+        let mut forwarded = self.shared.forwarded.lock();
+        match forwarded.get_mut(&key) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(forwarded.remove(&key)),
+        }
+    }
+
     /// Wakes the app, and retries until one of its instances accepts a connection.
-    async fn connect(&self) -> TcpStream {
+    async fn connect(&self) -> (TcpStream, SocketAddr) {
         let mut snapshots = self.shared.snapshots.clone();
         loop {
             self.wake();
@@ -192,7 +214,7 @@ impl Room {
                 {
                     // If this fails, the connection is only slower.
                     let _ = stream.set_nodelay(true);
-                    return stream;
+                    return (stream, *address);
                 }
             }
             tokio::select! {
@@ -217,7 +239,7 @@ impl Room {
         let apps = &snapshot.catalog.apps;
         let found = apps.binary_search_by(|app| app.id.cmp(&self.app));
         found.map_or(Vec::new(), |at| {
-            model::addresses(&snapshot, &apps[at], self.index)
+            model::addresses(&snapshot, &apps[at], &self.target)
         })
     }
 }

@@ -6,11 +6,12 @@ mod marathon;
 mod masters;
 mod scheduler;
 
+pub use marathon::{Confirmation, Problem, ServedCertificate, Status};
 pub use scheduler::{Scheduler, Traffic};
 
 use crate::catalog::{Catalog, Snapshot};
 use client::{Client, Server};
-use marathon::Confirmation;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_http::secure::Expect;
@@ -62,6 +63,12 @@ pub struct Source {
 impl Source {
     /// Connects in the background. Fails only if a flag is invalid.
     pub(crate) fn start(flags: &Flags) -> Result<Source, String> {
+        Source::start_with_file(flags, None)
+    }
+
+    /// Like [`Self::start`]. While `file` contains the address of a scheduler, that address is used
+    /// instead of those in the flags.
+    pub(crate) fn start_with_file(flags: &Flags, file: Option<PathBuf>) -> Result<Source, String> {
         let parse = |addresses: &[String], port| -> Result<Vec<Server>, String> {
             let flag = if flags.master.is_empty() {
                 "marathon"
@@ -89,7 +96,7 @@ impl Source {
         let (resolved, snapshots) = watch::channel(None);
         let (failed, failure) = watch::channel(String::from("no answer"));
         let mut tasks = JoinSet::new();
-        tasks.spawn(follow(client, servers, state, publisher, failed));
+        tasks.spawn(follow(client, servers, file, state, publisher, failed));
         tasks.spawn(hosts::resolve(catalogs, resolved));
         Ok(Source {
             snapshots,
@@ -114,11 +121,10 @@ impl Source {
         self.snapshots.clone()
     }
 
-    /// Registers the load balancer `name` with `tepui service`, and confirms that it sends no new
-    /// requests to the tasks that are draining in the catalog `loaded`. This has no effect with
-    /// `--master`.
-    pub fn confirm(&self, name: &str, loaded: &Catalog) {
-        let new = Some(Confirmation::new(name, loaded));
+    /// Registers a load balancer with `tepui service`, and confirms which draining tasks it no
+    /// longer uses. This has no effect with `--master`.
+    pub fn confirm(&self, confirmation: Confirmation) {
+        let new = Some(confirmation);
         self.confirmation.send_if_modified(|current| {
             let is_new = *current != new;
             *current = new;
@@ -145,12 +151,15 @@ enum State {
 async fn follow(
     client: Arc<Client>,
     servers: Vec<Server>,
+    file: Option<PathBuf>,
     mut state: State,
     publisher: Publisher,
     failed: watch::Sender<String>,
 ) {
     let mut failures = 0_u32;
-    for server in servers.iter().cycle() {
+    for listed in servers.iter().cycle() {
+        let stored = file.as_deref().and_then(read_address);
+        let server = stored.as_ref().unwrap_or(listed);
         let mut was_connected = false;
         let mut publish = |catalog: Catalog| {
             if !std::mem::replace(&mut was_connected, true) && failures > 0 {
@@ -184,6 +193,11 @@ async fn follow(
         })
         .await;
     }
+}
+
+fn read_address(file: &Path) -> Option<Server> {
+    let text = std::fs::read_to_string(file).ok()?;
+    Server::parse(text.split_whitespace().next()?, 8080).ok()
 }
 
 /// Calls `probe` periodically to find the current leader. Returns a description of what happened

@@ -1,5 +1,6 @@
 //! Converts the apps of Marathon's API to those of the catalog.
 
+use super::routing::ListedRouting;
 use crate::catalog::{App, Catalog, Endpoint, Port, ServicePort, Task};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
@@ -21,7 +22,7 @@ pub struct OneApp {
 
 /// Deserializes `null` as the type's default value, because Marathon writes `null` for many absent
 /// fields.
-fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+pub(super) fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     from: D,
 ) -> Result<T, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
@@ -36,6 +37,8 @@ struct ListedApp {
     #[serde(deserialize_with = "nullable")]
     version_info: VersionInfo,
     tasks: Vec<ListedTask>,
+    #[serde(deserialize_with = "nullable")]
+    routing: ListedRouting,
     #[serde(flatten)]
     definition: Map<String, Value>,
 }
@@ -46,6 +49,7 @@ struct Application {
     shown: Shown,
     last_config_change_at: String,
     tasks: Vec<ListedTask>,
+    routing: ListedRouting,
 }
 
 impl<'de> Deserialize<'de> for Application {
@@ -56,6 +60,7 @@ impl<'de> Deserialize<'de> for Application {
             shown: read::shown(&Value::Object(listed.definition)),
             last_config_change_at: listed.version_info.last_config_change_at,
             tasks: listed.tasks,
+            routing: listed.routing,
         })
     }
 }
@@ -138,12 +143,8 @@ impl Apps {
     }
 
     fn convert(&self, app: Application) -> Arc<App> {
-        let before = self
-            .apps
-            .get(&app.id)
-            .into_iter()
-            .flat_map(|app| &app.tasks);
-        let was_healthy: BTreeSet<&str> = before
+        let before = self.apps.get(&app.id);
+        let was_healthy: BTreeSet<&str> = (before.iter().flat_map(|app| &app.tasks))
             .filter_map(|task| task.is_healthy.then_some(&*task.id))
             .collect();
         let running = app.tasks.iter().filter(|task| task.is_running());
@@ -162,8 +163,11 @@ impl Apps {
         let parts: Vec<&str> = app.id.rsplit('/').filter(|part| !part.is_empty()).collect();
         let is_draining = |task: &&ListedTask| task.state.as_deref() == Some("TASK_KILLING");
         let draining = app.tasks.iter().filter(is_draining);
+        let draining = draining.map(task).collect();
+        let routing = app.routing.convert(before.map(|app| &app.routing), &tasks);
         Arc::new(App {
-            draining: draining.map(|task| task.id.clone()).collect(),
+            draining,
+            routing,
             framework: self.scheduler.0.clone(),
             name: parts.join("."),
             ports: app.service_ports(),
@@ -211,6 +215,10 @@ impl ListedTask {
     /// its first check, after a scheduler failover, and after a deployment added the app's first
     /// check. The last two cases must not take the task out of service.
     fn is_healthy(&self, app: &Application, was_healthy: bool) -> bool {
+        // A task that was ready stays ready, even if a new leader has to check it again.
+        if !was_healthy && app.routing.not_ready.contains(&self.id) {
+            return false;
+        }
         let results = || self.health_check_results.iter().flatten();
         if results().any(|result| !result.alive && result.last_failure.is_some()) {
             return false;

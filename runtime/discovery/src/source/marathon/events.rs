@@ -3,8 +3,8 @@
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The events that concern tasks, their health, or labels and ports.
-const TYPES: [&str; 9] = [
+/// The events that concern tasks, their health, or labels, ports and routes.
+const TYPES: [&str; 10] = [
     "status_update_event",
     "health_status_changed_event",
     "instance_health_changed_event",
@@ -14,6 +14,7 @@ const TYPES: [&str; 9] = [
     "pod_created_event",
     "pod_updated_event",
     "pod_deleted_event",
+    "routes_changed_event",
 ];
 /// If more than this many apps have changed, all apps are read again.
 const APPS_MAX: usize = 1_000;

@@ -4,9 +4,10 @@
 mod apps;
 mod confirm;
 mod events;
+mod routing;
 
 pub use apps::Apps;
-pub use confirm::Confirmation;
+pub use confirm::{Confirmation, Problem, ServedCertificate, Status};
 
 use super::client::{Client, Server, chunk, successful, with_probe_timeout};
 use super::{Confirmations, Scheduler, watch_leader};
@@ -113,13 +114,13 @@ async fn update(
 ) -> Result<(), String> {
     let Some(ids) = changes.few_of(apps.count()) else {
         let list: Option<AppList> = client
-            .json(server, "/v2/apps?embed=apps.tasks&embed=pods")
+            .json(server, "/v2/apps?embed=apps.tasks&embed=pods&embed=routes")
             .await?;
         apps.replace(list.ok_or("/v2/apps does not exist")?);
         return Ok(());
     };
     for id in ids {
-        let path = format!("/v2/apps{id}?embed=app.tasks&embed=pods");
+        let path = format!("/v2/apps{id}?embed=app.tasks&embed=pods&embed=routes");
         let app: Option<OneApp> = client.json(server, &path).await?;
         apps.update(&id, app);
     }

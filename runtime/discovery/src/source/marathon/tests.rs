@@ -39,7 +39,8 @@ fn only_running_tasks_that_passed_their_checks_serve() {
         ("without-checks", "TASK_RUNNING", "1", json!(null)),
     ];
     assert_eq!(healthy(apps, &tasks), ["good", "without-checks"]);
-    assert_eq!(apps.catalog().apps[0].draining, ["draining"]);
+    let draining = apps.catalog().apps[0].draining.clone();
+    assert!(matches!(&draining[..], [task] if task.id == "draining"));
     // A newly elected Marathon leader has no health check results yet. A task that was healthy
     // before must still count as healthy.
     assert_eq!(
