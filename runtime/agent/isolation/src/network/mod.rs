@@ -39,6 +39,7 @@ pub use etc::{EtcFiles, host_dns, host_name_servers};
 pub use join::{Join, Label, PortMapping};
 pub use namespace::within;
 pub use networks::{Detaching, Member, Networks, Settings};
-pub use program::{Children, OwnChildren, Running};
+pub use plugin::search_path;
+pub use program::{Children, Output, OwnChildren, Running, run_program};
 pub use socket::{ClientSocket, client_socket};
 pub use traffic::Traffic;

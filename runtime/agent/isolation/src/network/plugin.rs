@@ -146,6 +146,7 @@ impl Plugins<'_> {
 
 /// The value of `PATH` for network plugins and firewall commands: the `PATH` of this process,
 /// followed by the default directories.
+#[must_use]
 pub fn search_path() -> String {
     match env::var("PATH") {
         Ok(own) if !own.is_empty() => format!("{own}:{PATH}"),

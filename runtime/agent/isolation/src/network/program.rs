@@ -113,6 +113,19 @@ pub(crate) fn run(
     }
 }
 
+/// Runs a program with this standard input, and kills it after `timeout`.
+///
+/// # Errors
+/// If it cannot be started, takes too long or writes more than 1 MiB.
+pub fn run_program(
+    children: &dyn Children,
+    command: Command,
+    input: &str,
+    timeout: Duration,
+) -> io::Result<Output> {
+    run(children, command, input, timeout).map_err(io::Error::other)
+}
+
 /// Reads all output and returns the exit status. The error describes why the program must be
 /// killed.
 fn finish(running: &Running, streams: &mut [Stream; 2], timeout: Duration) -> Result<i32, String> {
