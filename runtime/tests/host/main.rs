@@ -9,6 +9,7 @@ mod support;
 mod server;
 
 mod checks;
+mod cluster_network;
 mod descriptions;
 mod disk;
 mod docker;

@@ -266,6 +266,6 @@ impl ContainerFlags {
             state_dir: work_dir.root().join("meta/networks"),
             plugin_timeout: PLUGIN_TIMEOUT,
         };
-        Networks::new(settings, Arc::new(AgentChildren(reaper)))
+        Networks::new(settings, Arc::new(AgentChildren::new(reaper)))
     }
 }

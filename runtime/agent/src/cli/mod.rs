@@ -5,6 +5,7 @@ pub mod detect;
 mod disk_flags;
 pub mod doctor;
 mod fetcher_flags;
+mod host_services;
 mod isolation_flags;
 mod journal;
 mod mesos_flags;
@@ -26,6 +27,7 @@ use crate::container::settings::Settings;
 use crate::container::token::ExecutorKey;
 use crate::container::volumes::Directories;
 use crate::container::{Containers, Reaper, environment, oversubscription, watchdog};
+use crate::host_services::{Assignments, Companions};
 use crate::http;
 use crate::http::executor::{ExecutorApi, Streams};
 use crate::node::agent::{AgentPorts, Host};
@@ -313,6 +315,11 @@ impl Flags {
         let fetcher = Fetcher::open(self.fetcher.options(work_dir)).map_err(|error| {
             Failure::usage(format!("--fetcher_cache_dir cannot be used: {error}"))
         })?;
+        let networks = self.containers.networks(work_dir, reaper.clone());
+        let name_servers = self.containers.name_servers().map_err(Failure::usage)?;
+        let companions = Companions::new(reaper, work_dir.root()).map_err(Failure::run)?;
+        let cluster_network =
+            host_services::cluster_network(companions, &run_dir, &networks, &name_servers);
         Ok(Settings {
             work_dir: work_dir.clone(),
             volumes: Arc::new(Directories::new(work_dir.root(), Some(gate))),
@@ -327,8 +334,9 @@ impl Flags {
             fetcher: Arc::new(fetcher),
             roots,
             docker: docker.map_err(|error| Failure::usage(format!("--docker_config: {error}")))?,
-            networks: self.containers.networks(work_dir, reaper),
-            name_servers: self.containers.name_servers().map_err(Failure::usage)?,
+            networks,
+            cluster_network,
+            name_servers,
             host_paths: self.containers.host_path_volumes.clone(),
             sandbox_directory: self.containers.sandbox_directory.clone(),
             disk_watch_interval: self.isolation.container_disk_watch_interval,
@@ -372,6 +380,7 @@ impl Flags {
             frames: frames.clone(),
             node: executors.node.clone(),
             told: WriteSequence::default(),
+            assignments: Assignments::default(),
             history: executors.history.clone(),
         }
     }

@@ -8,6 +8,7 @@ use crate::container::run_dir::RunDir;
 use crate::container::sandbox::WorkDir;
 use crate::container::token::ExecutorKey;
 use crate::container::{Containers, Reaper, disk, proc_fs, secrets, volumes};
+use crate::host_services::HostServices;
 use crate::http;
 use crate::node::agent::forward_reports;
 use crate::node::executor::{Resumed, resume_all};
@@ -64,6 +65,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let executors = flags.executors(&node, &history);
     let frames = flags.limits.frames();
     let ports = flags.ports(journal, &containers, &executors, &frames);
+    let assignments = ports.assignments.clone();
     let name = format!("agent-{}:{}", info.hostname, info.port);
     let ports = Tapped::new(ports, flags.recording.of("agent", name, &flags.work_dir));
     let rng = fresh_rng("agent").map_err(failed)?;
@@ -78,6 +80,8 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let mut node_loop = NodeLoop::new(machine, ports);
     tokio::spawn(forward_reports(reports, node.clone()));
     flags.watch(&containers, &node);
+    let services = flags.host_services(&containers, &security, &assignments);
+    let services = services.map_err(failed)?;
     let policy = flags.disk.policy();
     let disk = disk::start(policy, containers.clone(), node.clone(), ended).map_err(failed)?;
     let pages = flags.pages(&containers, &executors, began, disk);
@@ -98,7 +102,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let joined = running.await;
     let (ended, _node_loop) = joined.unwrap_or_else(|error| resume_unwind(error.into_panic()));
     accepting.abort();
-    finish(flags, &containers, ended).await
+    finish(flags, &containers, services, ended).await
 }
 
 /// Replays the journal into the history and the volume directories, which follow it alongside the
@@ -111,9 +115,19 @@ fn replay(containers: &Containers, writes: &[Write]) -> io::Result<SharedHistory
     Ok(settings.history.clone())
 }
 
-async fn finish(flags: &Flags, containers: &Containers, ended: Ended) -> Result<ExitCode, Failure> {
+async fn finish(
+    flags: &Flags,
+    containers: &Containers,
+    services: HostServices,
+    ended: Ended,
+) -> Result<ExitCode, Failure> {
     if flags.kill_on_exit {
         containers.destroy_all().await;
+    }
+    if flags.kill_on_exit || matches!(ended, Ended::Done) {
+        services.stop().await;
+    } else {
+        drop(services);
     }
     containers.finish_docker_removals().await;
     if containers.count() == 0 {
@@ -181,6 +195,7 @@ impl Flags {
             work_dir.sandboxes(),
             root.join("volumes"),
             run_dir.root().to_owned(),
+            run_dir.balancer_dir(),
             self.fetcher.options(work_dir).cache_dir,
             self.containers.image_places(root).layers,
         ];

@@ -87,7 +87,7 @@ impl NameServers {
     }
 
     /// The DNS settings for this CNI network.
-    pub(super) fn of(&self, network: &str) -> Dns {
+    pub(crate) fn of(&self, network: &str) -> Dns {
         find(&self.mesos, Mode::Cni, Some(network))
             .cloned()
             .unwrap_or_default()

@@ -4,6 +4,7 @@ use super::kind::Kind;
 use super::launch::Containers;
 use super::reaper::Reaper;
 use super::share::Share;
+use super::stop::Stop;
 use std::io;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -15,19 +16,36 @@ use tepui_core::resources::Resources;
 use tepui_isolation::network::{Attached, Children, Interface, Join, Label, PortMapping, Running};
 use tepui_mesos::v1;
 use tepui_mesos::v1::network_info::{IpAddress, Protocol};
+use tepui_network::JOIN_NAME;
+use tokio::runtime::Handle;
 
 /// The time limit for one call of a network (CNI) plugin.
 pub const PLUGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts CNI network plugins as child processes of the agent.
 #[derive(Debug)]
-pub struct AgentChildren(pub Reaper);
+pub struct AgentChildren {
+    reaper: Reaper,
+    /// The cluster network also starts programs from threads outside the runtime.
+    runtime: Handle,
+}
+
+impl AgentChildren {
+    /// Must be called within the agent's runtime.
+    #[must_use]
+    pub fn new(reaper: Reaper) -> AgentChildren {
+        AgentChildren {
+            reaper,
+            runtime: Handle::current(),
+        }
+    }
+}
 
 impl Children for AgentChildren {
     fn start(&self, command: &mut Command) -> io::Result<Running> {
-        let child = self.0.spawn(command)?;
+        let child = self.reaper.spawn(command)?;
         let (end, exited) = mpsc::channel();
-        tokio::spawn(async move {
+        self.runtime.spawn(async move {
             // Ignore a failed send, which means that the caller has stopped waiting for the plugin.
             let _ = end.send(child.exited.await.unwrap_or(-1));
         });
@@ -110,6 +128,22 @@ fn shown(attached: &Attached, info: Option<&v1::ContainerInfo>) -> Vec<v1::Netwo
 }
 
 impl Containers {
+    /// Creates a container's network namespace, and attaches it to the requested networks. Blocks.
+    pub(super) fn attach(&self, id: &str, joins: &[Join], stop: &Stop) -> Result<Attached, String> {
+        let settings = self.settings();
+        if joins.iter().all(|join| join.name != JOIN_NAME) {
+            let attached = settings.networks.attach(id, joins);
+            return attached.map_err(|error| error.to_string());
+        }
+        let [join] = joins else {
+            return Err(format!(
+                "the network '{JOIN_NAME}' cannot be combined with others: request only one"
+            ));
+        };
+        let network = &settings.cluster_network;
+        network.attach(id, join, || stop.is_requested())
+    }
+
     /// Stores the network addresses of an executor's container, so that they can be shown in the
     /// statuses of the executor's tasks.
     pub(super) fn show_networks(&self, launch: &ContainerLaunch, kind: &Kind, attached: &Attached) {

@@ -229,7 +229,7 @@ impl Containers {
         nested.forget_ended(&name);
         let entered = nested.enter(&name, stop, Arc::default(), || {
             let prepared = self.make_inner(launch, task, kind, stop)?;
-            let (outer, network) = self.shared_group_and_network(launch)?;
+            let (outer, network) = self.shared_group_and_network(launch, stop)?;
             let around = self.settings().work_dir.sandbox(launch);
             let share = own_share(task, kind);
             let order = Order {
@@ -365,6 +365,7 @@ impl Containers {
     fn shared_group_and_network(
         &self,
         launch: &ContainerLaunch,
+        stop: &Stop,
     ) -> Result<(Option<Group>, Option<PathBuf>), String> {
         let id = &launch.container_id;
         let settings = self.settings();
@@ -389,10 +390,7 @@ impl Containers {
         let joins = requested(kind.container.as_ref(), Some(&launch.resources))?;
         let network = match self.network_of(id.as_str()) {
             None if !joins.is_empty() => {
-                let attached = settings
-                    .networks
-                    .attach(id.as_str(), &joins)
-                    .map_err(|error| error.to_string())?;
+                let attached = self.attach(id.as_str(), &joins, stop)?;
                 self.show_networks(launch, &kind, &attached);
                 Some(attached.namespace)
             }

@@ -67,9 +67,13 @@ impl Containers {
     /// A new container with the same id waits for the detach to finish before it starts.
     fn detach_later(&self, is_over: impl Fn(&str) -> bool) {
         let left = self.settings().networks.leftovers(is_over);
+        let cluster_network = self.settings().cluster_network.clone();
         let detach = move || {
-            for error in left.into_iter().filter_map(|left| left.finish().err()) {
-                tracing::warn!("an ended container is still attached to networks: {error}");
+            for detaching in left {
+                cluster_network.leave(detaching.container());
+                if let Err(error) = detaching.finish() {
+                    tracing::warn!("an ended container is still attached to networks: {error}");
+                }
             }
         };
         // If the detach panics, the next agent process removes the remaining networks.

@@ -85,6 +85,15 @@ impl RunDir {
         self.root.join(GPUS)
     }
 
+    /// The directory for the files of the host's load balancer. It is beside the run directory,
+    /// which is deleted when an agent without containers stops, while HAProxy keeps running.
+    #[must_use]
+    pub fn balancer_dir(&self) -> PathBuf {
+        let mut path = self.root.clone().into_os_string();
+        path.push("-balancer");
+        PathBuf::from(path)
+    }
+
     /// Creates and locks the run directory of the agent with this work directory, which must exist.
     /// `given` is the parent for all agents' run directories, if the operator has chosen one.
     ///

@@ -14,6 +14,7 @@ use super::run_dir::RunDir;
 use super::sandbox::WorkDir;
 use super::token::ExecutorKey;
 use super::volumes::Directories;
+use crate::host_services::ClusterNetwork;
 use crate::node::history::SharedHistory;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
@@ -52,6 +53,8 @@ pub struct Settings {
     pub docker: Option<Arc<Docker>>,
     /// The networks that containers can join.
     pub networks: Networks,
+    /// The network that connects containers on all hosts.
+    pub cluster_network: ClusterNetwork,
     /// The DNS servers for containers whose networks specify none.
     pub name_servers: NameServers,
     /// The directories of the host that tasks may mount.

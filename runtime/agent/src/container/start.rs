@@ -193,12 +193,7 @@ impl Containers {
                 .transpose()?;
             let joins = requested(order.container, order.volumes)?;
             if !joins.is_empty() {
-                parts.network = Some(
-                    settings
-                        .networks
-                        .attach(id, &joins)
-                        .map_err(|error| error.to_string())?,
-                );
+                parts.network = Some(self.attach(id, &joins, order.stop)?);
             }
             self.launch_now(order, &parts, supervisor)
         })();
@@ -283,6 +278,7 @@ impl Containers {
     pub(super) fn dismantle_now(&self, id: &str) {
         let settings = self.settings();
         settings.isolation.gpus().release(|other| other != id);
+        settings.cluster_network.leave(id);
         if let Err(error) = settings.networks.detach(id) {
             tracing::warn!(%id, "a container is still attached to networks: {error}");
         }

@@ -7,6 +7,7 @@ pub use host::Host;
 
 use crate::container::launch::Report;
 use crate::container::secrets;
+use crate::host_services::Assignments;
 use crate::node::history::SharedHistory;
 use std::ops::ControlFlow;
 use tepui_core::agent::{AgentNode, Effect, Input, Notice, Write};
@@ -40,6 +41,8 @@ pub struct AgentPorts {
     pub told: WriteSequence,
     /// The agent's state as the HTTP API shows it.
     pub history: SharedHistory,
+    /// Receives what the app scheduler asks this host to run.
+    pub assignments: Assignments,
 }
 
 impl Ports<AgentNode> for AgentPorts {
@@ -95,6 +98,12 @@ impl Ports<AgentNode> for AgentPorts {
 
     fn flush(&mut self) {
         self.journal.flush();
+    }
+
+    fn on_input(&mut self, _now: Now, input: &Input) {
+        if let Input::FromMaster { message, .. } = input {
+            self.assignments.note(message);
+        }
     }
 
     fn persisted(&mut self) -> Result<Option<Input>, Ended> {

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
@@ -29,9 +30,17 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    fn of_this_thread() -> io::Result<Namespace> {
-        let file = Arc::new(File::open("/proc/thread-self/ns/net")?);
+    /// The namespace that the file at `path` refers to.
+    ///
+    /// # Errors
+    /// If the file cannot be opened.
+    pub fn open(path: &Path) -> io::Result<Namespace> {
+        let file = Arc::new(File::open(path)?);
         Ok(Namespace { file })
+    }
+
+    fn of_this_thread() -> io::Result<Namespace> {
+        Namespace::open(Path::new("/proc/thread-self/ns/net"))
     }
 
     /// Creates an empty namespace.

@@ -3,6 +3,7 @@
 pub mod client;
 pub mod cluster;
 pub mod framework;
+pub mod mesh;
 pub mod needs;
 mod neighbours;
 pub mod secure;

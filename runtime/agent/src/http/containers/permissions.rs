@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 use std::sync::Arc;
 use tepui_core::access::{Action, Launch, Object};
 use tepui_core::ids::ContainerId;
-use tepui_mesos::launch::{of_parts, of_task};
+use tepui_mesos::launch::{CLUSTER_NETWORK, of_parts, of_task};
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::agent::call::Type;
 use tepui_node::access::Caller;
@@ -132,7 +132,7 @@ impl Sender {
             tasks.extend(executor.tasks.values().chain(&executor.completed_tasks));
         }
         let owners = agent.executors.owners(info.as_deref(), &executor);
-        let launches = tasks
+        let mut launches: Vec<Launch> = tasks
             .into_iter()
             .map(|task| {
                 let launch = of_task(&task.info, task.info.executor.as_deref(), &owners[0].user);
@@ -142,6 +142,17 @@ impl Sender {
                 })
             })
             .collect();
+        // For an app or a job, the scheduler has chosen the group on the cluster network. Its
+        // author needed no privilege for that, so entering the container needs none either.
+        let is_app_or_job = |owner: &Ownership| {
+            let work = owner.work();
+            work.object().app.is_some() || work.object().job.is_some()
+        };
+        if owners.iter().all(is_app_or_job) {
+            for launch in &mut launches {
+                launch.privileges.retain(|name| name != CLUSTER_NETWORK);
+            }
+        }
         Some(Around { owners, launches })
     }
 }

@@ -1,0 +1,59 @@
+//! Derives the settings of the cluster network and the load balancer from the agent's flags.
+
+use super::Flags;
+use crate::container::Containers;
+use crate::container::name_servers::NameServers;
+use crate::container::networks::AgentChildren;
+use crate::container::run_dir::RunDir;
+use crate::host_services::{
+    Assignments, BalancerOptions, ClusterNetwork, Companions, Host, HostServices, NetworkOptions,
+};
+use std::io;
+use std::sync::Arc;
+use tepui_isolation::network::Networks;
+use tepui_network::JOIN_NAME;
+use tepui_node::cli::security::Security;
+
+pub(super) fn cluster_network(
+    companions: Companions,
+    run_dir: &RunDir,
+    networks: &Networks,
+    name_servers: &NameServers,
+) -> ClusterNetwork {
+    ClusterNetwork::recover(NetworkOptions {
+        children: Arc::new(AgentChildren::new(companions.reaper.clone())),
+        networks: networks.clone(),
+        state_dir: companions.work_dir.join("meta/cluster-network"),
+        run_dir: run_dir.root().to_owned(),
+        default_dns: name_servers.of(JOIN_NAME),
+        companions,
+    })
+}
+
+impl Flags {
+    /// Starts to follow the assignments from the masters.
+    pub(super) fn host_services(
+        &self,
+        containers: &Containers,
+        security: &Security,
+        assignments: &Assignments,
+    ) -> io::Result<HostServices> {
+        let settings = containers.settings();
+        let host = Host {
+            hostname: self.listen.host_name(),
+            ip: self.listen.advertised_ip().parse().ok(),
+            masters: self.master.addresses().to_vec(),
+            history: settings.history.clone(),
+        };
+        let security_dir = security.directory();
+        let security_dir = security_dir.map(|directory| std::path::absolute(directory.path()));
+        let balancer = BalancerOptions {
+            companions: Companions::new(containers.reaper(), settings.work_dir.root())?,
+            directory: settings.run_dir.balancer_dir(),
+            security_dir: security_dir.transpose()?,
+            agent_port: self.port,
+        };
+        let network = settings.cluster_network.clone();
+        Ok(HostServices::start(host, assignments, network, balancer))
+    }
+}
