@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use tepui_core::frameworks::Script;
-use tepui_services::{App, HealthCheck, HealthProtocol, ReadinessCheck, Rollout};
+use tepui_services::{App, HealthCheck, HealthProtocol, ReadinessCheck, Rollout, Routing};
 use tepui_sim::run::Plan;
 use tepui_sim::scenario::{Apps, Deploy, Workload};
 use tepui_workload::{LinuxInfo, Network, Port, ResourceLimits, Secrets};
@@ -133,6 +133,7 @@ fn without_program(app: &App) -> App {
         limits: ResourceLimits::default(),
         disk_constraints: Vec::new(),
         pod: None,
+        routing: Routing::default(),
     }
 }
 

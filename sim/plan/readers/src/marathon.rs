@@ -271,6 +271,7 @@ impl App {
             check: _,
             limits: _,
             has_group_role: _,
+            routing: _,
         } = definition;
         if *instances > INSTANCES_MAX {
             return Err(format!("instances must be at most {INSTANCES_MAX}"));
