@@ -247,7 +247,7 @@ impl Bench {
         assert_eq!(self.request(Request::Routing(request)), Ok(Reply::Done));
     }
 
-    /// The texts of the routing alerts.
+    /// The message of each routing alert.
     pub fn alerts(&self) -> Vec<String> {
         let alerts = self.services.routing_alerts(self.now);
         alerts.into_iter().map(|alert| alert.text).collect()

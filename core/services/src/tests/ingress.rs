@@ -1,4 +1,4 @@
-//! Tests which app a domain leads to, and what users learn if it is not served.
+//! Tests the ownership of domains, and the alerts about routes.
 
 use super::network_hosts::{report, send, with_hosts};
 use super::*;

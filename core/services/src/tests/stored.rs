@@ -22,8 +22,8 @@ fn the_schema_only_grows() {
     tracer.trace::<(u64, Config)>(keys::SETTINGS);
     tracer.trace::<BTreeSet<String>>(keys::MISSING);
     tracer.trace::<(u64, BTreeSet<String>)>(keys::MOVES);
-    network::trace(&mut tracer);
-    ingress::trace(&mut tracer);
+    crate::network::trace(&mut tracer);
+    crate::ingress::trace(&mut tracer);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
