@@ -3,6 +3,7 @@
 use crate::node::NodeIndex;
 use crate::units::Chance;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::executor::CommandExecutor;
 use tepui_core::frameworks::Script;
@@ -95,6 +96,8 @@ pub struct ExecutorSim {
     pub processes: Vec<(TaskId, TaskProcess)>,
     /// The last assigned [`TaskProcess::serial`].
     pub serial: u64,
+    /// What the host adds to each `TASK_RUNNING` of this container, such as its IP address.
+    pub status_details: Option<Arc<[u8]>>,
 }
 
 impl ExecutorSim {

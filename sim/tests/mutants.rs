@@ -93,7 +93,7 @@ fn every_planted_bug_fits_the_tree() {
         count += 1;
     }
     assert!(unfit.is_empty(), "regenerate these patches: {unfit:#?}");
-    assert!(count >= 122, "only {count} patches were found");
+    assert!(count >= 129, "only {count} patches were found");
 }
 
 #[test]

@@ -134,7 +134,7 @@ impl<'a> Available<'a> {
         allowance: Option<&Quantities>,
     ) -> Option<Arc<Offer>> {
         let host = &self.agents.all[agent];
-        if !self.is_open(agent) || !host.suits(work.accepts) {
+        if !self.is_open(agent) || !host.suits(work.accepts) || work.excluded.contains(host.id) {
             return None;
         }
         self.agents.spend(OFFER_STEPS);
@@ -363,6 +363,11 @@ impl<'a> Available<'a> {
         let mut why = explanation.sentence;
         if self.agents.by_free_cpus.len() > EXPLAINED_MAX {
             why += &format!(" These are the {EXPLAINED_MAX} agents with the most free cpus.");
+        }
+        let mut excluded = work.excluded.iter();
+        if let Some(agent) = excluded.find_map(|id| self.agents.index(id)) {
+            let host = &self.agents.all[agent].agent.hostname;
+            why += &format!(" {host} cannot use the cluster network: see `tepui network`.");
         }
         if self.usage.holds_back(allowance.as_ref(), &work.amounts()) {
             let role = &work.role;

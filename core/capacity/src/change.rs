@@ -378,6 +378,10 @@ impl<'a> Capacity<'a> {
         }
         let mut work = Work::new(framework, job.name.as_str(), role, job.needs(), 1);
         work.census = RefCell::new(census);
+        if job.network_group.is_some() && work.uncertainty_if_fits.is_none() {
+            let networks = &self.agents.networks;
+            work.uncertainty_if_fits = networks.of_run(self.agents.export, &work.name, &work.needs);
+        }
         work.check_secrets(&self.agents, job.secrets.names());
         work.check_gaps(&self.agents);
         Ok(subject(work, ActionKind::Scale, 0))

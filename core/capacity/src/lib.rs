@@ -39,7 +39,7 @@ mod work;
 
 pub use change::Prediction;
 pub use jobs::{JOB_KINDS_MAX, JobAgents, job_agents};
-pub use networks::UsedNetworks;
+pub use networks::{Joining, UsedNetworks};
 pub use outage::Outage;
 pub use verdict::{Cause, Error, Name, Shortfall, Uncertainty, Verdict};
 

@@ -3,7 +3,7 @@
 
 use crate::available::{Arrival, Available};
 use crate::progress::Progress;
-use crate::{Capacity, Shortfall, Uncertainty, Verdict, proof};
+use crate::{Capacity, Joining, Shortfall, Uncertainty, Verdict, proof};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use tepui_core::resources::Resources;
@@ -81,9 +81,9 @@ impl Capacity<'_> {
         let uncertainty = match &verdict {
             // A search that ran out of budget may have missed free capacity.
             _ if self.agents.is_spent() => Some(Uncertainty::TooLarge),
-            Verdict::Fits => {
-                with_goal().find_map(|progress| progress.work.uncertainty_if_fits.clone())
-            }
+            Verdict::Fits => with_goal()
+                .find_map(|progress| progress.work.uncertainty_if_fits.clone())
+                .or_else(|| self.address_uncertainty(&question.subjects)),
             Verdict::DoesNotFit(shortfalls) => {
                 let has_failed = |progress: &&Progress| {
                     let mut names = shortfalls.iter().map(|shortfall| &shortfall.name);
@@ -98,6 +98,17 @@ impl Capacity<'_> {
             Verdict::CannotTell(_) => None,
         };
         uncertainty.map_or(verdict, Verdict::CannotTell)
+    }
+
+    fn address_uncertainty(&self, subjects: &[Progress]) -> Option<Uncertainty> {
+        let on_network = subjects.iter().filter(|one| one.work.is_on_network);
+        let joining = Vec::from_iter(on_network.map(|progress| Joining {
+            name: &progress.work.name,
+            needs: &progress.work.needs,
+            count: progress.missing(),
+        }));
+        let agents = &self.agents;
+        agents.networks.of_instances(agents.export, &joining)
     }
 
     fn others<'q>(&'q self, question: &Question<'_>) -> Vec<&'q Progress> {

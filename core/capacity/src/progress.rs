@@ -318,6 +318,8 @@ impl Progress {
             format!("The data of its persistent volume on {host} is missing: see `tepui volumes`.")
         } else if !self.work.census.borrow().matches(agent) {
             format!("Its persistent volume is on {host}, which its constraints rule out.")
+        } else if self.work.excluded.contains(&agent.id) {
+            format!("Its persistent volume is on {host}, which cannot use the cluster network.")
         } else if available.is_offered(agent) {
             format!("It waits for capacity on {host}, which has its persistent volume.")
         } else {

@@ -325,6 +325,12 @@ impl Cluster {
         }
     }
 
+    /// Sends a request that the scheduler must accept.
+    pub fn request(&mut self, request: Request) {
+        let answer = self.step(|services, now, step| services.on_request(now, request, step));
+        answer.expect("it is valid");
+    }
+
     /// Submits a change and runs the cluster. Returns whether the deployment has finished, or
     /// `None` if the change is rejected.
     pub fn carry_out(&mut self, change: &Change) -> Option<bool> {

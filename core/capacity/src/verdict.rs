@@ -1,5 +1,6 @@
 //! The results of predictions.
 
+use crate::networks::CONTAINERS_PER_HOST_MAX;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -109,6 +110,12 @@ pub enum Uncertainty {
     ChoiceOfVolume(Name),
     /// The app needs this named network, in which no task runs yet.
     UnusedNetwork(Name, String),
+    /// The app or job needs the cluster network, and may be placed on this host, which is not on
+    /// it.
+    NotOnNetwork(Name, String),
+    /// The app or job may be placed on this host after its addresses on the cluster network have
+    /// run out.
+    NoAddress(Name, String),
 }
 
 /// Explains the uncertainty in complete sentences.
@@ -169,6 +176,16 @@ impl fmt::Display for Uncertainty {
             Uncertainty::UnusedNetwork(name, network) => write!(
                 f,
                 "{name} needs the network {network}. No task uses it yet, so agents may lack it."
+            ),
+            Uncertainty::NotOnNetwork(name, host) => write!(
+                f,
+                "{name} may be placed on {host}, which is not on the cluster network: see `tepui \
+                 network`."
+            ),
+            Uncertainty::NoAddress(name, host) => write!(
+                f,
+                "{host} may get more containers than the {CONTAINERS_PER_HOST_MAX} that a host can \
+                 have on the cluster network. Further tasks of {name} would fail there."
             ),
             Uncertainty::HiddenLoad => f.write_str(
                 "Work that is waiting, or that you are not allowed to see, would compete for \

@@ -4,6 +4,7 @@ use crate::agents::Agents;
 use crate::available::Available;
 use crate::progress::waits_for;
 use crate::{Name, Uncertainty};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -11,7 +12,7 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::time::Duration;
 use tepui_core::allocator::Accepts;
-use tepui_core::ids::FrameworkId;
+use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::resources::{Quantities, Resources, Role, Scalar};
 use tepui_core::time::Wall;
 use tepui_export::{AgentState, Framework, Gap};
@@ -32,6 +33,10 @@ pub struct Work {
     pub principal: Option<String>,
     pub accepts: Accepts,
     pub needs: Needs,
+    /// Whether this is an app on the cluster network.
+    pub is_on_network: bool,
+    /// See [`Services::excluded_agents`].
+    pub excluded: BTreeSet<AgentId>,
     /// The task counts that constraints are evaluated against. A [`crate::progress::Progress`]
     /// changes the counts, and restores them when it ends.
     pub census: RefCell<Census>,
@@ -98,6 +103,8 @@ impl Work {
             principal: info.principal.clone(),
             accepts: Accepts::of(&info.capabilities),
             needs,
+            is_on_network: false,
+            excluded: BTreeSet::new(),
             census: RefCell::default(),
             wanted: count,
             limits: UpgradeLimits {
@@ -156,6 +163,8 @@ impl Work {
         } = placement;
         let app = &definition.app;
         let mut work = Work {
+            is_on_network: app.network.is_cluster(),
+            excluded: services.excluded_agents(app),
             census: RefCell::new(census),
             limits: UpgradeLimits::of(app, wanted),
             canaries,
@@ -232,6 +241,10 @@ impl Work {
         }
         if let Some(uncertainty) = agents.networks.uncertainty(app) {
             self.uncertainty_if_fits = Some(uncertainty);
+        }
+        if self.is_on_network && services.network().settings().is_none() {
+            let why = "The cluster network is disabled: see `tepui network`.";
+            self.why_blocked.get_or_insert(why.into());
         }
         let hidden = Gap::HiddenDeployment(app.id.clone());
         if agents.export.gaps.contains(&hidden) {
@@ -348,7 +361,7 @@ impl Work {
     fn want_every_agent(&mut self, agents: &Agents<'_>) {
         let mut offers = Vec::new();
         for host in agents.all.iter().filter(|host| host.is_open) {
-            if host.suits(self.accepts) {
+            if host.suits(self.accepts) && !self.excluded.contains(host.id) {
                 let usable = host.total.allocatable_to(&self.role);
                 offers.push(host.offer(&self.framework_id, &self.role, &usable));
             }
@@ -367,9 +380,8 @@ impl Work {
         // A rolling update also stops the task on an agent that sends no offers, and then waits for
         // an offer from it.
         let old = self.old.iter().map(|index| &self.instances[*index]);
-        let closed = Vec::from_iter(
-            old.filter(|instance| !agents.export.takes_tasks(&instance.task.agent.id)),
-        );
+        let is_closed = |id: &AgentId| !agents.export.takes_tasks(id) || self.excluded.contains(id);
+        let closed = Vec::from_iter(old.filter(|instance| is_closed(&instance.task.agent.id)));
         self.closed_host = closed
             .first()
             .map(|instance| instance.task.agent.hostname.clone());

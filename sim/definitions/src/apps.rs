@@ -15,7 +15,9 @@ use tepui_formats::marathon;
 use tepui_services::{App, AppChange, Change, Config, Mode, PathId, Request, Services};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply, nearest};
-use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings, ExistingInstances};
+use tepui_sim_schedulers::own::{
+    AppOrder, AppScript, AppSettings, ExistingInstances, NetworkHosts,
+};
 use tepui_workload::SecretVersions;
 
 /// Parses an app, a pod, a group or a list of them.
@@ -33,6 +35,8 @@ struct Reader {
     names: Vec<String>,
     secrets: BTreeMap<String, u64>,
     hints: Vec<String>,
+    /// Whether any app is on the cluster network.
+    uses_network: bool,
 }
 
 impl Reader {
@@ -55,6 +59,7 @@ impl Reader {
                     )
                 }));
                 ids.push(app.id.clone());
+                self.uses_network |= app.network.is_cluster();
                 let secrets = app.secrets.names().into_iter();
                 (self.secrets).extend(secrets.map(|name| (name.to_owned(), 1)));
             });
@@ -123,6 +128,14 @@ pub(crate) fn logic(
     Ok(settings.logic(script))
 }
 
+/// A validator for a scenario without a snapshot, which gets the cluster network if it needs it.
+fn validator_with_network(config: &Config) -> Services {
+    let mut services: Services = validator(config);
+    let answer = services.on_request(START, NetworkHosts::enabling(), &mut Step::default());
+    answer.expect("the default settings are valid");
+    services
+}
+
 fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScript, String> {
     let copy = Copy::of(scenario)?;
     let config = match copy.as_ref().and_then(Copy::config) {
@@ -135,10 +148,11 @@ fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScri
     let copied = copy.as_ref().and_then(|copy| copy.services.clone());
     let copied_ids = copy.as_ref().map_or_else(Vec::new, Copy::ids);
     let mut reader = Reader {
-        validator: copied.unwrap_or_else(|| validator(&config)),
+        validator: copied.unwrap_or_else(|| validator_with_network(&config)),
         names: copied_ids.iter().map(PathId::to_string).collect(),
         secrets: BTreeMap::new(),
         hints: Vec::new(),
+        uses_network: false,
     };
     let sources = sources::collect(directory, &entry.files, &entry.definitions)
         .map_err(|error| error.to_string())?;
@@ -158,11 +172,15 @@ fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScri
     add_steps(scenario, entry, directory, &mut reader, &mut script)?;
     script.secrets = SecretVersions::new(reader.secrets);
     script.hints = reader.hints;
+    script.enables_network = reader.uses_network;
     if let Some(Copy { export, services }) = copy {
         script.existing = Some(ExistingInstances::new());
         if let Some(services) = &services {
             script.existing = Some(existing_instances(&export, services));
             script.defects = defects(&export, services);
+            // The snapshot decides whether the network is enabled.
+            script.enables_network = false;
+            script.network = NetworkHosts::of(services, START);
         }
         script.open_agents = open_agents(&export);
         script.secrets = export.secrets;

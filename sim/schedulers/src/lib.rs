@@ -2,6 +2,7 @@
 
 mod jobs;
 mod ledger;
+mod network;
 pub mod operator;
 pub mod own;
 mod services;
@@ -18,6 +19,7 @@ pub fn schedulers() -> Schedulers {
         .with_replicated::<jobs::Owners>("jobs")
         .with_replicated::<jobs::Burst>("job_burst")
         .with_replicated::<ledger::Customers>("ledger")
+        .with_replicated::<network::NetworkUsers>("network")
         .with_replicated::<operator::SimulatedOperator>("operator")
         .with_replicated::<services::Deployers>("services")
 }

@@ -209,3 +209,35 @@ fn services_keep_their_promises_under_random_faults() {
     let probes = ["services.successor-compared", "services.timeouts-examined"];
     reach("services/swarm", 10, &probes);
 }
+
+#[test]
+fn network_hosts_route_only_to_ready_instances_of_allowed_apps() {
+    let probes = [
+        "network.kill-confirmed",
+        "network.kill-timed-out",
+        "network.update-lost",
+        "network.domain-shared",
+    ];
+    reach("network/calm", 8, &probes);
+}
+
+#[test]
+fn network_views_converge_under_random_faults() {
+    let probes = ["network.agent-restarted", "network.kill-confirmed"];
+    reach("network/swarm", 12, &probes);
+}
+
+#[test]
+fn network_certificates_back_off_and_are_renewed_across_failovers() {
+    let probes = [
+        "network.order-repeated",
+        "network.order-limited",
+        "network.certificate-renewed",
+    ];
+    reach("network/certificates", 4, &probes);
+}
+
+#[test]
+fn network_orders_of_an_operator_lose_no_data() {
+    reach("operator/routing", 8, &["network.address-assigned"]);
+}

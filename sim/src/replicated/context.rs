@@ -53,6 +53,7 @@ pub(crate) enum Action {
     Note(String),
     Probe(&'static str),
     Program(TaskId, Program),
+    StatusDetails(NodeIndex, Arc<[u8]>),
     Gauge(String, u64),
     Occur(&'static str),
     Intervene(Intervention),

@@ -6,6 +6,7 @@ use crate::machine::SimNode;
 use crate::node::NodeIndex;
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::executor::Watch;
 use tepui_core::ids::{AgentId, TaskId};
@@ -78,6 +79,14 @@ impl<'a, L: Replicated> Context<'a, L> {
     pub fn run_program(&mut self, process: &Process, program: Program) {
         let task_id = process.task.task_id.clone();
         self.actions.push(Action::Program(task_id, program));
+    }
+
+    /// Sets the encoded Mesos message in each `TASK_RUNNING` from a process's container. Call this
+    /// when the process starts.
+    #[doc(hidden)]
+    pub fn add_to_statuses(&mut self, process: &Process, details: Arc<[u8]>) {
+        let action = Action::StatusDetails(process.executor, details);
+        self.actions.push(action);
     }
 
     /// Makes a running process fail its checks until the given time.

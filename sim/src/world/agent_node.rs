@@ -263,6 +263,7 @@ impl World {
             agent,
             processes: Vec::with_capacity(1),
             serial: 0,
+            status_details: None,
         })));
         self.plan_tick(index);
         index

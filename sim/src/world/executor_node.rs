@@ -11,12 +11,28 @@ use std::time::Duration;
 use tepui_core::executor::{CheckKind, Effect, Input, Watch};
 use tepui_core::ids::TaskId;
 use tepui_core::machine::Machine as _;
-use tepui_core::message::executor::Event;
-use tepui_core::model::TaskInfo;
+use tepui_core::message::executor::{Call, Event};
+use tepui_core::model::{TaskInfo, TaskState};
 
 /// The exit statuses of a process that a signal ended: 128 + SIGTERM, 128 + SIGKILL.
 const TERMINATED: i32 = 143;
 const KILLED: i32 = 137;
+
+fn add_details(call: &mut Call, details: &Arc<[u8]>) {
+    let statuses = match call {
+        Call::Subscribe {
+            unacknowledged_updates,
+            ..
+        } => &mut unacknowledged_updates[..],
+        Call::Update { status } => std::slice::from_mut(status),
+        Call::Message { .. } => return,
+    };
+    for status in statuses {
+        if status.state == TaskState::Running {
+            Arc::make_mut(status).verbatim = Arc::clone(details);
+        }
+    }
+}
 
 impl World {
     /// Converts a delivery to an executor input. Returns `None` if the delivery is about a process
@@ -123,7 +139,10 @@ impl World {
                 self.dial_node(index, peer, Some(agent), true);
             }
             Effect::Close { peer } => self.close_stream(index, peer),
-            Effect::ToAgent { peer, message } => {
+            Effect::ToAgent { peer, mut message } => {
+                if let Some(details) = &self.executor_mut(index).status_details {
+                    add_details(&mut message.call, details);
+                }
                 self.send_stream(index, peer, Payload::ExecutorToAgent(message));
             }
             Effect::Start { task } => self.start_process(index, &task),

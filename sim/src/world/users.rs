@@ -111,6 +111,9 @@ impl World {
                     process.program = Some(Arc::new(program));
                 }
             }
+            Action::StatusDetails(executor, details) => {
+                self.executor_mut(executor).status_details = Some(details);
+            }
             Action::Intervene(intervention) => self.interventions.push(intervention),
             Action::Gauge(name, value) => self.observer.gauge(self.now, &name, value),
             Action::Occur(name) => self.observer.occur(Occurrence::Cluster { name, node }),

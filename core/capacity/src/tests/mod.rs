@@ -1,6 +1,7 @@
 //! Tests that compare capacity predictions with what the real scheduler then does on a [`Cluster`].
 
 mod cases;
+mod network;
 mod random;
 
 use crate::sample::*;

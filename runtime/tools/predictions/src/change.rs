@@ -36,6 +36,7 @@ fn draw_action(
     rng: &mut Rng,
     app: Drawn,
     may_replace: bool,
+    has_network: bool,
     hosts: &[String],
 ) -> (Action, Option<Kind>) {
     let action = match rng.below(12) {
@@ -44,7 +45,11 @@ fn draw_action(
         4 | 5 => {
             let rare = [Kind::MountDisk, Kind::MissingSecret, Kind::EveryAgent];
             let kind = pick(rng, &[&Kind::USUAL[..], &rare].concat());
-            return (Action::Run(Drawn::new(rng, kind, 9).definition), Some(kind));
+            let mut new = Drawn::new(rng, kind, 9);
+            if has_network {
+                new.join_network();
+            }
+            return (Action::Run(new.definition), Some(kind));
         }
         6 if app.kind != Kind::TeamRole && rng.chance(1, 2) => {
             let mut new = Drawn::new(rng, Kind::Plain, 9).definition;
@@ -83,7 +88,7 @@ impl Change {
         if is_failing && !tasks.any(|task| state.export.answers(&task.agent.id)) {
             return None;
         }
-        let (action, kind) = draw_action(rng, app, !is_failing, &hosts);
+        let (action, kind) = draw_action(rng, app, !is_failing, cluster.has_network, &hosts);
         let kind = kind.map(|kind| format!("an app of the kind {kind:?}"));
         let features = cluster.features.iter().map(ToString::to_string);
         let names_app = matches!(

@@ -27,6 +27,8 @@ pub struct Cluster {
     /// The agents and the settings, without any app.
     pub empty: Export,
     pub hosts: Vec<String>,
+    /// Whether the cluster network is enabled.
+    pub has_network: bool,
     /// The randomly generated apps that exist after all steps of the cluster's history have run.
     pub apps: Vec<Drawn>,
     /// The initial app definitions, before the history changes them.
@@ -153,6 +155,7 @@ impl Cluster {
                 ..Export::default()
             },
             hosts: Vec::new(),
+            has_network: false,
             apps: Vec::new(),
             first: vec![json!({ "id": format!("/{TEAM}"), "enforceRole": true, "apps": [] })],
             other_tasks: 0,

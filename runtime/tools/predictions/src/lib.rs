@@ -7,6 +7,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `cluster`, `apps`, `change` | generate clusters with quotas, regions, constraints and ports |
+//! | `network` | puts some of the simulated clusters on the cluster network |
 //! | `operated` | generates histories and changes with the simulator's random operator |
 //! | `simulated`, `tools` | run a case in the simulator, and call the tools in this process |
 //! | [`real`] | runs a case on real processes, and runs the tools as commands |
@@ -15,6 +16,7 @@
 mod apps;
 mod change;
 mod cluster;
+mod network;
 mod operated;
 pub mod real;
 mod report;
@@ -42,6 +44,9 @@ const RUNS_DEFAULT: u64 = 1000;
 
 /// One in this many seeds uses a history from the simulator's random operator.
 const OPERATED_EVERY: u64 = 3;
+
+/// One in this many seeds has the cluster network, unless it uses the random operator.
+const NETWORK_EVERY: u64 = 5;
 
 impl Results {
     /// Simulates the test case for `seed`, and adds its result. The case's files are written to
@@ -71,7 +76,10 @@ fn write(directory: &Path, name: &str, text: &dyn ToString) -> Result<(), String
 /// `None` if no change can be generated because no host is left.
 fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     let mut rng = Rng::from_seed(seed, "predictions");
-    let cluster = Cluster::draw(&mut rng, "host-");
+    let mut cluster = Cluster::draw(&mut rng, "host-");
+    if seed.is_multiple_of(NETWORK_EVERY) {
+        cluster.add_network(&mut rng.fork("network"));
+    }
     let before = simulated::state(&cluster, None, seed)?;
     let Some((change, features)) = Change::draw(&mut rng, &cluster, &before) else {
         return Ok(None);

@@ -135,8 +135,10 @@ impl State {
         // Generated apps that run on every agent never have constraints.
         let export = &self.export;
         let has_task = |id: &AgentId| view.tasks.values().any(|task| task.agent.id == *id);
+        let excluded = self.services.excluded_agents(&view.definition.app);
         let agents = export.agents.iter().filter(|(id, agent)| {
-            let is_open = export.takes_tasks(id) && !export.is_remote(agent);
+            let is_open =
+                export.takes_tasks(id) && !export.is_remote(agent) && !excluded.contains(*id);
             is_open || (export.answers(id) && has_task(id))
         });
         agents.count() as u64

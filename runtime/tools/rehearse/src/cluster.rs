@@ -187,8 +187,11 @@ impl Cluster {
         }
         let census = Census::new(&app.constraints);
         let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));
+        let excluded = self.services.as_ref().map(|all| all.excluded_agents(app));
+        let excluded = excluded.unwrap_or_default();
         self.export.agents.iter().all(|(id, agent)| {
             covered.contains(id)
+                || excluded.contains(id)
                 || !self.export.takes_tasks(id)
                 || !census.matches(&tepui_workload::Agent::of_info(id, &agent.info))
         })

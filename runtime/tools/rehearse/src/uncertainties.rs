@@ -5,13 +5,14 @@ use crate::change::Change;
 use crate::cluster::{Cluster, Service};
 use crate::rivals;
 use std::collections::BTreeSet;
-use tepui_capacity::{Name, Uncertainty, UsedNetworks};
+use std::sync::Arc;
+use tepui_capacity::{Joining, Name, Uncertainty, UsedNetworks};
 use tepui_core::resources::Role;
 use tepui_export::{AgentState, Export, Gap, Task};
 use tepui_formats::TaskIdParts;
 use tepui_page::text::counted;
-use tepui_services::App;
-use tepui_services::placement::Reliability;
+use tepui_services::placement::{Reliability, needs_by_default};
+use tepui_services::{App, Publication};
 use tepui_workload::DiskKind;
 
 /// Whether the export lists all secrets, so that an unlisted secret does not exist.
@@ -60,6 +61,7 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
             }
             Gap::HiddenApps => {
                 uncertainties.extend(after().filter_map(|app| new_port(cluster, app)));
+                uncertainties.extend(after().filter_map(|app| new_route(cluster, app)));
             }
             Gap::Described => {
                 uncertainties.extend(after().filter_map(|app| of_old_copy(cluster, app)));
@@ -73,6 +75,7 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     uncertainties.extend(job_after_upgrade(cluster, change));
     uncertainties.extend(unlisted_secrets(cluster, change));
     uncertainties.extend(unused_network(cluster, change));
+    uncertainties.extend(cluster_network(cluster, change, &is_removed));
     uncertainties.extend(rivals::uncertainty(
         cluster,
         change,
@@ -185,6 +188,69 @@ fn unused_network(cluster: &Cluster, change: &Change) -> Option<String> {
     let mut apps = change.orders.after.values().filter(|app| app.instances > 0);
     let uncertainty = apps.find_map(|app| networks.uncertainty(app))?;
     Some(uncertainty.to_string())
+}
+
+/// Returns an uncertainty if a new task may get no address on the cluster network. In the runs, all
+/// hosts join the network, and the apps that are only load use no addresses.
+fn cluster_network(
+    cluster: &Cluster,
+    change: &Change,
+    is_removed: &dyn Fn(usize) -> bool,
+) -> Option<String> {
+    let mut networks = UsedNetworks::default();
+    if let Some(services) = &cluster.services {
+        networks.add(services);
+    }
+    let named = |id: &str| Name {
+        id: id.into(),
+        scheduler: String::new(),
+    };
+    let orders = &change.orders;
+    if let Some(job) = &orders.job
+        && job.network_group.is_some()
+        && let Some(found) =
+            networks.of_run(&cluster.export, &named(job.name.as_str()), &job.needs())
+    {
+        return Some(found.to_string());
+    }
+    let mut starting: Vec<(&App, usize)> = Vec::new();
+    for (id, app) in &orders.after {
+        let is_replaced = orders.new_versions.contains(id) || orders.restart.contains(id);
+        let kept = if is_replaced { 0 } else { cluster.serving(id) };
+        starting.push((app, app.instances.saturating_sub(kept) as usize));
+    }
+    for service in cluster.apps.values() {
+        let lost = service.homes.iter().filter(|machine| is_removed(**machine));
+        starting.push((service.app(), lost.count()));
+    }
+    let mut demands = Vec::new();
+    for (app, count) in starting {
+        if app.network.is_cluster() && count > 0 {
+            let needs = needs_by_default(&Arc::new(app.clone()));
+            demands.push((named(app.id.as_str()), needs, count));
+        }
+    }
+    let joining = demands.iter().map(|(name, needs, count)| Joining {
+        name,
+        needs,
+        count: *count,
+    });
+    let found = networks.of_instances(&cluster.export, &Vec::from_iter(joining))?;
+    Some(found.to_string())
+}
+
+/// Returns an uncertainty if the app publishes a new domain or TCP port, which an app that the user
+/// may not view could already have.
+fn new_route(cluster: &Cluster, app: &App) -> Option<String> {
+    let current = cluster.apps.get(app.id.as_str());
+    let known = current.iter().flat_map(|one| &one.app().routing.published);
+    let known: BTreeSet<String> = known.map(Publication::address).collect();
+    let mut addresses = app.routing.published.iter().map(Publication::address);
+    let address = addresses.find(|address| !known.contains(address))?;
+    Some(format!(
+        "An app that you may not see can publish {address}, which {} needs.",
+        app.id
+    ))
 }
 
 /// Returns an uncertainty if the app asks for a new service port. An app that the user may not view

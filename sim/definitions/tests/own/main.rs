@@ -4,6 +4,7 @@ mod adaptive;
 mod behaviours;
 mod faults;
 mod incidents;
+mod network;
 mod operators;
 mod refusals;
 mod verdicts;

@@ -9,6 +9,7 @@ mod jobs;
 mod overlaps;
 mod requests;
 
+pub use crate::network::NetworkHosts;
 pub use apps::{
     AppOrder, AppScript, AppSettings, Condition, Defects, Existing, ExistingInstances, refusal,
 };

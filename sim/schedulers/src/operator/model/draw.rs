@@ -1,6 +1,6 @@
 //! Randomly generates the simulated operator's next order.
 
-use super::{Build, HostRow, Order, Overview, Steering, VolumeRow, Workload};
+use super::{Build, HostRow, Order, Overview, RoutingOrder, Steering, VolumeRow, Workload};
 use std::collections::BTreeSet;
 use tepui_core::rng::Rng;
 
@@ -75,6 +75,13 @@ impl Operator {
         }
     }
 
+    /// Adds the orders about the cluster network, domains and certificates, and builds that use
+    /// them.
+    pub fn add_routing(&mut self) {
+        self.groups.push((4, Operator::change_routing));
+        self.groups.push((8, Operator::deploy_routed));
+    }
+
     /// If a cloned host exists, returns the order that removes the clone by replacing its disk.
     pub fn end_clone(&mut self) -> Option<Order> {
         Some(Order::ReplaceDisk(self.clone.take()?.host))
@@ -124,6 +131,8 @@ impl Operator {
             canaries: 1,
             memory: 64,
             volume_size: self.volume_size,
+            is_on_network: false,
+            routing_seed: None,
         }
     }
 
@@ -157,6 +166,32 @@ impl Operator {
         };
         let force = self.rng.chance(2, 3);
         Some(Order::Deploy { build, force })
+    }
+
+    fn deploy_routed(&mut self, overview: &Overview) -> Option<Order> {
+        let mut order = self.deploy(overview)?;
+        if let Order::Deploy { build, .. } = &mut order {
+            build.is_on_network = self.rng.chance(3, 4);
+            build.routing_seed = Some(self.rng.next_u64());
+        }
+        Some(order)
+    }
+
+    fn change_routing(&mut self, overview: &Overview) -> Option<Order> {
+        let host = self.pick(&overview.hosts)?;
+        let agent_id = host.agent_id.clone()?;
+        Some(Order::Route(match self.rng.below(12) {
+            0 => RoutingOrder::DisableNetwork,
+            1 => RoutingOrder::ForgetHost(host.name.clone()),
+            2 => RoutingOrder::AddBalancer { agent_id },
+            3 => RoutingOrder::RemoveBalancer { agent_id },
+            4 => RoutingOrder::EnableAcme,
+            5 => RoutingOrder::DisableAcme,
+            6 => RoutingOrder::RetryOrder,
+            _ => RoutingOrder::EnableNetwork {
+                mtu: self.pick([1_280, 1_370])?,
+            },
+        }))
     }
 
     fn change_app(&mut self, overview: &Overview) -> Option<Order> {

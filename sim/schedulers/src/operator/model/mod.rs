@@ -95,6 +95,10 @@ pub struct Build {
     pub memory: u32,
     /// The size of the volume in MiB, if the workload has one.
     pub volume_size: u32,
+    /// Whether the app is on the cluster network.
+    pub is_on_network: bool,
+    /// Draws the app's `publish`, `allowFrom` and `timeouts`. `None` leaves them out.
+    pub routing_seed: Option<u64>,
 }
 
 /// The state of the cluster as an operator sees it in the output of the commands that list apps,
@@ -191,6 +195,23 @@ pub enum Steering {
     Rollback,
 }
 
+/// A command about the cluster network, load balancers or certificates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    missing_docs,
+    reason = "these are the names of commands and their arguments"
+)]
+pub enum RoutingOrder {
+    EnableNetwork { mtu: u16 },
+    DisableNetwork,
+    ForgetHost(String),
+    AddBalancer { agent_id: String },
+    RemoveBalancer { agent_id: String },
+    EnableAcme,
+    DisableAcme,
+    RetryOrder,
+}
+
 /// One command of an operator. Hosts are given by their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
@@ -268,6 +289,7 @@ pub enum Order {
     /// Restarts a host without the disk that has its volumes.
     Unmount(String),
     Mount(String),
+    Route(RoutingOrder),
     Teardown,
     Backup,
     /// Restores the masters from the last backup.

@@ -1,13 +1,15 @@
 //! The definitions of the operator's apps.
 
+use crate::network::draw_routing;
 use crate::operator::model::{Build, Workload};
 use std::time::Duration;
 use tepui_core::resources::Scalar;
+use tepui_core::rng::Rng;
 use tepui_services::{
     App, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume, PodVolumeSource,
     UnreachableStrategy, UpgradeStrategy,
 };
-use tepui_workload::{Container, ContainerKind, PersistentVolume, Volume, VolumeSource};
+use tepui_workload::{Container, ContainerKind, Network, PersistentVolume, Volume, VolumeSource};
 
 const PATH: &str = "data";
 const CRASHES: &str = "sleep 0.3; exit 1";
@@ -60,6 +62,14 @@ pub fn definition(build: &Build) -> App {
             add_volume(&mut app, build);
             make_pod(&mut app);
         }
+    }
+    if build.is_on_network {
+        app.network = Network::cluster();
+        app.ports[0].container_port = 80;
+        app.ports[0].host_port = Some(0);
+    }
+    if let Some(seed) = build.routing_seed {
+        app.routing = draw_routing(&mut Rng::from_seed(seed, "routing"), build.is_on_network);
     }
     app
 }

@@ -8,9 +8,11 @@ mod ending;
 mod observe;
 mod orders;
 mod rescuable;
+mod routing;
 pub(super) mod script;
 
 use super::model::{Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId};
+use crate::network::{NetworkHosts, POLL_TOKEN};
 use ending::Phase;
 use rescuable::{Input, Rescuable};
 use script::{Script, Scripted};
@@ -46,6 +48,8 @@ pub(crate) struct Settings {
     every: Duration,
     /// How many agents the cluster has; at least three.
     agents: usize,
+    /// Whether the operator also uses the cluster network, domains and certificates.
+    routing: bool,
     #[serde(skip)]
     script: Option<Script>,
 }
@@ -55,6 +59,7 @@ impl Default for Settings {
         Settings {
             every: Duration::from_secs(1),
             agents: 3,
+            routing: false,
             script: None,
         }
     }
@@ -76,6 +81,7 @@ pub(crate) struct SimulatedOperator {
     final_deploy: Option<Order>,
     repairs: usize,
     hosts: Vec<HostRow>,
+    network: NetworkHosts,
     backup: Option<Arc<Entries>>,
     /// The pending request. The operator gives one order at a time.
     open: Option<(u64, Option<Order>)>,
@@ -148,10 +154,14 @@ impl Users for SimulatedOperator {
             agent_id: None,
             is_running: false,
         };
+        let mut operator = Operator::new(rng.fork("orders"));
+        if settings.routing {
+            operator.add_routing();
+        }
         SimulatedOperator {
             every: settings.every,
             keep_volumes,
-            operator: Operator::new(rng.fork("orders")),
+            operator,
             rng,
             ledger: Ledger::new(keep_volumes),
             approvals: Approvals::default(),
@@ -162,6 +172,7 @@ impl Users for SimulatedOperator {
             final_deploy: None,
             repairs: 0,
             hosts: (1..=settings.agents).map(host).collect(),
+            network: NetworkHosts::default(),
             backup: None,
             open: None,
             copy: None,
@@ -197,7 +208,10 @@ impl Users for SimulatedOperator {
         info.capabilities.task_killing_state = true;
     }
 
-    fn on_wake(&mut self, cx: &mut Context<'_>, _token: u64) {
+    fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
+        if token == POLL_TOKEN {
+            return self.network.poll(cx);
+        }
         // Occasionally wait much longer before the next order, so that timeouts can expire.
         let longest = match self.phase == Phase::Random && self.rng.chance(1, 30) {
             true => 60 * self.every,
@@ -277,6 +291,9 @@ impl Users for SimulatedOperator {
     }
 
     fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
+        if let Output::Event(_, event) = &output {
+            self.network.on_event(cx, event);
+        }
         match output {
             Output::Probe(probe) => {
                 let outcome = match cx.reaches(&probe.id.task_id) {
@@ -301,6 +318,7 @@ impl Users for SimulatedOperator {
     fn on_leader(&mut self, cx: &mut Context<'_>, _term: u64) {
         self.informed_since = cx.now();
         self.launched = 0;
+        self.network.plan_poll(cx);
         if cx
             .leader()
             .is_some_and(|one| one.entries().contains_key(RESCUED))
@@ -332,11 +350,15 @@ impl Users for SimulatedOperator {
     }
 
     fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        if !self.network.on_process_start(cx, process) {
+            cx.end_process(&process.task.task_id, 1);
+        }
         let verdict = self.open_volumes(cx, process);
         enforce(cx, verdict);
     }
 
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {
+        self.network.on_process_end(cx, process);
         let instance = Task::instance_of(&process.task.task_id);
         self.ended_at.entry(instance).or_insert(cx.now());
     }

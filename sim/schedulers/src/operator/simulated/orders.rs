@@ -3,7 +3,7 @@
 use super::apps::{definition, group, path};
 use super::copy::Copy;
 use super::rescuable::{Input, Rescuable};
-use super::{Context, SimulatedOperator};
+use super::{Context, SimulatedOperator, routing};
 use crate::operator::model::{Order, Overview, Steering};
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
@@ -146,6 +146,12 @@ impl SimulatedOperator {
             self.send(cx, Some(order), Input::Request(request));
         } else if let Some(intervention) = intervention(&order, cx) {
             cx.intervene(intervention);
+        } else if let Order::Route(route) = &order {
+            let leader = cx.leader().and_then(Rescuable::services);
+            let request = leader.and_then(|leader| routing::request(route, leader, &mut self.rng));
+            if let Some(request) = request {
+                self.send(cx, Some(order), Input::Request(request));
+            }
         } else if order == Order::Backup {
             self.backup = cx.leader().map(Rescuable::entries).cloned().map(Arc::new);
         } else if order == Order::Rescue {

@@ -5,6 +5,7 @@
 //! is the only effect of a rescue that the scheduler can observe. The masters' own records are not
 //! rolled back.
 
+use crate::network::AppScheduler;
 use crate::successor;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
@@ -17,6 +18,7 @@ use tepui_core::wire::{self, DecodeError};
 use tepui_services::{Answer, Config, Output, Request, Services};
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all inputs are requests")]
 pub(crate) enum Input {
     Request(Request),
     Rescue(Arc<Entries>),
@@ -46,6 +48,16 @@ impl Rescuable {
         let next = successor::restore(&self.config, now, &self.entries);
         next.and_then(|next| successor::compare_services(live, &next, now))
             .err()
+    }
+}
+
+impl AppScheduler for Rescuable {
+    fn scheduler(&self) -> Option<&Services> {
+        self.services()
+    }
+
+    fn wrap(request: Request) -> Input {
+        Input::Request(request)
     }
 }
 

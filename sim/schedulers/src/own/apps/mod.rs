@@ -13,6 +13,7 @@ pub use existing::{Condition, Defects, Existing, ExistingInstances};
 
 use super::Agenda;
 use super::requests::{RETRY, Requests};
+use crate::network::{NetworkHosts, POLL_TOKEN};
 use changes::{Changes, Label};
 use faults::Faults;
 use moves::Moves;
@@ -74,6 +75,10 @@ pub struct AppScript {
     pub serving: BTreeMap<PathId, u32>,
     /// The node from which an instance must be reachable to count as ready.
     pub clients_at: Option<String>,
+    /// The hosts and addresses of the cluster network in the snapshot.
+    pub network: NetworkHosts,
+    /// Whether the cluster network must be enabled before the first definitions are deployed.
+    pub enables_network: bool,
 }
 
 /// One scenario step that changes apps.
@@ -152,6 +157,7 @@ struct AppUsers {
     changes: Changes,
     faults: Faults,
     moves: Moves,
+    network: NetworkHosts,
     programs: Programs,
     serving: Serving,
 }
@@ -202,6 +208,7 @@ impl Users for AppUsers {
             changes: Changes::default(),
             faults: Faults::default(),
             moves: Moves::default(),
+            network: settings.script.network.clone(),
             programs,
             serving: Serving::default(),
         }
@@ -225,6 +232,7 @@ impl Users for AppUsers {
             Some(Due::Moves(id)) => self.continue_moves(cx, id),
             Some(Due::Health(task_id)) => self.recount(cx, &task_id, "hangs"),
             Some(Due::Timeout(term, result)) => drop(cx.request_in(term, Request::Probed(result))),
+            None if token == POLL_TOKEN => self.network.poll(cx),
             None => {
                 assert_eq!(token, RETRY);
                 self.requests.send(cx);
@@ -241,6 +249,9 @@ impl Users for AppUsers {
     }
 
     fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
+        if let Output::Event(_, event) = &output {
+            self.network.on_event(cx, event);
+        }
         match output {
             Output::Probe(probe) => self.probe(cx, term, probe),
             Output::Event(_, Event::Status { task, .. }) => match task.kill {
@@ -277,6 +288,7 @@ impl Users for AppUsers {
             cx.request_in(term, Request::StoreSettings);
         }
         self.requests.on_leader(cx);
+        self.network.plan_poll(cx);
         // The previous leader may have stored the completion of a deployment without reporting it,
         // so check now whether the next step can start.
         self.proceed(cx);
@@ -287,6 +299,7 @@ impl Users for AppUsers {
     }
 
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
+        self.network.on_process_end(cx, process);
         let what = match status {
             Some(status) => format!("exits with status {status}"),
             None => "ends with its container or its host".into(),

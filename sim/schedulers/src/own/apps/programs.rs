@@ -143,7 +143,8 @@ impl AppUsers {
         } else if is_placed {
             program.healthy.start = cx.now();
         }
-        if launched.is_defective {
+        let can_run = self.network.on_process_start(cx, process);
+        if launched.is_defective || !can_run {
             fail_at_once(process, &mut program);
         }
         self.faults.apply(&app.id, process, &mut program);

@@ -95,8 +95,12 @@ fn lacks_agents(cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
     let usable = cx.usable_agents();
     let census = Census::new(&app.constraints);
     let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));
+    let excluded = leader.excluded_agents(app);
     script.open_agents.iter().any(|agent| {
-        !covered.contains(&agent.id) && usable.contains_key(&agent.id) && census.matches(agent)
+        !covered.contains(&agent.id)
+            && usable.contains_key(&agent.id)
+            && !excluded.contains(&agent.id)
+            && census.matches(agent)
     })
 }
 

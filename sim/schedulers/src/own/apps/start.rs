@@ -4,7 +4,7 @@
 //! The real scheduler launches these instances. At first it is asked to run only them, so that no
 //! other instance takes the capacity that they need.
 
-use super::{AppUsers, Context, Due, Label};
+use super::{AppUsers, Context, Due, Label, NetworkHosts};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,6 +124,10 @@ impl AppUsers {
         };
         let request = Request::Prescribe(self.start.left.iter().map(by_id).collect());
         self.requests.push(cx, Label::Start, request);
+        if script.enables_network {
+            (self.requests).push(cx, Label::Start, NetworkHosts::enabling());
+        }
+        self.network.plan_poll(cx);
         for change in &script.first {
             self.send(cx, Label::Start, change.clone());
         }

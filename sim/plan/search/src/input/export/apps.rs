@@ -116,6 +116,11 @@ pub(super) fn read(
     for (app, application) in placements.iter().zip(names(framework, &placements, labels)) {
         let id = &app.definition.app.id;
         let mut obstacle = obstacles.why_pinned(app);
+        let excluded = services.excluded_agents(&app.definition.app);
+        let is_movable = app.needs.volumes.is_empty() && !app.definition.app.every_agent;
+        if is_movable && excluded.iter().any(|id| export.takes_tasks(id)) {
+            obstacle = Some("a host that cannot use the cluster network");
+        }
         let mut rules = AppRules {
             application: Arc::clone(&application),
             app: Arc::clone(&app.definition.app),

@@ -1,0 +1,188 @@
+//! Draws the definitions and requests of users whose apps are on the cluster network.
+
+use super::checks::GROUPS;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::rng::Rng;
+use tepui_network::{Settings, Tunnel};
+use tepui_services::{
+    Acme, App, AppChange, Change, Listener, Mode, PathId, Publication, ReadinessCheck, Request,
+    Routing, RoutingRequest, Selection, Services, Site, TargetPort, Tls, UnreachableStrategy,
+};
+use tepui_workload::{Network, Port};
+
+/// In [`settings`], the first two apps try the same virtual address first.
+const IDS: [&str; 5] = ["/shop/web", "/blog/cart", "/shop/db", "/blog/db", "/tool"];
+const DOMAINS: [&str; 2] = ["shop.example", "blog.example"];
+
+fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
+    items[rng.below(items.len() as u64) as usize].clone()
+}
+
+fn path(text: &str) -> PathId {
+    PathId::parse(text).expect("users write valid ids")
+}
+
+/// A network for three hosts.
+fn settings(rng: &mut Rng) -> Settings {
+    Settings {
+        subnet: "10.9.0.0/22".parse().expect("it is a subnet"),
+        mtu: pick(rng, &[1_280, 1_370]),
+        ..Settings::new(Tunnel::Vxlan)
+    }
+}
+
+/// An account at one of two CAs.
+pub(crate) fn draw_acme(rng: &mut Rng) -> Acme {
+    Acme {
+        directory: format!("https://{}.invalid", pick(rng, &["staging", "ca"])),
+        thumbprint: "t".repeat(43),
+        ..Acme::default()
+    }
+}
+
+fn draw_groups(rng: &mut Rng) -> Vec<PathId> {
+    let groups = GROUPS.into_iter().filter(|_| rng.chance(1, 2));
+    groups.map(path).collect()
+}
+
+/// The `publish`, `allowFrom` and `timeouts` of an app with a port. There are so few domains that
+/// apps often want the same one.
+pub(crate) fn draw_routing(rng: &mut Rng, is_on_network: bool) -> Routing {
+    let mut routing = Routing {
+        drain_timeout: pick(rng, &[None, Some(Duration::from_secs(2))]),
+        ..Routing::default()
+    };
+    if is_on_network {
+        routing.allowed = draw_groups(rng);
+        routing.is_open = rng.chance(1, 8);
+    }
+    if rng.chance(3, 4) {
+        let site = Site {
+            domain: pick(rng, &DOMAINS).into(),
+            path: pick(rng, &[None, Some("/api"), Some("/docs")]).map(String::from),
+            tls: pick(rng, &[Tls::Automatic, Tls::Automatic, Tls::Off]),
+            shared_with: draw_groups(rng),
+            ..Site::default()
+        };
+        routing.published.push(Publication {
+            listener: Listener::Domain(site),
+            target: TargetPort::First,
+        });
+    }
+    routing
+}
+
+fn first(id: &PathId) -> App {
+    let mut app = App::new(id.clone());
+    app.cmd = Some("sleep infinity".into());
+    app.backoff.max = Duration::from_secs(2);
+    app.readiness_checks = vec![ReadinessCheck {
+        interval: Duration::from_millis(700),
+        timeout: Duration::from_millis(300),
+        ..ReadinessCheck::default()
+    }];
+    app.unreachable = UnreachableStrategy::Enabled {
+        inactive_after: Duration::from_secs(2),
+        expunge_after: Duration::from_secs(8),
+    };
+    app
+}
+
+/// A version that needs new tasks. Sometimes it leaves the network.
+fn rebuilt(mut app: App, rng: &mut Rng) -> App {
+    app.env.insert("BUILD".into(), rng.next_u64().to_string());
+    app.ports = vec![Port {
+        name: Some(app.readiness_checks[0].port_name.clone()),
+        container_port: 80,
+        host_port: None,
+        ..Port::default()
+    }];
+    app.network = Network::cluster();
+    if rng.chance(1, 8) {
+        app.network = Network::Host;
+        app.routing.allowed.clear();
+        app.routing.is_open = false;
+    }
+    app
+}
+
+fn forced(change: Change) -> Request {
+    Request::Change {
+        change,
+        force: true,
+        dry_run: false,
+    }
+}
+
+fn put(app: App) -> Request {
+    forced(Change::Apps {
+        apps: vec![(app.id.clone(), AppChange::Replace(Arc::new(app)))],
+        mode: Mode::Put,
+    })
+}
+
+/// The request that enables the network or ACME, if one of them is still disabled.
+pub(super) fn setup(leader: &Services, rng: &mut Rng) -> Option<Request> {
+    let request = if leader.network().settings().is_none() {
+        RoutingRequest::SetNetwork(Some(settings(rng)))
+    } else if leader.acme().is_none() {
+        RoutingRequest::SetAcme(Some(draw_acme(rng)))
+    } else {
+        return None;
+    };
+    Some(Request::Routing(request))
+}
+
+/// A random request. `None` if the chosen kind has nothing to act on.
+pub(super) fn draw(leader: &Services, rng: &mut Rng) -> Option<Request> {
+    let id = path(pick(rng, &IDS));
+    let Some(view) = leader.app(&id) else {
+        return Some(put(rebuilt(first(&id), rng)));
+    };
+    let mut app = App::clone(&view.definition.app);
+    Some(match rng.below(14) {
+        0..=2 => put(rebuilt(app, rng)),
+        3..=7 => {
+            app.routing = draw_routing(rng, app.network.is_cluster());
+            put(app)
+        }
+        8 => {
+            app.instances = rng.below(4) as u32;
+            put(app)
+        }
+        9 => Request::Kill {
+            tasks: Selection::Tasks(vec![view.tasks.keys().next()?.clone()]),
+            wipe: false,
+        },
+        10 => forced(Change::DeleteApp(id)),
+        11 => {
+            let open = leader.deployments().into_iter().next()?;
+            forced(Change::Rollback(open.deployment.id.clone()))
+        }
+        12 => Request::Routing(RoutingRequest::SetNetwork(Some(settings(rng)))),
+        _ => {
+            let subnets = Vec::from_iter(settings(rng).host_subnets());
+            Request::Routing(RoutingRequest::ForgetHost(pick(rng, &subnets)))
+        }
+    })
+}
+
+/// Describes a request for the timeline.
+pub(super) fn describe(request: &Request) -> String {
+    let Request::Change { change, .. } = request else {
+        return format!("{request:?}");
+    };
+    if let Change::Apps { apps, .. } = change
+        && let [(id, AppChange::Replace(app))] = &apps[..]
+    {
+        return format!(
+            "put {id}: {} instances, {:?}, on the network: {}, {:?}",
+            app.instances,
+            app.env,
+            app.network.is_cluster(),
+            app.routing
+        );
+    }
+    format!("{change:?}")
+}

@@ -1,0 +1,267 @@
+//! The logic `network`: users who change apps and their routes at random, three hosts, and a CA.
+
+use super::addresses::Addresses;
+use super::ca::{self, CA_TOKEN, Ca};
+use super::checks::Checks;
+use super::hosts::{HOSTS_TOKEN, Host};
+use super::{Context, requests};
+use crate::successor;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::FrameworkInfo;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Failure;
+use tepui_services::{
+    Answer, Config, Event, Output, PathId, Probe, ProbeOutcome, ProbeResult, Request, Response,
+    Services,
+};
+use tepui_sim::replicated::{Process, Users};
+
+/// The number of agents that a scenario must have.
+const HOSTS: u64 = 3;
+const WARM_UP_MAX: Duration = Duration::from_secs(2);
+
+/// The settings that a scenario can change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// The mean time between two requests of the simulated users.
+    every: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            every: Duration::from_secs(1),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct NetworkUsers {
+    every: Duration,
+    rng: Rng,
+    hosts: Vec<Host>,
+    addresses: Addresses,
+    ca: Ca,
+    checks: Checks,
+    /// When each process begins to pass its readiness check.
+    ready_at: BTreeMap<TaskId, Duration>,
+}
+
+impl NetworkUsers {
+    fn act(&mut self, cx: &mut Context<'_>) {
+        cx.wake_after(self.rng.between(self.every / 10, 2 * self.every), 0);
+        let Some((leader, term)) = cx.leader().zip(cx.term()) else {
+            return;
+        };
+        if self.rng.chance(1, 4)
+            && let Err(found) = self.compare_successor(cx, leader)
+        {
+            cx.violate("network.a-new-leader-continues", found);
+        }
+        let mut request = requests::setup(leader, &mut self.rng);
+        if request.is_none() && !cx.is_healed() {
+            self.crash_process(cx);
+            request = requests::draw(leader, &mut self.rng);
+        }
+        if let Some(request) = request {
+            cx.note(|| requests::describe(&request));
+            cx.request_in(term, request);
+        }
+    }
+
+    /// Sometimes crashes a process, whose replacement then starts outside a deployment.
+    fn crash_process(&mut self, cx: &mut Context<'_>) {
+        let index = self.rng.below(40) as usize;
+        if let Some(task_id) = cx.processes().keys().nth(index) {
+            cx.end_process(task_id, 1);
+        }
+    }
+
+    fn compare_successor(&self, cx: &Context<'_>, leader: &Services) -> Result<(), String> {
+        let Some((entries, now)) = successor::entries(cx).zip(cx.leader_now()) else {
+            return Ok(());
+        };
+        let next = successor::restore(&self.config(), now, &entries)?;
+        successor::compare_services(leader, &next, now)
+    }
+
+    fn wake_hosts(&mut self, cx: &mut Context<'_>) {
+        for host in &mut self.hosts {
+            let Some(expected) = host.on_wake(cx) else {
+                continue;
+            };
+            self.checks.on_update(cx, host, &expected);
+            // Containers cannot outlive their host's subnet, which another host may get after an
+            // operator has forgotten this one.
+            for (task_id, process) in cx.processes() {
+                if process.hostname == host.name
+                    && let Some((address, subnet)) = self.addresses.of(task_id).zip(host.subnet)
+                    && !subnet.contains(address)
+                {
+                    cx.end_process(task_id, 1);
+                }
+            }
+        }
+    }
+
+    fn on_probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
+        let task_id = &probe.id.task_id;
+        let is_warm = self.ready_at.get(task_id).is_some_and(|at| *at <= cx.now());
+        let outcome = if is_warm && cx.reaches(task_id) {
+            if let Some((address, app)) = self.addresses.of(task_id).zip(PathId::of_task(task_id)) {
+                self.checks.on_ready(address, &app);
+            }
+            ProbeOutcome::Response(Response {
+                status: 200,
+                ..Response::default()
+            })
+        } else {
+            ProbeOutcome::Failed("The connection was refused.".into())
+        };
+        let id = probe.id;
+        cx.request_in(term, Request::Probed(ProbeResult { id, outcome }));
+    }
+
+    /// Describes an app that is not complete, or is not routed to exactly its processes.
+    fn misrouted(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
+        for view in leader.apps(&PathId::root()) {
+            let id = &view.definition.app.id;
+            let is_own = |task_id: &&TaskId| PathId::of_task(task_id).as_ref() == Some(id);
+            let running = Vec::from_iter(cx.processes().keys().filter(is_own));
+            if view.deployment.is_some() || running.len() != view.instances as usize {
+                return Some(format!("{id} has {} processes", running.len()));
+            }
+            let addresses = running.iter().filter_map(|one| self.addresses.of(one));
+            let addresses = BTreeSet::from_iter(addresses);
+            let backends = leader.network().backends(id.as_str(), &BTreeSet::new());
+            if !backends.iter().eq(&addresses) {
+                return Some(format!("{id} leads to {backends:?}, not to {addresses:?}"));
+            }
+        }
+        None
+    }
+}
+
+impl Users for NetworkUsers {
+    type Logic = Services;
+    type Settings = Settings;
+
+    fn new(settings: &Settings, mut rng: Rng) -> NetworkUsers {
+        let is_secure = rng.chance(1, 2);
+        NetworkUsers {
+            every: settings.every,
+            hosts: Vec::from_iter((1..=HOSTS).map(|number| Host::new(number, is_secure, &rng))),
+            addresses: Addresses::new(rng.chance(1, 3)),
+            ca: Ca::new(rng.fork("ca")),
+            checks: Checks::default(),
+            ready_at: BTreeMap::new(),
+            rng,
+        }
+    }
+
+    fn config(&self) -> Config {
+        Config {
+            // Hosts often take longer than this, so only their confirmations protect a kill.
+            drain: Duration::from_millis(100),
+            min_uptime: Duration::ZERO,
+            launch_timeout: Duration::from_secs(30),
+            service_ports: 10_000..=10_099,
+            ..Config::default()
+        }
+    }
+
+    fn describe(&self, info: &mut FrameworkInfo) {
+        info.capabilities.task_killing_state = true;
+    }
+
+    fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
+        match token {
+            HOSTS_TOKEN => self.wake_hosts(cx),
+            CA_TOKEN => self.ca.on_wake(cx),
+            _ => {
+                if cx.now().is_zero() {
+                    self.wake_hosts(cx);
+                    self.ca.on_wake(cx);
+                }
+                self.act(cx);
+            }
+        }
+    }
+
+    fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
+        let is_accepted = matches!(result, Ok(Ok(_)));
+        self.ca.on_answer(cx, id, is_accepted);
+        for host in &mut self.hosts {
+            host.on_answer(cx, id, is_accepted);
+        }
+    }
+
+    fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
+        match output {
+            Output::Probe(probe) => self.on_probe(cx, term, probe),
+            Output::Event(_, Event::NetworkChanged) => {
+                for host in &mut self.hosts {
+                    host.release(cx);
+                }
+            }
+            Output::Event(_, event) => self.addresses.on_event(&event),
+        }
+    }
+
+    fn on_call(&mut self, cx: &mut Context<'_>, term: u64, call: &Call) {
+        if let Call::Kill { task_id, .. } = call
+            && cx.term() == Some(term)
+            && let Some(task) = cx.leader().and_then(|leader| leader.task(task_id))
+            && let Some(address) = self.addresses.of(task_id)
+        {
+            self.checks.on_kill(cx, task, address, &self.hosts);
+        }
+    }
+
+    fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
+        self.checks.on_leader();
+        self.ca.on_leader(cx, term);
+        for host in &mut self.hosts {
+            host.release(cx);
+        }
+    }
+
+    fn on_handled(&mut self, cx: &mut Context<'_>) {
+        if let Some(leader) = cx.leader() {
+            self.checks.on_step(cx, leader, &self.hosts);
+        }
+    }
+
+    fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        let task_id = &process.task.task_id;
+        let host = self.hosts.iter().find(|one| one.name == process.hostname);
+        let subnet = host.and_then(|host| host.subnet);
+        if self.addresses.is_on_network(process)
+            && self.addresses.assign(cx, process, subnet).is_none()
+        {
+            return cx.end_process(task_id, 1);
+        }
+        let warm_up = self.rng.between(Duration::ZERO, WARM_UP_MAX);
+        self.ready_at.insert(task_id.clone(), cx.now() + warm_up);
+    }
+
+    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {
+        self.ready_at.remove(&process.task.task_id);
+        self.addresses.on_process_end(cx, process);
+    }
+
+    fn missing(&self, cx: &Context<'_>) -> Option<String> {
+        let leader = cx.leader()?;
+        if let Some(host) = self.hosts.iter().find(|one| one.view != *leader.network()) {
+            return Some(format!("{} does not have the leader's view", host.name));
+        }
+        if let Some(domain) = ca::uncertified(leader, cx.wall()) {
+            return Some(format!("{domain} has no certificate"));
+        }
+        self.misrouted(cx, leader)
+    }
+}
