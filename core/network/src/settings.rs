@@ -85,7 +85,7 @@ pub enum SettingsError {
     Size(Subnet),
     /// The subnet contains addresses that cannot be routed.
     #[error(
-        "the subnet {0} overlaps the reserved range {1}: use a private one, such as 10.76.0.0/14"
+        "the subnet {0} overlaps the reserved range {1}: use a private one, such as 10.60.0.0/14"
     )]
     Reserved(Subnet, Subnet),
     /// The port is 0.
@@ -99,7 +99,7 @@ pub enum SettingsError {
 impl Settings {
     /// Has room for 768 hosts and 65,533 apps. The large cloud providers, Docker, Podman and the
     /// usual Kubernetes distributions do not use it by default.
-    pub const DEFAULT_SUBNET: Subnet = Subnet::containing(Ipv4Addr::new(10, 76, 0, 0), 14);
+    pub const DEFAULT_SUBNET: Subnet = Subnet::containing(Ipv4Addr::new(10, 60, 0, 0), 14);
 
     /// Leaves room for either tunnel's headers on a link with an MTU of 1,450, which is common at
     /// cloud providers.

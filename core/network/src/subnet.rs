@@ -7,7 +7,7 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// A range of IPv4 addresses, written as `10.76.0.0/14`.
+/// A range of IPv4 addresses, written as `10.60.0.0/14`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Subnet {
     first: u32,
@@ -18,7 +18,7 @@ pub struct Subnet {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SubnetError {
     /// The text is not in CIDR notation.
-    #[error("'{0}' is not an IPv4 subnet, such as 10.76.0.0/14")]
+    #[error("'{0}' is not an IPv4 subnet, such as 10.60.0.0/14")]
     Syntax(String),
     /// The address has bits set beyond the prefix.
     #[error("{given} is not the first address of its subnet: use {meant}")]

@@ -32,9 +32,9 @@ fn view_of(changes: &[Change]) -> View {
 #[test]
 fn subnets_are_parsed_strictly() {
     let error = |text: &str| text.parse::<Subnet>().unwrap_err().to_string();
-    assert_eq!("10.76.0.0/14".parse(), Ok(Settings::DEFAULT_SUBNET));
-    assert!(error("10.77.0.0/14").ends_with("use 10.76.0.0/14"));
-    for text in ["10.76.0.0", "10.76.0.0/33", "fd00::/64", "/8"] {
+    assert_eq!("10.60.0.0/14".parse(), Ok(Settings::DEFAULT_SUBNET));
+    assert!(error("10.61.0.0/14").ends_with("use 10.60.0.0/14"));
+    for text in ["10.60.0.0", "10.60.0.0/33", "fd00::/64", "/8"] {
         assert!(error(text).contains("is not an IPv4 subnet"), "{text}");
     }
     let all: Subnet = "0.0.0.0/0".parse().unwrap();
@@ -43,7 +43,7 @@ fn subnets_are_parsed_strictly() {
 
 #[test]
 fn hosts_the_name_server_and_apps_never_share_an_address() {
-    for (subnet, hosts, apps) in [("10.76.0.0/14", 768, 65_533), ("10.1.4.0/22", 3, 253)] {
+    for (subnet, hosts, apps) in [("10.60.0.0/14", 768, 65_533), ("10.1.4.0/22", 3, 253)] {
         let settings = Settings {
             subnet: subnet.parse().unwrap(),
             ..Settings::new(Tunnel::Vxlan)
@@ -86,12 +86,12 @@ fn a_name_resolves_to_the_nearest_app_that_admits_the_client() {
 #[test]
 fn only_ready_instances_on_responsive_hosts_get_connections_if_there_are_any() {
     let view = view_of(&[
-        instance([10, 76, 0, 2], "/shop/web", true),
-        instance([10, 76, 1, 2], "/shop/web", true),
-        instance([10, 76, 2, 2], "/shop/web", false),
+        instance([10, 60, 0, 2], "/shop/web", true),
+        instance([10, 60, 1, 2], "/shop/web", true),
+        instance([10, 60, 2, 2], "/shop/web", false),
     ]);
     let backends = |lost: &[u8]| -> Vec<u8> {
-        let subnet = |host: &u8| Settings::host_subnet_of(Ipv4Addr::new(10, 76, *host, 0));
+        let subnet = |host: &u8| Settings::host_subnet_of(Ipv4Addr::new(10, 60, *host, 0));
         let chosen = view.backends("/shop/web", &lost.iter().map(subnet).collect());
         chosen.iter().map(|address| address.octets()[2]).collect()
     };

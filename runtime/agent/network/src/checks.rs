@@ -186,8 +186,8 @@ mod tests {
             json!({"dst": "default", "dev": "eth0"}),
             json!({"dst": "0.0.0.0/1", "dev": "tun0"}),
             json!({"dst": "10.0.0.0/8", "type": "unreachable"}),
-            json!({"dst": "10.76.1.0/24", "dev": DEVICE}),
-            json!({"dst": "10.76.0.2", "dev": "veth1a2b3c4d"}),
+            json!({"dst": "10.60.1.0/24", "dev": DEVICE}),
+            json!({"dst": "10.60.0.2", "dev": "veth1a2b3c4d"}),
         ];
         for route in harmless {
             assert_eq!(foreign_route(&route), None);

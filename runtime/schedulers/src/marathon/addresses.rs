@@ -69,8 +69,8 @@ mod tests {
     fn a_task_cannot_name_the_address_of_another_app() {
         let mut view = View::default();
         view.apply(&Change::Settings(Some(Settings::new(Tunnel::Vxlan))));
-        let own = Ipv4Addr::new(10, 76, 0, 2);
-        for (address, app) in [(own, "/shop/web"), ([10, 76, 0, 3].into(), "/bank/db")] {
+        let own = Ipv4Addr::new(10, 60, 0, 2);
+        for (address, app) in [(own, "/shop/web"), ([10, 60, 0, 3].into(), "/bank/db")] {
             let instance = InstanceEntry {
                 app: app.into(),
                 is_ready: true,
@@ -78,23 +78,23 @@ mod tests {
             view.apply(&Change::Instance(address.to_bits(), Some(instance)));
         }
         let bank = AppEntry {
-            address: Ipv4Addr::new(10, 79, 0, 9).to_bits(),
+            address: Ipv4Addr::new(10, 63, 0, 9).to_bits(),
             allowed: [].into(),
             is_open: false,
         };
         view.apply(&Change::App("/bank/db".into(), Some(bank)));
         for (is_on_network, host, expected) in [
-            (true, "10.76.0.2", Address::Own(own)),
-            (true, "10.76.0.3", Address::Foreign),
-            (true, "10.76.0.4", Address::Foreign),
+            (true, "10.60.0.2", Address::Own(own)),
+            (true, "10.60.0.3", Address::Foreign),
+            (true, "10.60.0.4", Address::Foreign),
             (true, "127.0.0.1", Address::Foreign),
             (true, "db.example", Address::Foreign),
-            (false, "10.76.0.3", Address::Foreign),
-            (false, "::ffff:10.76.0.3", Address::Foreign),
+            (false, "10.60.0.3", Address::Foreign),
+            (false, "::ffff:10.60.0.3", Address::Foreign),
             (false, "0x0a4c0003", Address::Foreign),
             (false, "2001:db8::1", Address::Outside),
-            (false, "10.79.0.9", Address::Foreign),
-            (false, "10.76.0.4", Address::Outside),
+            (false, "10.63.0.9", Address::Foreign),
+            (false, "10.60.0.4", Address::Outside),
             (false, "192.0.2.1", Address::Outside),
         ] {
             let found = classify_reported(&view, "/shop/web", is_on_network, host);

@@ -72,7 +72,7 @@ fn a_change_is_the_same_with_100_and_1000_apps() {
         let subjects = case.set_instance(5_000, "/group2/app", true);
         rules.update(&case.facts(), &subjects).script
     });
-    assert!(few.contains("10.79.0.2 . 1 : 10.76.19.136"), "{few}");
+    assert!(few.contains("10.63.0.2 . 1 : 10.60.19.136"), "{few}");
     assert_eq!(few, many);
 }
 
@@ -104,9 +104,9 @@ fn a_new_container_does_not_inherit_the_policy_of_its_address() {
     let subjects = BTreeSet::from([Subject::Container(container(2))]);
     let script = rules.update(&case.facts(), &subjects).script;
     for statement in [
-        "delete element inet tepui public { 10.76.0.2 }",
-        "delete element inet tepui allowed { 1 . 10.76.0.2 }",
-        "add element inet tepui zones { 10.76.0.2 : 2 }",
+        "delete element inet tepui public { 10.60.0.2 }",
+        "delete element inet tepui allowed { 1 . 10.60.0.2 }",
+        "add element inet tepui zones { 10.60.0.2 : 2 }",
     ] {
         assert!(script.contains(statement), "{script}");
     }

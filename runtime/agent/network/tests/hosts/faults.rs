@@ -37,7 +37,7 @@ fn a_lost_host_gets_no_new_connections() {
     let lost_at = Instant::now();
     wait_until("the far instance is out of use", || {
         let backends = host.namespace.shell("nft list map inet tepui backends");
-        !backends.contains("10.76.1.")
+        !backends.contains("10.60.1.")
     });
     assert!(lost_at.elapsed() < Duration::from_secs(5));
     assert!((0..20).all(|_| !reaches_far()));
@@ -93,7 +93,7 @@ fn what_others_remove_is_restored_and_settings_change_under_a_connection() {
         assert!(!route.contains("eth0"), "{route}");
         wait_until(&format!("'{damage}' is undone"), || {
             let state = host.shell(state);
-            let parts = ["goto to_container", "jump TEPUI-FORWARD", "10.76.1.0/24"];
+            let parts = ["goto to_container", "jump TEPUI-FORWARD", "10.60.1.0/24"];
             parts.iter().all(|part| state.contains(part))
         });
         assert!(client.namespace.ask(service).starts_with("db"));
@@ -109,11 +109,11 @@ fn what_others_remove_is_restored_and_settings_change_under_a_connection() {
 
     let moved = &mut bed.hosts[0];
     bed.feed.publish(Change::Host(moved.subnet, None));
-    moved.subnet = "10.76.7.0/24".parse().unwrap();
+    moved.subnet = "10.60.7.0/24".parse().unwrap();
     bed.feed.publish(moved.entry());
     bed.deliver();
     let newcomer = bed.container(0, "/", None);
-    assert_eq!(newcomer.namespace.ask(service), "db sees 10.76.7.2");
+    assert_eq!(newcomer.namespace.ask(service), "db sees 10.60.7.2");
 }
 
 #[test]

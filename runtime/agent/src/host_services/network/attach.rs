@@ -237,8 +237,8 @@ mod tests {
             search: vec![String::from("corp.example")],
             options: vec![String::from("ndots:5"), String::from("edns0")],
         };
-        let dns = container_dns(Ipv4Addr::new(10, 79, 0, 1), outside);
-        assert_eq!(dns.nameservers, ["10.79.0.1"]);
+        let dns = container_dns(Ipv4Addr::new(10, 63, 0, 1), outside);
+        assert_eq!(dns.nameservers, ["10.63.0.1"]);
         assert_eq!(dns.search, ["corp.example"]);
         assert_eq!(dns.options, ["edns0", "ndots:0"]);
     }

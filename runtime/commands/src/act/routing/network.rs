@@ -80,7 +80,7 @@ struct Enable {
     /// How packets travel between hosts. VXLAN is unencrypted [default: wireguard].
     #[arg(long, value_parser = ["wireguard", "vxlan"])]
     tunnel: Option<String>,
-    /// The network's addresses, from a /12 to a /22 [default: 10.76.0.0/14].
+    /// The network's addresses, from a /12 to a /22 [default: 10.60.0.0/14].
     #[arg(long)]
     subnet: Option<Subnet>,
     /// The tunnel's UDP port on every host [default: 51871 for WireGuard, 4793 for VXLAN].
@@ -138,7 +138,7 @@ impl Network {
         self.tunnel.as_deref() == Some("wireguard")
     }
 
-    /// The settings, as in `10.76.0.0/14 over WireGuard, UDP port 51871, MTU 1370`.
+    /// The settings, as in `10.60.0.0/14 over WireGuard, UDP port 51871, MTU 1370`.
     fn settings(&self) -> String {
         let tunnel = if self.is_wireguard() {
             "WireGuard"

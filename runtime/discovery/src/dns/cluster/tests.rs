@@ -14,7 +14,7 @@ const STRANGER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 4);
 
 fn app(id: &str, last_byte: u8) -> Change {
     let entry = AppEntry {
-        address: Ipv4Addr::new(10, 79, 0, last_byte).to_bits(),
+        address: Ipv4Addr::new(10, 63, 0, last_byte).to_bits(),
         allowed: BTreeSet::new(),
         is_open: false,
     };
@@ -108,9 +108,9 @@ fn each_container_resolves_the_names_of_its_group() {
     start.resolvers.push(resolver());
     let (agent, server) = spawn(&start);
     let at = start.address;
-    assert_eq!(ask(SHOP, at, "db", TYPE::A), "10.79.0.2");
-    assert_eq!(ask(BLOG, at, "DB", TYPE::A), "10.79.0.3");
-    assert_eq!(ask(SHOP, at, "db.shop", TYPE::A), "10.79.0.2");
+    assert_eq!(ask(SHOP, at, "db", TYPE::A), "10.63.0.2");
+    assert_eq!(ask(BLOG, at, "DB", TYPE::A), "10.63.0.3");
+    assert_eq!(ask(SHOP, at, "db.shop", TYPE::A), "10.63.0.2");
     assert_eq!(ask(SHOP, at, "db", TYPE::AAAA), "");
     assert_eq!(ask(SHOP, at, "cache", TYPE::A), "NameError");
     assert_eq!(ask(STRANGER, at, "db.shop", TYPE::A), "Refused");
@@ -122,7 +122,7 @@ fn each_container_resolves_the_names_of_its_group() {
     changes.apps.push(app("/shop/cache", 4));
     changes.containers.insert(BLOG, None);
     send(&agent, &changes);
-    assert_eq!(ask(SHOP, at, "cache", TYPE::A), "10.79.0.4");
+    assert_eq!(ask(SHOP, at, "cache", TYPE::A), "10.63.0.4");
     assert_eq!(ask(BLOG, at, "db", TYPE::A), "Refused");
 
     // Without an agent and without containers, the server exits.
@@ -138,14 +138,14 @@ fn a_server_outlives_its_agent_until_a_successor_serves() {
     let (mut start, _reserved) = first_message(directory.path());
     let (agent, first) = spawn(&start);
     drop(agent);
-    assert_eq!(ask(SHOP, start.address, "db", TYPE::A), "10.79.0.2");
+    assert_eq!(ask(SHOP, start.address, "db", TYPE::A), "10.63.0.2");
 
     start.state.apps.push(app("/shop/cache", 4));
     let (_agent, _second) = spawn(&start);
     while !first.is_finished() {
-        assert_eq!(ask(SHOP, start.address, "db", TYPE::A), "10.79.0.2");
+        assert_eq!(ask(SHOP, start.address, "db", TYPE::A), "10.63.0.2");
         thread::sleep(Duration::from_millis(2));
     }
     first.join().unwrap();
-    assert_eq!(ask(SHOP, start.address, "cache", TYPE::A), "10.79.0.4");
+    assert_eq!(ask(SHOP, start.address, "cache", TYPE::A), "10.63.0.4");
 }

@@ -102,7 +102,7 @@ async fn settings_keep_their_values_and_bad_ones_are_explained() {
         .await;
     for (body, why) in [
         (json!({ "tunnel": "gre" }), "wireguard, vxlan"),
-        (json!({ "subnet": "10.76.0.1/14" }), "use 10.76.0.0/14"),
+        (json!({ "subnet": "10.60.0.1/14" }), "use 10.60.0.0/14"),
         (json!({ "subnet": "10.0.0.0/8" }), "from /12"),
         (json!({ "subnet": "10.80.0.0/16" }), "contains 10.80.0.1"),
         (json!({ "port": 70_000 }), "65535"),
@@ -120,8 +120,8 @@ async fn settings_keep_their_values_and_bad_ones_are_explained() {
         .expect(200, "PUT /v2/network", json!({ "mtu": 1280 }))
         .await;
     let expected = json!({
-        "enabled": true, "tunnel": "vxlan", "subnet": "10.76.0.0/14", "port": 4793, "mtu": 1280,
-        "nameServer": "10.79.0.1", "hosts": [], "apps": [], "problems": [],
+        "enabled": true, "tunnel": "vxlan", "subnet": "10.60.0.0/14", "port": 4793, "mtu": 1280,
+        "nameServer": "10.63.0.1", "hosts": [], "apps": [], "problems": [],
     });
     assert_eq!(network, expected);
     let disabled = api.expect(200, "DELETE /v2/network", "").await;
@@ -253,7 +253,7 @@ async fn a_host_is_forgotten_by_name_address_or_subnet() {
     let line = |host: &str| format!("DELETE /v2/network/hosts/{host}");
     api.expect(404, &line("other"), "").await;
     api.expect(409, &line("twin"), "").await;
-    let hosts = ["host-1", "192.0.2.2", "10.76.2.0/24", "10.76.3.0%2F24"];
+    let hosts = ["host-1", "192.0.2.2", "10.60.2.0/24", "10.60.3.0%2F24"];
     for (index, host) in hosts.into_iter().enumerate() {
         let network = api.expect(200, &line(host), "").await;
         assert_eq!(network["hosts"].as_array().unwrap().len(), 3 - index);
