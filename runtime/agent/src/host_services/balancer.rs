@@ -217,6 +217,7 @@ impl Options {
     fn flags(&self, settings: &BalancerHost, is_secure: bool) -> Vec<OsString> {
         let mut flags = vec![
             format!("--parent_pid={}", std::process::id()),
+            format!("--hostname={}", settings.hostname),
             format!("--http_port={}", settings.http_port),
             format!("--https_port={}", settings.https_port),
             format!("--reserved_ports={}", self.agent_port),

@@ -9,7 +9,7 @@ use crate::text::{counted, day_clock, json_line};
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -211,7 +211,7 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
         for app in users.as_certificate {
             used_by.push(format!("{app} (certificate)"));
         }
-        if name.starts_with(ACME_SECRET_PREFIX) {
+        if used_by.is_empty() && name.starts_with(ACME_SECRET_PREFIX) {
             used_by.push(String::from("automatic certificates"));
         }
         rows.push([name, changed, used_by.join(", ")].map(Cell::from).into());
@@ -275,7 +275,7 @@ fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Users> {
         for name in app.progress.secrets {
             users.entry(name).or_default().in_tasks.push(user.clone());
         }
-        for name in BTreeSet::from_iter(app.progress.certificate_secrets) {
+        for name in app.progress.certificate_secrets {
             users
                 .entry(name)
                 .or_default()

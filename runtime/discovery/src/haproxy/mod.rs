@@ -109,6 +109,9 @@ pub struct Flags {
     /// definitions publish, and leave HAProxy running when the parent process exits.
     #[arg(long, conflicts_with_all = ["master", "group", "reload_command"])]
     managed: bool,
+    /// With --managed: the name under which the host is marked, by which `tepui balancer` finds it.
+    #[arg(long, hide = true, requires = "managed")]
+    hostname: Option<String>,
     /// With --managed: further ports that no app may use.
     #[arg(long, hide = true, value_delimiter = ',', requires = "managed")]
     reserved_ports: Vec<u16>,
@@ -257,7 +260,12 @@ async fn serve(flags: Flags) -> Result<(), String> {
             Reload::Own(Box::new(process))
         }
     };
-    let name = name(flags.ip, flags.health_port, &path);
+    let name = name(
+        flags.hostname.as_deref(),
+        flags.ip,
+        flags.health_port,
+        &path,
+    );
     let mut balancer = Balancer::new(settings, template, haproxy.clone(), path.clone(), reload);
     if let Some(scheduler) = &source.scheduler {
         balancer.certificates = Some(Certificates::new(Arc::clone(scheduler), haproxy, &path));
@@ -350,7 +358,7 @@ fn find(program: PathBuf) -> PathBuf {
 /// The name under which this load balancer registers with `tepui service`. It stays the same after
 /// a restart, so that the scheduler does not delay killing tasks to wait for a confirmation from
 /// the previous process.
-fn name(ip: IpAddr, health_port: u16, output: &Path) -> String {
+fn name(hostname: Option<&str>, ip: IpAddr, health_port: u16, output: &Path) -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let address = SocketAddr::new(ip, health_port);
     let output = output.to_string_lossy();
@@ -358,7 +366,7 @@ fn name(ip: IpAddr, health_port: u16, output: &Path) -> String {
         .filter_map(|start| output.get(start..));
     format!(
         "{}/{address}{}",
-        host.trim(),
+        hostname.unwrap_or(host.trim()),
         tails.next().unwrap_or_default()
     )
 }

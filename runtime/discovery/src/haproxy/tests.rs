@@ -299,7 +299,7 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
 
 #[test]
 fn balancers_with_different_files_have_different_names() {
-    let named = |output: &str| name(Ipv4Addr::UNSPECIFIED.into(), 9090, Path::new(output));
+    let named = |output: &str| name(None, Ipv4Addr::UNSPECIFIED.into(), 9090, Path::new(output));
     assert_ne!(named("/a.cfg"), named("/b.cfg"));
     assert!(named(&"/é".repeat(500)).len() <= 300);
 }

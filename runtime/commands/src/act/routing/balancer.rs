@@ -26,6 +26,10 @@ const PATH: &str = "/v2/balancers";
 /// settings, in milliseconds.
 const RESTART: u64 = 6 * SECOND;
 
+/// How long a load balancer must be registered without a problem, in milliseconds. It registers
+/// before it opens its ports.
+const STARTUP: u64 = 2 * SECOND;
+
 /// Flags of `tepui balancer`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
@@ -276,6 +280,7 @@ fn add(
     }
     let began = session.now();
     let end = after(session, flags.wait.timeout);
+    let mut unregistered_at = began;
     let problems = until(session, end, |session| {
         let is_registered = service
             .get::<Balancers>(session, PATH)?
@@ -283,10 +288,14 @@ fn add(
         let mut problems = host_problems(session)?;
         problems.retain(|text| !of_others.contains(text));
         let is_current = previous.is_none() || session.now().since(began) >= RESTART;
-        if is_current && (is_registered || !problems.is_empty()) {
+        if !is_registered {
+            unregistered_at = session.now();
+        }
+        let has_started = session.now().since(unregistered_at) >= STARTUP;
+        if is_current && (has_started || !problems.is_empty()) {
             return Ok(ControlFlow::Break(problems));
         }
-        let why = format!("The load balancer on {name} has not registered yet.");
+        let why = format!("The load balancer on {name} has not started yet.");
         Ok(ControlFlow::Continue(why))
     });
     let advice = "The host stays marked: see `tepui balancer`";

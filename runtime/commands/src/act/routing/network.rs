@@ -26,7 +26,7 @@ const PATH: &str = "/v2/network";
 
 /// How long the hosts' reports must stay the same to count, in milliseconds. A host reports a
 /// problem only after it has got its subnet, and has tried to use it.
-const SETTLE: u64 = 2 * SECOND;
+const SETTLE: u64 = 3 * SECOND;
 
 /// The same for several hosts, which also have to probe each other.
 const SETTLE_WITH_PEERS: u64 = 6 * SECOND;

@@ -87,7 +87,10 @@ async fn a_certificate_needs_permission_even_if_nothing_else_changes() {
     }
     team.expect(200, line, with("shop/tls")).await;
     let app = team.get("/v2/apps/shop/web?embed=tepui").await;
-    assert_eq!(app["app"]["tepui"]["secrets"], json!(["shop/tls"]));
+    assert_eq!(
+        app["app"]["tepui"]["certificateSecrets"],
+        json!(["shop/tls"])
+    );
 }
 
 #[tokio::test]

@@ -236,12 +236,16 @@ impl Context {
     /// difference.
     pub fn progress(&self, json: &mut Object<'_>, view: &AppView) {
         let app = &view.definition.app;
-        let mut secrets = app.secret_names();
-        secrets.extend(app.certificate_secrets());
+        if !app.secrets.is_empty() {
+            json.put("secrets", app.secret_names());
+        }
+        let mut certificates: Vec<&str> = app.certificate_secrets().collect();
         let automatic = self.acme_secrets.get(&app.id).into_iter().flatten();
-        secrets.extend(automatic.map(String::as_str));
-        if !app.secrets.is_empty() || !secrets.is_empty() {
-            json.put("secrets", secrets);
+        certificates.extend(automatic.map(String::as_str));
+        certificates.sort_unstable();
+        certificates.dedup();
+        if !certificates.is_empty() {
+            json.put("certificateSecrets", &certificates);
         }
         let unsettled = self.unsettled.get(&app.id);
         json.put("status", self.status(view));
