@@ -37,4 +37,20 @@ stop() {
   reload
   invoke stop "$@" || echo "tepui: a unit failed to stop: see 'systemctl --failed'" >&2
   systemctl --quiet --no-reload disable "$@" || true
+  [ "$package" != tepui ] || stop_host_services
+}
+
+# The load balancer, the name server and the cluster network outlive their agent, so that its
+# restart disturbs no connection.
+stop_host_services() {
+  has_systemd || return 0
+  for directory in /run/tepui/*-balancer; do
+    [ -d "$directory" ] || continue
+    # The directory contains the private keys of the certificates.
+    { /usr/bin/tepui haproxy --stop --output="$directory/haproxy.cfg" && rm -rf "$directory"; } ||
+      echo "tepui: the HAProxy of $directory failed to stop" >&2
+  done
+  # A name server exits when its PID file is deleted.
+  rm -f /run/tepui/*/name-server
+  /usr/bin/tepui start --remove_network || echo 'tepui: the cluster network was not removed' >&2
 }

@@ -9,9 +9,11 @@
 
 mod components;
 pub(super) mod config;
+mod first_start;
 mod here;
 mod init;
 mod join;
+mod network;
 mod owners;
 mod running;
 mod setup;
@@ -128,6 +130,9 @@ pub struct StartFlags {
     /// component.
     #[arg(long, hide = true, requires = "component")]
     prepare: bool,
+    /// Only remove the cluster network's device and rules. This is for the package's removal.
+    #[arg(long = "remove_network", hide = true, conflicts_with = "component")]
+    remove_network: bool,
     #[command(flatten)]
     place: WorkDirFlag,
 }
@@ -138,6 +143,9 @@ pub struct StartFlags {
 /// When the host is not in a cluster, its configuration is invalid, or a component cannot start.
 pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
     let directory = flags.place.directory()?;
+    if flags.remove_network {
+        return network::remove(&directory);
+    }
     let Some(name) = &flags.component else {
         let host = Host::open(&directory)?;
         let _lock = WorkDirLock::take(&directory)?;
@@ -164,6 +172,9 @@ pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
         })?;
     if role == Role::Master && !host.is_member() {
         return here::new_master(host);
+    }
+    if role == Role::Service && first_start::is_pending(&host) {
+        return here::first_service(host);
     }
     let error = host.component(role).command().exec();
     Err(Failure::run(format!(

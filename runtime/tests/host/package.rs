@@ -133,6 +133,8 @@ fn upgrade(host: &SystemdHost, units: usize) {
 fn remove(host: &SystemdHost) {
     host.run("dpkg --remove tepui-mesos tepui; ! pgrep -u tepui");
     assert_eq!(host.run(UNITS), "");
+    host.run("! pgrep -x haproxy && ! ip link show tepui-net");
+    assert_eq!(host.run("nft list tables | grep tepui || true"), "");
     assert_eq!(host.run("find /etc/systemd /usr/bin -name 'tepui*'"), "");
     host.run("dpkg --purge tepui-mesos tepui; id tepui; test -s /var/lib/tepui/node/node.toml");
 }
@@ -177,7 +179,9 @@ fn live(packages: &Path, has_only_v2: bool) {
     // Offer little disk space and require no headroom, because the disk of the test machine may be
     // nearly full.
     let set = "--set 'agent.resources=cpus:1;mem:256;disk:256' --set agent.gc_disk_headroom=0";
-    hosts[0].run(&format!("tepui init --ip 10.77.0.1 {set}"));
+    let services = "--network vxlan --subnet 10.96.0.0/16 --balancer";
+    hosts[0].run(&format!("tepui init --ip 10.77.0.1 {services} {set}"));
+    until_ok(&hosts[0], "ip link show tepui-net && pgrep -x haproxy");
     add_library(&hosts[0], packages);
     let token = hosts[0].run("tepui token create --join agent | grep -o 'tepui join .*'");
     hosts[1].write("/srv/token", token.split_whitespace().last().unwrap());

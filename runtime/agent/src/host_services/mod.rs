@@ -15,7 +15,7 @@ mod network;
 pub use balancer::Options as BalancerOptions;
 pub use companion::Companions;
 pub use follower::Host;
-pub use network::{ClusterNetwork, Options as NetworkOptions};
+pub use network::{ClusterNetwork, Membership, Options as NetworkOptions};
 
 use balancer::Balancer;
 use follower::Follower;

@@ -2,12 +2,12 @@
 
 use super::components::Host;
 use super::config::{self, Role, Settings};
-use super::running;
+use super::{first_start, running};
 use crate::cli::{self, Arguments};
 use clap::FromArgMatches;
 use std::path::Path;
 use std::process::ExitCode;
-use tepui_node::cli::{Failure, process};
+use tepui_node::cli::{Failure, process, security};
 
 /// Where HAProxy's configuration is written by default: the `StateDirectory=` of its unit.
 const HAPROXY_OUTPUT: &str = "/var/lib/tepui/haproxy/haproxy.cfg";
@@ -23,6 +23,20 @@ pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
         })
     });
     run(Role::Master.name(), &settings, &file)
+}
+
+/// Runs the app scheduler of a new cluster, with a thread that applies `tepui init`'s choices.
+pub(super) fn first_service(host: Host) -> Result<ExitCode, Failure> {
+    let settings = host.settings(Role::Service);
+    let file = host.directory.join(config::FILE);
+    std::thread::spawn(move || {
+        process::block_on(1, async {
+            security::identified().await;
+            first_start::apply(&host).await;
+            Ok(ExitCode::SUCCESS)
+        })
+    });
+    run(Role::Service.name(), &settings, &file)
 }
 
 /// Runs `dns` or `haproxy` with the flags in its file. The host need not be in the cluster.
@@ -62,6 +76,7 @@ fn run(name: &str, settings: &Settings, file: &Path) -> Result<ExitCode, Failure
         .map_err(|error| Failure::usage(error.to_string()))?;
     let result = match arguments.command {
         cli::Command::Master(flags) => tepui_master::cli::run(&flags),
+        cli::Command::Service(flags) => tepui_schedulers::cli::service::run(&flags),
         cli::Command::Dns(flags) => cli::discovery::dns(*flags),
         cli::Command::Haproxy(flags) => cli::discovery::haproxy(*flags),
         _ => unreachable!("{name} is started as a program"),

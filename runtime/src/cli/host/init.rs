@@ -2,6 +2,7 @@
 
 use super::components::{Host, MASTERS};
 use super::config::{NodeConfig, Role};
+use super::first_start::FirstStartFlags;
 use super::running::{self, post};
 use super::setup::{self, SECURITY, SetupFlags};
 use super::shared;
@@ -24,6 +25,8 @@ pub struct Flags {
     ip: Option<IpAddr>,
     #[command(flatten)]
     setup: SetupFlags,
+    #[command(flatten)]
+    first_start: FirstStartFlags,
     /// The certificate of your own CA, in PEM [default: create a new CA].
     #[arg(long, requires = "ca_key_file")]
     ca_file: Option<PathBuf>,
@@ -56,6 +59,12 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     if stored.is_some() && flags.ca_file.is_some() {
         report("--ca_file is ignored: the cluster already has a CA. See 'tepui ca --help'");
     }
+    if stored.is_some() && flags.first_start.are_given() {
+        report(
+            "--network, --subnet and --balancer apply only when the cluster is created. To change \
+             it, see 'tepui network --help' and 'tepui balancer --help'",
+        );
+    }
     if flags.setup.no_start {
         print(format_args!(
             "The cluster is set up. '{start}' runs it.\n{}",
@@ -83,6 +92,7 @@ fn create_cluster(flags: &Flags, directory: &Path) -> Result<(), Failure> {
     })?;
     let mut config = flags.setup.config(ip, &Role::ALL)?;
     flags.setup.adopt(shared::of_new_cluster(), &mut config)?;
+    let first_start = flags.first_start.choose(ip)?;
     let own = flags
         .ca_file
         .as_ref()
@@ -114,7 +124,10 @@ fn create_cluster(flags: &Flags, directory: &Path) -> Result<(), Failure> {
             security.path().display()
         ));
     }
-    config.write(directory)
+    first_start.write(directory)?;
+    config.write(directory)?;
+    first_start.announce();
+    Ok(())
 }
 
 fn address(config: &NodeConfig) -> String {

@@ -3,6 +3,7 @@
 use super::components::Host;
 use super::config::Role;
 use super::shared::MasterFlags;
+use super::{first_start, network};
 use crate::cli::supervisor::{self, READY_PAUSE, StopSignals, Supervisor, WATCH_PAUSE, print};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -39,6 +40,9 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
     let is_ready = Cell::new(false);
     let announce = async {
         until_ready(host, was_written, log).await;
+        if first_start::is_pending(host) {
+            first_start::apply(host).await;
+        }
         is_ready.set(true);
         report(format_args!(
             "logs are in {}/logs",
@@ -54,6 +58,7 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
         }
         greet().await;
         print_ready(host);
+        network::report_problem(host).await;
         std::future::pending().await
     };
     let live = async |supervisor: &mut Supervisor| {

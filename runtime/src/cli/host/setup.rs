@@ -2,7 +2,7 @@
 
 use super::config::{self, NodeConfig, Role, Settings};
 use super::shared::Shared;
-use super::{WorkDirFlag, units};
+use super::{WorkDirFlag, first_start, units};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeMap;
 use std::fs;
@@ -270,6 +270,7 @@ pub(super) fn open(directory: &Path) -> Result<(WorkDirLock, Option<NodeConfig>)
         .into_iter()
         .flatten()
         .flatten()
+        .filter(|entry| !first_start::is_leftover(&entry.path()))
         .map(|entry| entry.file_name());
     if !directory.join(config::FILE).exists()
         && let Some(name) = names.find(|name| !EARLY_FILES.iter().any(|early| name == early))

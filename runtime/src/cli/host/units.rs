@@ -2,7 +2,8 @@
 
 use super::components::Host;
 use super::config::Role;
-use super::running;
+use super::{first_start, network, running};
+use crate::cli::supervisor::READY_PAUSE;
 use std::cell::Cell;
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -120,9 +121,16 @@ pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Fa
             }
         }
     };
+    let ready = async {
+        running::until_ready(host, None, log).await;
+        // The app scheduler's unit applies the choices of `tepui init`.
+        while first_start::is_pending(host) {
+            tokio::time::sleep(READY_PAUSE).await;
+        }
+    };
     process::block_on(1, async {
         tokio::select! {
-            () = running::until_ready(host, None, log) => {}
+            () = ready => {}
             failure = running::until_revoked(host, &is_ready) => return Err(failure),
             failure = watch => return Err(failure),
             () = tokio::time::sleep(READY_TIMEOUT) => return Err(Failure::run(
@@ -131,6 +139,7 @@ pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Fa
             )),
         }
         report("systemd runs this host: journalctl -u 'tepui-*' shows the logs");
+        network::report_problem(host).await;
         greet().await;
         running::print_ready(host);
         Ok(ExitCode::SUCCESS)

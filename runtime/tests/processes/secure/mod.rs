@@ -8,6 +8,7 @@ mod peers;
 mod authority;
 mod clients;
 mod commands;
+mod first_start;
 mod gate;
 mod marked_hosts;
 mod previous_release;

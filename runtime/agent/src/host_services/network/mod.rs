@@ -6,7 +6,10 @@
 //! a restart disturbs no connection.
 
 mod attach;
+mod membership;
 mod name_server;
+
+pub use membership::Membership;
 
 use super::companion::Companions;
 use name_server::NameServer;
@@ -83,6 +86,8 @@ struct State {
     has_remote_hosts: bool,
     /// Why the host cannot run containers on the network.
     problem: Option<String>,
+    /// What was last written for `tepui join`.
+    membership: Membership,
     /// The number of containers for which CNI plugins are running.
     attaching: usize,
     /// When a launch last gave up waiting for the network.
@@ -101,7 +106,7 @@ pub(super) struct NetworkReport {
 }
 
 impl ClusterNetwork {
-    /// Finds the containers that previous agent processes have attached. Changes nothing.
+    /// Finds the containers that previous agent processes have attached. Changes no device.
     #[must_use]
     pub fn recover(options: Options) -> ClusterNetwork {
         let members = attach::recover_members(&options.networks);
@@ -110,7 +115,9 @@ impl ClusterNetwork {
         for member in members.values() {
             name_server.set_group(member.address, Some(member.group.clone()));
         }
+        Membership::Disabled.write(&options.companions.work_dir);
         let state = State {
+            membership: Membership::Disabled,
             is_enabled: false,
             kernel: None,
             name_server,
@@ -171,6 +178,16 @@ impl ClusterNetwork {
                 None => tracing::info!("the problem of the cluster network has ended"),
             }
             state.problem.clone_from(&problem);
+        }
+        let membership = match &problem {
+            _ if !is_enabled => Membership::Disabled,
+            Some(problem) => Membership::Failed(problem.clone()),
+            None if report.kernel.gateway.is_some() => Membership::Joined,
+            None => Membership::Joining,
+        };
+        if membership != state.membership {
+            membership.write(&shared.options.companions.work_dir);
+            state.membership = membership;
         }
         report.problem = problem;
         shared.changed.notify_all();
