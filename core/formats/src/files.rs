@@ -116,9 +116,10 @@ pub fn normalize_routing(definition: &mut Value) {
     let problems = marathon::read::Problems::default();
     let mut app = App::new(PathId::root());
     marathon::read::apply_routing(&problems.root(definition), &mut app);
-    let (Ok(app), Some(keys)) = (problems.or(app), definition.as_object_mut()) else {
+    let (Ok(mut app), Some(keys)) = (problems.or(app), definition.as_object_mut()) else {
         return;
     };
+    app.routing.normalise();
     let bytes = marathon::write::object(|json| marathon::write::routing::keys(json, &app.routing));
     let mut written = serde_json::from_slice(&bytes).expect("the writer produces JSON");
     for key in ["publish", "allowFrom", "timeouts"] {

@@ -116,6 +116,14 @@ fn short_spellings_mean_the_same() {
     }
 }
 
+#[test]
+fn a_file_is_normalized_as_the_scheduler_stores_it() {
+    let mut file = json!({ "publish": "Shop.Example.", "allowFrom": ["b", "a", "/b"] });
+    normalize_routing(&mut file);
+    let stored = json!({ "publish": [{ "domain": "shop.example" }], "allowFrom": ["/a", "/b"] });
+    assert_eq!(file, stored);
+}
+
 /// Invalid settings, each followed by a part of its error.
 const INVALID: &str = r#"
 {"publish": [{"host": "a"}]} => /publish(0)/host: is unknown: use domain, path, port,

@@ -66,11 +66,11 @@ fn settings_that_the_network_cannot_support_are_refused() {
         assert!(error.to_string().contains(wanted), "{error}");
     };
     assert_refused("absolute path", |job| {
-        job.network_group = Some("shop".into())
+        job.network_group = Some("shop".into());
     });
     assert_refused("another network", |job| job.network = Network::Bridge);
     assert_refused("privileged", |job| {
-        job.container.as_mut().unwrap().privileged = true
+        job.container.as_mut().unwrap().privileged = true;
     });
     assert_refused("parameters", |job| {
         job.container.as_mut().unwrap().parameters = vec![("init".into(), "true".into())];
