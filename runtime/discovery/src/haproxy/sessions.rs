@@ -11,6 +11,8 @@ use std::net::SocketAddr;
 pub const OLD_WORKERS_MAX: usize = 100;
 /// After this many retransmissions, a peer has acknowledged nothing for at least 1.4 seconds.
 const SILENT_RETRANSMISSIONS: u32 = 3;
+/// How many sessions of an old worker are ended in one round.
+const SHUTDOWNS_MAX: usize = 500;
 
 /// What is open on one instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -138,7 +140,8 @@ pub async fn open(
 /// too, and still answers the requests that it has.
 pub async fn end_requests_to_lost_hosts(process: &Process) -> Option<()> {
     let workers = process.workers().await?;
-    let mut suspects = servers(process, *workers.current.first()?).await?;
+    let current = *workers.current.first()?;
+    let mut suspects = servers(process, current).await?;
     suspects.retain(|server| server.is_http && !server.is_up);
     if suspects.is_empty() {
         return Some(());
@@ -147,14 +150,24 @@ pub async fn end_requests_to_lost_hosts(process: &Process) -> Option<()> {
     sockets.retain(|socket| socket.retransmissions >= SILENT_RETRANSMISSIONS);
     let silent = BTreeSet::from_iter(sockets.iter().map(|socket| socket.peer));
     suspects.retain(|server| server.address.is_some_and(|one| silent.contains(&one)));
-    for server in suspects {
+    if suspects.is_empty() {
+        return Some(());
+    }
+    for server in suspects.iter().filter(|server| server.sessions > 0) {
         let name = server.full_name();
-        if server.sessions > 0 {
-            tracing::warn!("ending the requests to {name}: its host does not answer");
-        }
+        tracing::warn!("ending the requests to {name}: its host does not answer");
         let command = format!("shutdown sessions server {name}");
-        for pid in workers.all() {
-            process.ask_worker(pid, &command).await;
+        process.ask_worker(current, &command).await;
+    }
+    // An old worker refuses that command, because its backends are stopped.
+    let words = |server: &Server| format!(" be={} srv={} ", server.backend, server.name);
+    let lost = Vec::from_iter(suspects.iter().map(words));
+    for pid in workers.old {
+        let sessions = process.ask_worker(pid, "show sess").await?;
+        let is_lost = |line: &&str| lost.iter().any(|words| line.contains(words));
+        for line in sessions.lines().filter(is_lost).take(SHUTDOWNS_MAX) {
+            let (id, _) = line.split_once(':')?;
+            (process.ask_worker(pid, &format!("shutdown session {id}"))).await?;
         }
     }
     Some(())

@@ -139,3 +139,27 @@ fn an_application_that_sleeps_is_told_from_a_suspended_one() {
     assert_eq!(least(0, r#"{"minInstances":0,"maxInstances":3}"#), None);
     assert_eq!(least(2, r#"{"maxInstances":3}"#), Some(1));
 }
+
+#[test]
+fn a_task_serves_once_it_is_ready_and_through_a_change_of_leader() {
+    let serves = |apps: &mut Apps, not_ready: &[&str], accepts: bool, results: Value| {
+        let server = json!({ "task": "t", "host": "h", "port": 1, "acceptsTraffic": accepts });
+        let route = json!({ "domain": "a.example", "http2": null, "servers": [server] });
+        let app = json!({
+            "id": "/web", "healthChecks": [{ "protocol": "HTTP" }],
+            "tasks": [{ "id": "t", "state": "TASK_RUNNING", "healthCheckResults": results }],
+            "routing": { "routes": [route], "notReady": not_ready, "drainSeconds": 1.5 },
+        });
+        let app = read(apps, &app);
+        assert_eq!(app.routing.drain_timeout, Some(Duration::from_millis(1500)));
+        let upstream = &app.routing.published[0].upstreams[0];
+        (app.tasks[0].is_healthy, upstream.accepts_traffic)
+    };
+    let apps = &mut Apps::default();
+    let alive = json!([{ "alive": true }]);
+    assert_eq!(serves(apps, &["t"], false, alive.clone()), (false, false));
+    assert_eq!(serves(apps, &[], true, alive), (true, true));
+    assert_eq!(serves(apps, &[], false, json!([])), (true, true));
+    let failed = json!([{ "alive": false, "lastFailure": "3" }]);
+    assert_eq!(serves(apps, &[], false, failed), (false, false));
+}

@@ -3,6 +3,8 @@
 
 mod acme;
 mod certificates;
+mod draining;
+mod published;
 mod scaling;
 
 use crate::support::needs::available;

@@ -50,7 +50,8 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
     let service = site.service(&[]);
     let api = &service.api;
     let proxy = Proxy::start(tepui(), &service.api.0, site.directory(), &[]);
-    let web = sleeper(&json!({ "HAPROXY_0_VHOST": "localhost" }));
+    let mut web = sleeper(&json!({ "HAPROXY_0_VHOST": "localhost" }));
+    web["publish"] = json!([{ "domain": "localhost", "path": "/wake", "tls": "none" }]);
     let tcp = sleeper(&json!({ "HAPROXY_0_MODE": "tcp" }));
     api.put("/v2/apps/web", &web).expect(201);
     api.put("/v2/apps/tcp", &tcp).expect(201);

@@ -1,5 +1,7 @@
 //! Renders configurations, and runs HAProxy with them if it is installed.
 
+mod published;
+
 use super::*;
 use crate::catalog::{App, Catalog, Port, ServicePort, Task};
 use crate::source::Traffic;
@@ -268,7 +270,7 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     // old worker has accepted `idle`.
     let idle = connect(service_port).await;
     assert_eq!(get(service_port).await, "old");
-    let connected = std::time::Instant::now();
+    let connected = Instant::now();
     let master = Process::new(&haproxy, &path);
     let info = master.ask("@1 show info\n").await.unwrap();
     let pid = info.lines().find_map(|line| line.strip_prefix("Pid: "));
@@ -294,6 +296,8 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     let mut broken = balancer(Template::new(String::from("nonsense\n")).unwrap());
     let error = broken.apply(&state(&[old])).await.unwrap_err();
     assert!(error.contains("nonsense"), "{error}");
+    let reported = &broken.status.as_ref().unwrap().problems[0];
+    assert!(reported.app.is_none() && reported.text.contains("HAProxy rejects"));
     assert_eq!(std::fs::read_to_string(&path).unwrap(), good);
 }
 
