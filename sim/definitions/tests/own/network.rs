@@ -31,6 +31,6 @@ fn a_scenario_with_a_domain_of_another_group_is_refused() {
 workload: [apps: { definitions: [{ id: /shop/web, cmd: x, publish: [shop.example] }] }]
 operations: [{ at: 9s, deploy: {
     definitions: [{ id: /blog/web, cmd: x, publish: [shop.example] }] } }]";
-    let why = plan(text).err().expect("it is refused").to_string();
+    let why = plan(text).unwrap_err().to_string();
     assert!(why.contains("belongs to another top-level group"), "{why}");
 }
