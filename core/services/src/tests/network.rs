@@ -233,7 +233,9 @@ fn a_replacement_outside_a_deployment_gets_connections_only_after_its_readiness_
 #[test]
 fn an_unreachable_instance_gets_no_connections_until_it_returns() {
     let mut bench = with_hosts();
-    deploy(&mut bench, &joined("/web", 1));
+    let mut web = joined("/web", 1);
+    web.unreachable = UnreachableStrategy::Disabled;
+    deploy(&mut bench, &web);
     let task = bench.task_ids("/web").remove(0);
     bench.report(&task, TaskState::Unreachable);
     assert!(backends(&bench, "/web").is_empty());
