@@ -1,5 +1,6 @@
 //! Tests rehearsals on saved snapshots.
 
+mod network;
 mod troubled;
 mod uncertainties;
 
