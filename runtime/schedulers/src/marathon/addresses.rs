@@ -91,7 +91,7 @@ mod tests {
             (true, "db.example", Address::Foreign),
             (false, "10.60.0.3", Address::Foreign),
             (false, "::ffff:10.60.0.3", Address::Foreign),
-            (false, "0x0a4c0003", Address::Foreign),
+            (false, "0x0a3c0003", Address::Foreign),
             (false, "2001:db8::1", Address::Outside),
             (false, "10.63.0.9", Address::Foreign),
             (false, "10.60.0.4", Address::Outside),

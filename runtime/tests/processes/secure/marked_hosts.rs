@@ -7,7 +7,7 @@ use serde_json::json;
 
 #[test]
 fn a_marked_host_reports_with_its_certificate_until_it_is_revoked() {
-    let mut cluster = SecureCluster::start(&[]);
+    let mut cluster = SecureCluster::start(&["--network=none"]);
     let edge = cluster.join("agent", &[]);
     cluster.hosts[edge].stop();
     let operator = cluster.operator();

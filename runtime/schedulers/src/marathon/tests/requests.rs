@@ -244,7 +244,7 @@ async fn a_load_balancer_registers_by_its_name() {
     api.expect(204, "POST /v2/balancers", report).await;
     assert_eq!(
         api.get("/v2/balancers").await,
-        json!({ "balancers": [{ "name": "edge", "unconfirmedTasks": 0 }] })
+        json!({ "balancers": [{ "name": "edge", "unconfirmedTasks": 0 }], "hosts": [] })
     );
 }
 
