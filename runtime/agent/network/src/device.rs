@@ -30,7 +30,7 @@ pub struct Device {
     pub is_up: bool,
 }
 
-/// Whether this host has the network's device, also if another process has created it.
+/// Whether this host has the network's device, even if another process has created it.
 #[must_use]
 pub fn is_configured() -> bool {
     let devices = fs::read_to_string(DEVICES).unwrap_or_default();

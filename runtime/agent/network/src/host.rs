@@ -464,7 +464,7 @@ impl Host {
         self.retired.pop_first()
     }
 
-    /// Removes the network from the kernel, also if an earlier process has set it up.
+    /// Removes the network from the kernel, even if an earlier process has set it up.
     pub fn teardown(&mut self) {
         let was_installed = self.installed.take().is_some();
         *self.probes.lock() = Probes::default();

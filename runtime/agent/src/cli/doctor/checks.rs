@@ -11,10 +11,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tepui_docker::Engine;
+use tepui_host_network::{CNI_PLUGINS, check_firewall, check_peers, check_support};
 use tepui_isolation::cgroup::{Controller, Groups};
 use tepui_isolation::launch::{Part, Support, nearest_directory};
-use tepui_isolation::network::host_name_servers;
+use tepui_isolation::network::{OwnChildren, host_name_servers};
 use tepui_isolation::spec::kernel;
+use tepui_network::Tunnel;
 
 const KERNEL_MIN: (u32, u32) = (5, 14);
 
@@ -38,6 +40,7 @@ pub(super) struct Survey<'a> {
     pub support: Support,
     missing_controllers: BTreeMap<Controller, String>,
     pub docker: Result<(), String>,
+    pub wireguard: Result<(), String>,
 }
 
 impl Survey<'_> {
@@ -47,6 +50,7 @@ impl Survey<'_> {
             support: probe(flags.containers.image_places(&flags.work_dir)),
             missing_controllers: Groups::survey(&flags.isolation.cgroups_root),
             docker: docker(flags).await,
+            wireguard: supports(Tunnel::WireGuard),
         }
     }
 
@@ -138,6 +142,26 @@ pub(super) fn networks(survey: &Survey<'_>) -> Result<(), String> {
     let directories = &survey.flags.containers.plugins_dirs();
     find_all(&PLUGINS, directories).map_err(|why| why + " in --network_cni_plugins_dir")?;
     programs(&["iptables"])
+}
+
+fn supports(tunnel: Tunnel) -> Result<(), String> {
+    check_support(tunnel, &OwnChildren).map_err(|problem| problem.to_string())
+}
+
+pub(super) fn cluster_network(survey: &Survey<'_>) -> Result<(), String> {
+    if survey.wireguard.is_err() {
+        supports(Tunnel::Vxlan)?;
+    }
+    let directories = &survey.flags.containers.plugins_dirs();
+    find_all(&CNI_PLUGINS, directories).map_err(|why| why + " in --network_cni_plugins_dir")
+}
+
+pub(super) fn firewall() -> Result<(), String> {
+    check_firewall(&OwnChildren).map_err(|problem| problem.to_string())
+}
+
+pub(super) fn tunnel() -> Result<(), String> {
+    check_peers(&OwnChildren).map_err(|problem| problem.to_string())
 }
 
 pub(super) fn name_server(survey: &Survey<'_>) -> Result<(), String> {

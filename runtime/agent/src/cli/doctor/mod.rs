@@ -7,7 +7,8 @@ use super::container_flags::ContainerFlags;
 use super::isolation_flags::IsolationFlags;
 use checks::Survey;
 use clap::Args;
-use needs::{NEEDS, Need};
+use needs::{NEEDS, Need, TUNNEL};
+use rustix::process::geteuid;
 use std::io::{Write, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -68,8 +69,13 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Whether the operator has disabled this protection with `--no_isolation`.
+/// Whether the operator has disabled this protection with `--no_isolation`, or the host does not
+/// use the feature.
 fn is_off(need: &Need, flags: &Flags) -> bool {
+    if need.name == TUNNEL {
+        // Only root can send the probes.
+        return !tepui_host_network::is_configured() || !geteuid().is_root();
+    }
     let mut off = flags.isolation.no_isolation.iter();
     off.any(|isolator| isolator.to_string() == need.name)
 }

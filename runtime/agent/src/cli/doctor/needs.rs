@@ -19,13 +19,16 @@ pub(super) struct Need {
     pub check: fn(&Survey<'_>) -> Result<(), String>,
 }
 
+/// The requirement that applies only while the host is on the cluster network.
+pub(super) const TUNNEL: &str = "tunnel";
+
 const FIX_FOR_CGROUPS: &str = "run the agent as root, or on cgroup v2 with `Delegate=yes`. In a \
     container, make `/sys/fs/cgroup` writable. Remove `cgroup_disable=` from the kernel's \
     arguments";
 
 const FIX_FOR_NAMESPACES: &str = "run the agent as root; in a container, with `--privileged`";
 
-pub(super) const NEEDS: [Need; 21] = [
+pub(super) const NEEDS: [Need; 25] = [
     Need {
         name: "linux",
         is_optional: false,
@@ -140,6 +143,40 @@ pub(super) const NEEDS: [Need; 21] = [
         lost: "no container networks, and no `--publish`",
         fix: "install `containernetworking-plugins` and `iptables`",
         check: checks::networks,
+    },
+    Need {
+        name: "cluster_network",
+        is_optional: true,
+        what: "`ip`, `nft`, `conntrack`, the CNI plugin `ptp`, and a kernel with nftables",
+        lost: "no containers on the cluster network",
+        fix: "install `iproute2`, `nftables`, `conntrack` and `containernetworking-plugins`",
+        check: checks::cluster_network,
+    },
+    Need {
+        name: "wireguard",
+        is_optional: true,
+        what: "a kernel with WireGuard, and `wg`",
+        lost: "the cluster network works only with VXLAN, which does not encrypt",
+        fix: "install `wireguard-tools`, and run `modprobe wireguard`",
+        check: |survey| survey.wireguard.clone(),
+    },
+    Need {
+        name: "firewall",
+        is_optional: true,
+        what: "no firewall that drops packets by default, other than Docker's or ufw's",
+        lost: "the firewall may block the cluster network",
+        fix: "accept the tunnel's UDP port and the network's subnet. With firewalld, add the \
+                 subnet to the zone `trusted`",
+        check: |_| checks::firewall(),
+    },
+    Need {
+        name: TUNNEL,
+        is_optional: false,
+        what: "while the cluster network is on, full-size packets reach all other hosts",
+        lost: "connections to containers on those hosts fail, or open and then hang",
+        fix: "allow the tunnel's UDP port between all hosts. If only large packets are lost, \
+                 lower `--mtu` of `tepui network enable`",
+        check: |_| checks::tunnel(),
     },
     Need {
         name: "name_server",
