@@ -72,6 +72,8 @@ impl Changes {
             match old.servers.get(name) {
                 Some(before) if before == options => {}
                 Some(_) => return None,
+                // HAProxy 2.6 cannot add such a server, and would log an alert.
+                None if options.contains(" cookie ") => return None,
                 None => changes.added.push((name.clone(), options.clone())),
             }
         }
@@ -81,7 +83,7 @@ impl Changes {
     }
 
     /// Applies the changes to the current worker. An error has HAProxy's response; only a reload
-    /// can then complete the change. HAProxy 2.6 cannot add a server with a cookie, for example.
+    /// can then complete the change. For example, a `source` backend accepts no new servers.
     pub(crate) async fn apply(&self, process: &Process) -> Result<(), String> {
         let workers = process.workers().await.ok_or("no response")?;
         let [pid] = workers.current[..] else {
@@ -136,6 +138,7 @@ fn only_a_change_of_instances_needs_no_reload() {
     assert_eq!(Changes::between(&old, &new), Some(expected));
     for rest in [
         " server a 10.0.0.1:80 proto h2",
+        " server b 10.0.0.2:80 cookie b",
         " server a 10.0.0.1:80\n timeout server 5s",
         " server a 10.0.0.1:80\n server waiting abns@a backup no-check",
     ] {

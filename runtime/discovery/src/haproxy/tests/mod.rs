@@ -296,8 +296,8 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     let mut broken = balancer(Template::new(String::from("nonsense\n")).unwrap());
     let error = broken.apply(&state(&[old])).await.unwrap_err();
     assert!(error.contains("nonsense"), "{error}");
-    let reported = &broken.status.as_ref().unwrap().problems[0];
-    assert!(reported.app.is_none() && reported.text.contains("HAProxy rejects"));
+    let mut reported = broken.status.as_ref().unwrap().problems.iter();
+    assert!(reported.any(|one| one.app.is_none() && one.text.contains("HAProxy rejects")));
     assert_eq!(std::fs::read_to_string(&path).unwrap(), good);
 }
 
