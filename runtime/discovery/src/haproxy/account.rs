@@ -50,6 +50,14 @@ impl Account {
         geteuid().is_root().then(|| choose(is_child, named))?
     }
 
+    /// The preferred account of a managed load balancer. The cluster network admits these users,
+    /// but not `nobody`, as which tasks run.
+    pub fn for_managed() -> Option<Account> {
+        let mut names = ["haproxy", "tepui-proxy"].into_iter();
+        let found = names.find_map(|name| Account::named(name).ok())?;
+        (geteuid().is_root() && found.can_be_assumed()).then_some(found)
+    }
+
     /// Whether this process can switch to the account. Even root cannot if it lacks the
     /// capabilities, or if its user namespace lacks the IDs. HAProxy would then exit.
     fn can_be_assumed(&self) -> bool {

@@ -144,6 +144,10 @@ impl Flags {
 
     fn settings(&self, template: &Template, output: Option<&Path>) -> Settings {
         let is_supervised = self.is_supervising();
+        let mut account = self.user.clone();
+        if account.is_none() && self.managed {
+            account = Account::for_managed();
+        }
         let mut settings = Settings {
             ip: self.ip,
             http_port: self.http_port,
@@ -151,7 +155,7 @@ impl Flags {
             health_port: self.health_port,
             template_ports: BTreeSet::new(),
             group: self.group.clone(),
-            account: (self.user.clone()).or_else(|| Account::by_default(is_supervised)),
+            account: account.or_else(|| Account::by_default(is_supervised)),
             chroot: None,
             trusted_proxies: self.trusted_proxies.clone(),
             is_managed: self.managed,
