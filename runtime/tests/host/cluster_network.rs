@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, TcpStream};
+use std::process::Command;
 use std::sync::mpsc::{self, TryRecvError};
 use std::thread;
 use std::time::Duration;
@@ -33,6 +34,53 @@ fn apps_on_three_hosts_reach_each_other_by_name() {
     {
         Mesh::run(3, all_steps);
     }
+}
+
+#[test]
+fn a_disabled_network_stays_until_its_last_container_has_ended() {
+    let name = "a_disabled_network_stays_until_its_last_container_has_ended";
+    if is_root() && mesh::is_supported() && apart(module_path!(), name, "") {
+        Mesh::run(1, |mesh| disable_and_enable(mesh));
+    }
+}
+
+fn disable_and_enable(mesh: &Mesh) {
+    let namespace = mesh.cluster.network.as_ref().unwrap().node(0);
+    let has_device = || {
+        let show = || {
+            Command::new("ip")
+                .args(["link", "show", "tepui-net"])
+                .output()
+        };
+        namespace.enter(show).unwrap().status.success()
+    };
+    let host = &mesh.cluster.hosts[0];
+    create_job(mesh, "exec sleep 600");
+    until("the job runs", || {
+        let log = host.log("agent");
+        log.contains(":backup: is TASK_RUNNING").then_some(())
+    });
+    let membership = host.path("agent/meta/network-membership.json");
+    assert!(membership.exists());
+    mesh.call("DELETE", "/v2/network", &json!({}));
+    until("the agent has the new assignment", || {
+        (!membership.exists()).then_some(())
+    });
+    assert!(has_device());
+    assert_eq!(name_servers(mesh, 0).len(), 1);
+
+    let operator = mesh.cluster.operator();
+    let path = "/v1/scheduler/task/kill/backup";
+    let killed = operator.send(mesh.cluster.cron(), "DELETE", path, &[], b"");
+    killed.expect(204);
+    until("nothing is left of the network", || {
+        (!has_device() && name_servers(mesh, 0).is_empty()).then_some(())
+    });
+
+    mesh.enable();
+    mesh.deploy(&[mesh.app("/again", 0, "exec sleep 600")]);
+    let again = only(mesh, "/again");
+    assert!(again.resolve("again", TIMEOUT).unwrap().is_some());
 }
 
 fn all_steps(mesh: &mut Mesh) {
@@ -160,6 +208,17 @@ fn a_mapped_port_is_open_to_all(mesh: &Mesh) {
     assert_eq!(fetch(stream, "any").unwrap(), "blog");
 }
 
+/// Creates the job `backup` in the group `/blog`. It runs once, immediately.
+fn create_job(mesh: &Mesh, command: &str) {
+    let job = json!({
+        "name": "backup", "schedule": "R1//PT1H", "networkGroup": "/blog", "cpus": 0.05,
+        "mem": 32, "command": command,
+    });
+    let operator = mesh.cluster.operator();
+    let created = operator.post(mesh.cluster.cron(), "/v1/scheduler/iso8601", &job);
+    assert!((200..300).contains(&created.status), "{}", created.text());
+}
+
 fn a_pod_and_a_job_join(mesh: &Mesh, shop: &Instance) {
     let download = format!("busybox wget -qO index.html http://db:{PORT}/");
     let container = |name: &str, command: String| {
@@ -174,14 +233,9 @@ fn a_pod_and_a_job_join(mesh: &Mesh, shop: &Instance) {
         "containers": [container("copy", copy), container("idle", "exec sleep 600".into())],
     });
     mesh.call("POST", "/v2/pods", &pod);
-    let job = json!({
-        "name": "backup", "schedule": "R1//PT1H", "networkGroup": "/blog", "cpus": 0.05,
-        "mem": 32, "command": format!("{download} && grep blog index.html"),
-    });
+    create_job(mesh, &format!("{download} && grep blog index.html"));
     let operator = mesh.cluster.operator();
     let cron = mesh.cluster.cron();
-    let created = operator.post(cron, "/v1/scheduler/iso8601", &job);
-    assert!((200..300).contains(&created.status), "{}", created.text());
     assert_eq!(text_of(shop, "pod"), "shop");
     until("the job has succeeded", || {
         let jobs = operator.get(cron, "/v1/scheduler/jobs").json();
@@ -237,9 +291,9 @@ fn the_new_version_admits_another_group(blog: &Instance) {
     assert_eq!(text_of(blog, "db"), "blog");
 }
 
-/// The name servers that the agents of the clients' host have started.
-fn name_servers(mesh: &Mesh) -> Vec<u32> {
-    let work_dir = mesh.cluster.hosts[CLIENT_HOST].path("agent");
+/// The name servers that the agents of a host have started.
+fn name_servers(mesh: &Mesh, host: usize) -> Vec<u32> {
+    let work_dir = mesh.cluster.hosts[host].path("agent");
     let mut all = processes_with(&format!("TEPUI_AGENT={}", work_dir.display()));
     all.retain(|(_, line)| line.starts_with("tepui name-server"));
     all.into_iter().map(|(pid, _)| pid).collect()
@@ -259,7 +313,7 @@ fn nothing_depends_on_the_agents_process(mesh: &Mesh, shop: &Instance, blog: &In
         assert_eq!(get(shop, db, TIMEOUT).unwrap(), "shop-2");
         site(mesh).unwrap();
     };
-    let previous = name_servers(mesh);
+    let previous = name_servers(mesh, CLIENT_HOST);
     assert_eq!(previous.len(), 1);
     // While the host's supervisor is paused, it does not restart the agent.
     host.node.signal(Signal::SIGSTOP);
@@ -271,22 +325,23 @@ fn nothing_depends_on_the_agents_process(mesh: &Mesh, shop: &Instance, blog: &In
     host.node.signal(Signal::SIGCONT);
     until("the new agent's name server has taken over", || {
         everything_works();
-        let current = name_servers(mesh);
+        let current = name_servers(mesh, CLIENT_HOST);
         (current.len() == 1 && current != previous).then_some(())
     });
     assert_eq!(fetch(open, "any").unwrap(), "shop-2");
-    // The new agent has recovered the group of each container.
+    // The new agent has recovered the address and the group of each container.
+    assert_eq!(mesh.instances("/blog/db").len(), 1);
     assert_eq!(text_of(blog, "db"), "blog");
     assert!(get(blog, web, ATTEMPT).is_err());
 }
 
 fn a_name_server_that_dies_is_replaced(mesh: &Mesh, shop: &Instance) {
-    let previous = name_servers(mesh)[0];
+    let previous = name_servers(mesh, CLIENT_HOST)[0];
     let status = std::fs::read_to_string(format!("/proc/{previous}/status")).unwrap();
     assert!(!status.contains("Uid:\t0"), "{status}");
     kill_process(previous);
     until("the name server is gone", || {
-        (!name_servers(mesh).contains(&previous)).then_some(())
+        (!name_servers(mesh, CLIENT_HOST).contains(&previous)).then_some(())
     });
     assert_eq!(text_of(shop, "db"), "shop-2");
 }

@@ -177,9 +177,6 @@ impl Containers {
             stop,
         };
         let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
-        if let Ok(Some(attached)) = self.settings().networks.recover(id.as_str()) {
-            self.show_networks(launch, kind, &attached);
-        }
         Ok((Watched::Child(child), tree))
     }
 

@@ -1,6 +1,5 @@
 //! Networks of containers, through CNI plugins.
 
-use super::kind::Kind;
 use super::launch::Containers;
 use super::reaper::Reaper;
 use super::share::Share;
@@ -11,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
-use tepui_core::agent::ContainerLaunch;
+use tepui_core::ids::ContainerId;
 use tepui_core::resources::Resources;
 use tepui_isolation::network::{Attached, Children, Interface, Join, Label, PortMapping, Running};
 use tepui_mesos::v1;
@@ -144,12 +143,18 @@ impl Containers {
         network.attach(id, join, || stop.is_requested())
     }
 
-    /// Stores the network addresses of an executor's container, so that they can be shown in the
-    /// statuses of the executor's tasks.
-    pub(super) fn show_networks(&self, launch: &ContainerLaunch, kind: &Kind, attached: &Attached) {
-        let shown = shown(attached, kind.container.as_ref());
-        let mut history = self.settings().history.lock();
-        history.set_networks(&launch.container_id, shown);
+    /// Stores the addresses of an executor's container, so that the statuses of its tasks show
+    /// them. Does nothing for other containers.
+    pub(super) fn show_networks(
+        &self,
+        id: &str,
+        info: Option<&v1::ContainerInfo>,
+        attached: &Attached,
+    ) {
+        if let Ok(id) = ContainerId::new(id) {
+            let mut history = self.settings().history.lock();
+            history.set_networks(&id, shown(attached, info));
+        }
     }
 }
 

@@ -201,9 +201,6 @@ impl Containers {
         // reused, which is unnecessary right after its start.
         let pid = first_pid(tree.root).unwrap_or(tree.root);
         self.settings().history.lock().set_pid(id, pid);
-        if let Ok(Some(attached)) = self.settings().networks.recover(id.as_str()) {
-            self.show_networks(launch, kind, &attached);
-        }
         let is_wanted = self.table().set_processes(id, &tree);
         let running = self.follow(id, &tree, prepared.sandbox, Watched::Child(child));
         if !is_wanted {
@@ -391,7 +388,7 @@ impl Containers {
         let network = match self.network_of(id.as_str()) {
             None if !joins.is_empty() => {
                 let attached = self.attach(id.as_str(), &joins, stop)?;
-                self.show_networks(launch, &kind, &attached);
+                self.show_networks(id.as_str(), kind.container.as_ref(), &attached);
                 Some(attached.namespace)
             }
             network => network,

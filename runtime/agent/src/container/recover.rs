@@ -45,6 +45,12 @@ impl Containers {
             }
         }
         self.sweep(&found);
+        // The journal has no addresses. Without them, a task's next status would show the host's.
+        for id in found.keys().filter_map(|name| name.first()) {
+            if let Ok(Some(attached)) = self.settings().networks.recover(id) {
+                self.show_networks(id, None, &attached);
+            }
+        }
         Ok(found)
     }
 

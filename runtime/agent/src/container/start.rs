@@ -193,7 +193,9 @@ impl Containers {
                 .transpose()?;
             let joins = requested(order.container, order.volumes)?;
             if !joins.is_empty() {
-                parts.network = Some(self.attach(id, &joins, order.stop)?);
+                let attached = self.attach(id, &joins, order.stop)?;
+                self.show_networks(id, order.container, &attached);
+                parts.network = Some(attached);
             }
             self.launch_now(order, &parts, supervisor)
         })();

@@ -12,7 +12,7 @@ use std::io::{self, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-/// The subnet of the cluster network. The default would overlap the hosts' own addresses.
+/// The subnet of the cluster network.
 pub const SUBNET: &str = "10.80.0.0/14";
 
 /// The virtual address of the name server in [`SUBNET`].
@@ -65,7 +65,8 @@ impl Mesh {
         result.unwrap()
     }
 
-    fn enable(&self) {
+    /// Enables the network, and waits until all hosts have a subnet.
+    pub fn enable(&self) {
         let settings = json!({ "tunnel": "vxlan", "subnet": SUBNET });
         self.call("PUT", "/v2/network", &settings);
         until("all hosts are on the network", || {

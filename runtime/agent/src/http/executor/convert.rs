@@ -8,6 +8,7 @@ use tepui_core::model::TaskStatus;
 use tepui_mesos::convert::ids;
 use tepui_mesos::protobuf;
 use tepui_mesos::v1;
+use tepui_network::JOIN_NAME;
 
 /// The container and networks of an executor.
 #[derive(Debug)]
@@ -49,7 +50,10 @@ impl Place {
             .container_id
             .get_or_insert_with(|| self.container_of(status));
         container.executor_pid = container.executor_pid.or(self.pid);
-        if container.network_infos.is_empty() {
+        // The scheduler routes an app's traffic to the reported address, so an executor on the
+        // cluster network must not claim that of another container.
+        let is_cluster = |network: &v1::NetworkInfo| network.name.as_deref() == Some(JOIN_NAME);
+        if container.network_infos.is_empty() || self.networks.iter().any(is_cluster) {
             container.network_infos.clone_from(&self.networks);
         }
         more.container_status = Some(container);
@@ -80,4 +84,38 @@ fn described(status: &TaskStatus) -> v1::TaskStatus {
         state: Some(v1::TaskState::Running),
         ..v1::TaskStatus::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::container::networks::address;
+    use tepui_mesos::convert::status;
+
+    fn network(name: &str, last_byte: u8) -> Vec<v1::NetworkInfo> {
+        vec![v1::NetworkInfo {
+            name: Some(name.to_owned()),
+            ip_addresses: vec![address([10, 60, 0, last_byte].into())],
+            ..v1::NetworkInfo::default()
+        }]
+    }
+
+    #[test]
+    fn an_executor_cannot_choose_its_address_on_the_cluster_network() {
+        for (name, expected) in [(JOIN_NAME, 2), ("bridge", 9)] {
+            let place = Place {
+                container_id: ContainerId::new("c").unwrap(),
+                pid: None,
+                nests: false,
+                networks: network(name, 2),
+            };
+            let text = br#"{ "task_id": { "value": "t" }, "state": "TASK_RUNNING" }"#;
+            let mut claimed: v1::TaskStatus = tepui_mesos::json::decode(text).unwrap();
+            let container = claimed.container_status.get_or_insert_default();
+            container.network_infos = network(name, 9);
+            let told = place.told_in_status(&status::to_core(&claimed).unwrap());
+            let container = described(&told).container_status.unwrap();
+            assert_eq!(container.network_infos, network(name, expected));
+        }
+    }
 }
