@@ -89,6 +89,10 @@ impl Host {
         let list: Value = serde_json::from_str(&list).unwrap();
         let mut result = Value::Null;
         for plugin in list["plugins"].as_array().unwrap() {
+            if plugin["type"] == "portmap" && host_port.is_none() {
+                // It would do nothing, and takes long to start under emulation.
+                continue;
+            }
             let mut config = plugin.clone();
             config["name"] = list["name"].clone();
             config["cniVersion"] = list["cniVersion"].clone();

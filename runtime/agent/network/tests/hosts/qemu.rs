@@ -1,7 +1,7 @@
 //! Runs the test of the data path over WireGuard, which the kernels of test machines often lack.
 //! QEMU boots Debian's cloud kernel, with this executable in its initial file system.
 
-use crate::bed::is_available;
+use crate::bed::{Bed, is_available};
 use crate::namespace::wait_until;
 use crate::traffic::containers_reach_their_apps;
 use std::env;
@@ -44,11 +44,12 @@ fn containers_reach_their_apps_over_wireguard() {
 #[test]
 #[ignore = "containers_reach_their_apps_over_wireguard runs it"]
 fn in_the_guest() {
-    let mut bed = containers_reach_their_apps(Tunnel::WireGuard);
+    // Emulation is slow, so there are only two hosts.
+    let mut bed = containers_reach_their_apps(Bed::new(Tunnel::WireGuard, 2));
     let handshakes = "wg show tepui-net latest-handshakes";
     let handshakes = bed.hosts[0].namespace.shell(handshakes);
     let sessions = handshakes.lines().filter(|line| !line.ends_with("\t0"));
-    assert_eq!(sessions.count(), 2, "{handshakes}");
+    assert_eq!(sessions.count(), 1, "{handshakes}");
 
     for (tunnel, port) in [(Tunnel::WireGuard, 51_900), (Tunnel::Vxlan, 4_793)] {
         bed.reconfigure(|settings| {
@@ -57,7 +58,7 @@ fn in_the_guest() {
         });
         bed.assert_no_problems();
         let host = &bed.hosts[0].namespace;
-        wait_until("the other hosts respond", || {
+        wait_until("the other host responds", || {
             host.enter(|| check_peers(&OwnChildren)).is_ok()
         });
     }

@@ -32,13 +32,12 @@ add_module() {
 }
 
 add_program "$program" /bin/program
-for name in busybox ip bridge nft wg conntrack unshare; do
+for name in sh busybox ip bridge nft wg conntrack unshare; do
   add_program "$(PATH=$PATH:/usr/sbin command -v "$name")" "/bin/$name"
 done
 for name in ptp host-local portmap; do
   add_program "/usr/lib/cni/$name" "/usr/lib/cni/$name"
 done
-ln -s busybox "$root/bin/sh"
 install -D /etc/protocols "$root/etc/protocols"
 for name in crc32c_generic wireguard vxlan veth bridge nf_conntrack_netlink nft_chain_nat nft_nat \
   nft_masq nft_ct nft_numgen nft_fib_inet nft_reject_inet; do

@@ -13,20 +13,20 @@ use tepui_network::{Change, Tunnel};
 #[test]
 fn containers_reach_their_apps_over_vxlan() {
     if is_available() {
-        containers_reach_their_apps(Tunnel::Vxlan);
+        containers_reach_their_apps(Bed::new(Tunnel::Vxlan, 3));
     }
 }
 
-/// Returns the hosts for further checks.
-pub fn containers_reach_their_apps(tunnel: Tunnel) -> Bed {
-    let mut bed = Bed::new(tunnel, 3);
+/// Needs two or three hosts, and returns them for further checks.
+pub fn containers_reach_their_apps(mut bed: Bed) -> Bed {
+    let last = bed.hosts.len() - 1;
     let web_address = bed.app("/shop/web", &[]);
     let db_address = bed.app("/shop/db", &[]);
     let blog_address = bed.app("/blog/db", &[]);
     let web = bed.instance(0, "/shop/web", "web");
     let first = bed.instance(1, "/shop/db", "first");
     let blog = bed.instance(0, "/blog/db", "blog");
-    let job = bed.container(2, "/blog", None);
+    let job = bed.container(last, "/blog", None);
     bed.deliver();
     let client = &web.namespace;
 
@@ -58,7 +58,7 @@ pub fn containers_reach_their_apps(tunnel: Tunnel) -> Bed {
     let connection = client.connect(db_address, PORT).unwrap();
     let flow = client.flow(db_address, PORT);
     flow.wait_for("first");
-    let second = bed.instance(2, "/shop/db", "second");
+    let second = bed.instance(last, "/shop/db", "second");
     let show_link = "ip -o link show tepui-net";
     let device = bed.hosts[0].namespace.shell(show_link);
     bed.hosts.iter_mut().for_each(Host::start);
