@@ -9,7 +9,7 @@ use crate::support::needs::{apart, available};
 use crate::support::secure::SecureCluster;
 use crate::support::{Running, until};
 use serde_json::{Value, json};
-use std::fs;
+use std::fs::{self, File};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -49,7 +49,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             if order["identifiers"][0]["value"] == "limited.test":
                 return self.refuse(429, "rateLimited", [("Retry-After", "172800")])
             if "replaces" in order:
-                print("replaces the first:", "/ari/" + order["replaces"] == first[0], flush=True)
+                self.log_message("replaces the first: %s", "/ari/" + order["replaces"] == first[0])
                 return self.refuse(409, "alreadyReplaced", [])
         trust = ssl.create_default_context(cafile=sys.argv[1])
         pebble = http.client.HTTPSConnection("localhost", 14000, context=trust)
@@ -63,7 +63,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     do_GET = do_HEAD = do_POST = serve
 server = http.server.ThreadingHTTPServer(("127.0.0.1", 14001), Handler)
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-tls.load_cert_chain(sys.argv[1])
+tls.load_cert_chain(sys.argv[1], sys.argv[1] + ".key")
 server.socket = tls.wrap_socket(server.socket, server_side=True)
 server.serve_forever()
 "#;
@@ -84,7 +84,7 @@ fn until_listening(port: u16) {
 
 struct Pebble {
     running: Running,
-    /// The certificate and the key of Pebble's own server.
+    /// The certificate of Pebble's own server. The key is beside it, with `.key` appended.
     server_file: String,
     /// The root of the certificates that Pebble issues. Each start creates a new one.
     root_file: PathBuf,
@@ -93,13 +93,15 @@ struct Pebble {
 impl Pebble {
     fn start(directory: &Path, lifetime_seconds: u32) -> Pebble {
         let server_file = directory.join("pebble.pem").display().to_string();
+        let key_file = format!("{server_file}.key");
         if !Path::new(&server_file).exists() {
             let (own, key) = certificate("pebble", &["localhost"]);
-            fs::write(&server_file, own + &key).unwrap();
+            fs::write(&server_file, own).unwrap();
+            fs::write(&key_file, key).unwrap();
         }
         let config = json!({ "pebble": {
             "listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000",
-            "certificate": server_file, "privateKey": server_file, "httpPort": 80, "tlsPort": 443,
+            "certificate": server_file, "privateKey": key_file, "httpPort": 80, "tlsPort": 443,
             "certificateValidityPeriod": lifetime_seconds, "domainBlocklist": ["blocked.test"],
         }});
         let config_file = directory.join("pebble.json");
@@ -108,7 +110,9 @@ impl Pebble {
         command.arg("-strict").arg("-config").arg(config_file);
         command.env("PEBBLE_VA_NOSLEEP", "1");
         command.env("PEBBLE_WFE_NONCEREJECT", "25");
-        let running = Running::start(&mut command, &directory.join("pebble.log"));
+        let log = directory.join("pebble.log");
+        command.stdout(File::create(&log).unwrap());
+        let running = Running::start(&mut command, &log);
         until_listening(14000);
         until_listening(15000);
         let root = curl(Path::new(&server_file), "https://localhost:15000/roots/0");
