@@ -106,10 +106,15 @@ impl Published {
     }
 }
 
+/// Whether a definition puts its app on the cluster network.
+pub(super) fn is_on_network(definition: &Value) -> bool {
+    let network = &definition["networks"][0];
+    network["mode"] == "container" && network["name"].is_null()
+}
+
 /// The app's full DNS name, if its definition puts it on the cluster network.
 pub(super) fn network_name(id: &str, definition: &Value) -> Option<String> {
-    let network = &definition["networks"][0];
-    if network["mode"] != "container" || !network["name"].is_null() {
+    if !is_on_network(definition) {
         return None;
     }
     let parts: Vec<&str> = id.rsplit('/').filter(|part| !part.is_empty()).collect();

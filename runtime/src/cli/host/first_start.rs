@@ -50,7 +50,7 @@ pub(super) struct FirstStartFlags {
     /// unencrypted [default: wireguard if this host supports it, else none].
     #[arg(long)]
     network: Option<NetworkChoice>,
-    /// The addresses of the cluster network [default: 10.76.0.0/14].
+    /// The addresses of the cluster network [default: 10.60.0.0/14].
     #[arg(long)]
     subnet: Option<Subnet>,
     /// Run a load balancer on this host, on the ports 80 and 443. It needs HAProxy.

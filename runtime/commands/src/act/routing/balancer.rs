@@ -219,8 +219,9 @@ fn list(session: &mut Session<'_, '_>, all: &Balancers, as_json: bool) -> Result
     write_problems(session, &problems)
 }
 
-/// The id in the certificate of an agent's host. `None` if the agent has no certificate.
-fn host_id(session: &mut Session<'_, '_>, agent: &AgentRow) -> Result<Option<String>, Failure> {
+/// The name and id under which an agent's host is marked, without settings. The id is that of its
+/// certificate if it has one.
+fn identify(session: &mut Session<'_, '_>, agent: &AgentRow) -> Result<MarkedHost, Failure> {
     let path = format!("/slaves?slave_id={}", encoded(&agent.agent_id));
     let listed: Value = session.call(&path, None::<&()>)?;
     let mut agents = listed["slaves"].as_array().into_iter().flatten();
@@ -230,7 +231,16 @@ fn host_id(session: &mut Session<'_, '_>, agent: &AgentRow) -> Result<Option<Str
             agent.hostname
         )));
     };
-    Ok(found["host_id"].as_str().map(str::to_owned))
+    let mut host = MarkedHost {
+        // Not the name in `agent`, to which the master may have appended the port.
+        name: found["hostname"].as_str().unwrap_or_default().to_owned(),
+        host_id: found["host_id"].as_str().map(str::to_owned),
+        ..MarkedHost::default()
+    };
+    if host.host_id.is_none() {
+        host.agent_id = Some(agent.agent_id.to_string());
+    }
+    Ok(host)
 }
 
 fn add(
@@ -241,18 +251,13 @@ fn add(
 ) -> Result<(), Failure> {
     let agent = named_as_target(session, &flags.host)?;
     refuse_older(std::slice::from_ref(&agent), "a load balancer")?;
-    let mut host = MarkedHost {
-        name: agent.hostname.to_string(),
-        host_id: host_id(session, &agent)?,
-        agent_id: None,
+    let host = MarkedHost {
         ip: flags.ip.map(|ip| ip.to_string()),
         http_port: flags.http_port,
         https_port: flags.https_port,
         trusted_proxies: flags.trusted_proxies.clone(),
+        ..identify(session, &agent)?
     };
-    if host.host_id.is_none() {
-        host.agent_id = Some(agent.agent_id.to_string());
-    }
     let name = &host.name;
     let ports = format!(
         "port {} for HTTP and port {} for HTTPS",
@@ -323,7 +328,8 @@ fn remove(
     let mut name = given.to_owned();
     // Try the stored names first, because the host's agent may be gone.
     if !is_marked(&name) {
-        name = named_as_target(session, given)?.hostname.to_string();
+        let agent = named_as_target(session, given)?;
+        name = identify(session, &agent)?.name;
     }
     if !is_marked(&name) {
         return Err(Failure::missing(format!(

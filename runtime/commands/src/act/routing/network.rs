@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
-use tepui_network::Subnet;
+use tepui_network::{Subnet, Tunnel};
 use tepui_page::query::LIMIT_MAX;
 use tepui_page::time::SECOND;
 use tepui_page::view::AgentRow;
@@ -250,12 +250,21 @@ fn show(session: &mut Session<'_, '_>, network: &Network) -> Result<(), Failure>
 
 impl Enable {
     /// The settings that were given, as the body of the request.
-    fn settings(&self) -> serde_json::Map<String, Value> {
+    fn settings(&self, current: &Network) -> serde_json::Map<String, Value> {
+        let default_port = |name: Option<&str>| Some(Tunnel::parse(name?)?.default_port());
+        let mut port = self.port;
+        // A default port follows the tunnel, so that it matches the documented firewall rules.
+        if current.enabled
+            && port.is_none()
+            && current.port == default_port(current.tunnel.as_deref())
+        {
+            port = default_port(self.tunnel.as_deref());
+        }
         let subnet = self.subnet.map(|subnet| subnet.to_string());
         let all = [
             ("tunnel", json!(self.tunnel)),
             ("subnet", json!(subnet)),
-            ("port", json!(self.port)),
+            ("port", json!(port)),
             ("mtu", json!(self.mtu)),
         ];
         let given = all.into_iter().filter(|(_, value)| !value.is_null());
@@ -289,7 +298,7 @@ fn enable(
         agents = connected_agents(session)?;
     }
     refuse_older(&agents, "the cluster network")?;
-    let settings = flags.settings();
+    let settings = flags.settings(current);
     let verb = if current.enabled { "Change" } else { "Enable" };
     let mut preview = preview(format!("{verb} the cluster network?"), &[]);
     for (key, value) in &settings {
@@ -377,7 +386,9 @@ fn verdict(network: &Network) -> Result<usize, Failure> {
     let summary = "the cluster network is enabled, but does not work on all hosts. They retry \
                    automatically, and `tepui network` shows their state.";
     let mut failure = failed_with(summary, &network.problems);
-    if network.is_wireguard() && network.hosts.iter().any(|host| host.problem.is_some()) {
+    let has_failed_host = network.hosts.iter().any(|host| host.problem.is_some());
+    let names_vxlan = failure.message.contains("--tunnel vxlan");
+    if network.is_wireguard() && has_failed_host && !names_vxlan {
         failure.message += &format!("\n{VXLAN_CHOICE}");
     }
     Err(failure)
@@ -386,6 +397,7 @@ fn verdict(network: &Network) -> Result<usize, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::FromArgMatches;
 
     fn network(tunnel: &str, problem: Option<&str>) -> Network {
         let json = json!({
@@ -396,6 +408,21 @@ mod tests {
             ],
         });
         serde_json::from_value(json).unwrap()
+    }
+
+    #[test]
+    fn only_a_default_port_changes_with_the_tunnel() {
+        let command = Enable::augment_args(clap::Command::new("enable"));
+        let matches = command.get_matches_from(["enable", "--tunnel=vxlan"]);
+        let flags = Enable::from_arg_matches(&matches).unwrap();
+        let mut current = network("wireguard", None);
+        current.port = Some(Tunnel::WireGuard.default_port());
+        assert_eq!(
+            flags.settings(&current)["port"],
+            Tunnel::Vxlan.default_port()
+        );
+        current.port = Some(7_000);
+        assert!(!flags.settings(&current).contains_key("port"));
     }
 
     #[test]

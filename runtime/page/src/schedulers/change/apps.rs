@@ -1,7 +1,7 @@
 //! Plans changes to apps. The effects of a change are determined by asking the scheduler for a dry
 //! run.
 
-use super::{Change, NAMED, Plan, REPLACES, rollout, volumes};
+use super::{Change, NAMED, Plan, REPLACES, rollout, routing, volumes};
 use crate::answer::Refusal;
 use crate::html as h;
 use crate::schedulers::apps::{absolute, definition_at, found, path, unknown};
@@ -185,6 +185,9 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
     lift_labels(new);
     tepui_formats::normalize_routing(new);
     let old = definition(current.clone());
+    if routing::has_implied_container(&old, new) {
+        new["container"] = old["container"].clone();
+    }
     for (outer, keys) in INNER_WITHOUT_DEFAULT {
         match new.get_mut(outer) {
             Some(given) if *given == json!({}) => *given = Value::Null,
