@@ -326,7 +326,7 @@ impl Builder<'_> {
                 && !self.domains.admits(app, host)
             {
                 let text = format!(
-                    "{host} is not served for this app, because another top-level group publishes \
+                    "{host} is left out, because another top-level group publishes \
                      it. Remove the label. If that group shares the domain, use `publish`"
                 );
                 self.warn(app, &text);

@@ -64,7 +64,7 @@ impl Domains {
     }
 }
 
-/// Whether the site's texts are safe in HAProxy's configuration. The scheduler validates them too,
+/// Whether the site's strings are safe in HAProxy's configuration. The scheduler validates them too,
 /// but it is not trusted with this host.
 fn is_plain(site: &Site) -> bool {
     let has_only = |text: &str, others: &[u8]| {

@@ -54,7 +54,7 @@ fn labels_yield_to_published_domains() {
     let expected = ["shop_docs_0", "shop_web", "unpublished", "a_path_0"];
     assert_eq!(Vec::from_iter(backends.skip(2)), expected);
     let problems = problems(&settings, &apps);
-    assert!(problems[0].starts_with("/a/dotted: shop.example. is not served"));
+    assert!(problems[0].starts_with("/a/dotted: shop.example. is left out"));
     assert!(problems[1].starts_with("/shop/old: shop.example/v1/ is served by another app"));
     assert_eq!(problems.len(), 2);
 }

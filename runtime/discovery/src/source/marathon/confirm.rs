@@ -1,6 +1,6 @@
 //! Reports to `tepui service` which tasks a load balancer has removed from its configuration. The
 //! scheduler waits for this report before it kills those tasks. The same request also carries the
-//! traffic measurements, and what the load balancer does not serve.
+//! traffic measurements, and what the load balancer has left out.
 
 use crate::source::client::{Server, with_probe_timeout};
 use crate::source::{Confirmations, Scheduler, Traffic};

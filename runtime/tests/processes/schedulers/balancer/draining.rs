@@ -51,6 +51,7 @@ fn app(version: &str, directory: &Path) -> Value {
         "portDefinitions": [{ "port": 0, "name": "http" }],
         "readinessChecks": [{
             "path": "/ready", "portName": "http", "intervalSeconds": 2, "timeoutSeconds": 1,
+            "preserveLastResponse": true,
         }],
         "publish": [{ "domain": "localhost", "tls": "none" }],
     })
@@ -111,7 +112,7 @@ fn an_update_waits_for_readiness_and_for_requests_in_old_workers() {
     let reloads = || proxy.running.log_text().matches("New worker").count();
     until("the reload is logged", || (reloads() > 1).then_some(()));
 
-    let path = "/v2/apps/web?embed=routes&embed=app.tasks&embed=app.readiness";
+    let path = "/v2/apps/web?embed=app.readiness";
     let changed = api.put("/v2/apps/web?force=true", &app("v2", site.directory()));
     changed.expect(200);
     api.until(path, "the new task is not ready", |one| {

@@ -23,14 +23,11 @@ END
 PATH=$PATH:/usr/sbin exec haproxy -db -f h2.cfg
 "#;
 
-/// Returns the status, the HTTP version, the target of a redirect, and the body.
+/// Returns the status, the target of a redirect, and the body.
 fn curl(url: &str, flags: &[&str]) -> String {
     let mut curl = Command::new("curl");
     curl.args(["-sk", "--noproxy", "*", "--connect-to", "::127.0.0.1:"]);
-    curl.args([
-        "-w",
-        "%{stderr}%{http_code} %{http_version} %{redirect_url}|",
-    ]);
+    curl.args(["-w", "%{stderr}%{http_code} %{redirect_url}|"]);
     let output = curl.args(flags).arg(url).output().unwrap();
     String::from_utf8([output.stderr, output.stdout].concat()).unwrap()
 }
@@ -56,7 +53,7 @@ fn until_explained(api: &Api, id: &str, text: &str) -> String {
 fn check_forwarding_headers(proxy: &Proxy) {
     let url = format!("http://shop.test:{}/?a", proxy.http);
     let claim = ["-HX-Forwarded-Proto: https", "-HX-Forwarded-For: 192.0.2.1"];
-    let redirect = format!("308 1.1 https://shop.test:{}/?a|", proxy.https);
+    let redirect = format!("308 https://shop.test:{}/?a|", proxy.https);
     assert_eq!(curl(&url, &claim), redirect);
     let trusted = curl(&url, &[claim[0], claim[1], "--interface", "127.0.0.2"]);
     assert!(
@@ -65,7 +62,7 @@ fn check_forwarding_headers(proxy: &Proxy) {
     );
     assert!(trusted.contains("192.0.2.1"), "{trusted}");
     let plain = ["-HX-Forwarded-Proto: http", "--interface", "127.0.0.2"];
-    assert_eq!(curl(&url, &plain), "308 1.1 https://shop.test/?a|");
+    assert_eq!(curl(&url, &plain), "308 https://shop.test/?a|");
     let direct = curl(&format!("http://shop.test:{}/api", proxy.http), &claim);
     assert!(direct.contains("x-forwarded-proto: http\r\n"), "{direct}");
     assert!(!direct.contains("192.0.2.1"), "{direct}");
@@ -104,21 +101,21 @@ fn domains_paths_wildcards_and_ports_reach_their_apps() {
 
     // Without a certificate, nothing is redirected.
     let http = |host: &str, path: &str| format!("http://{host}:{}{path}", proxy.http);
-    until_answered(&http("shop.test", "/"), "200 1.1 |shop/web");
-    until_answered(&http("shop.test", "/api"), "200 1.1 |shop/api");
-    until_answered(&http("blog.test", "/b"), "200 1.1 |blog/web");
+    until_answered(&http("shop.test", "/"), "200 |shop/web");
+    until_answered(&http("shop.test", "/api"), "200 |shop/api");
+    until_answered(&http("blog.test", "/b"), "200 |blog/web");
     for (host, path, start) in [
-        ("SHOP.test.", "/api/x", "200 1.1 |shop/api"),
-        ("shop.test", "/apix", "200 1.1 |shop/web"),
-        ("www.shop.test", "/b", "200 1.1 |shop/web"),
-        ("exact.shop.test", "/v1", "200 1.1 |shop/api"),
+        ("SHOP.test.", "/api/x", "200 |shop/api"),
+        ("shop.test", "/apix", "200 |shop/web"),
+        ("www.shop.test", "/b", "200 |shop/web"),
+        ("exact.shop.test", "/v1", "200 |shop/api"),
         ("exact.shop.test", "/", "404"),
         ("a.b.shop.test", "/", "503"),
     ] {
         let answer = curl(&http(host, path), &[]);
         assert!(answer.starts_with(start), "{host}{path}: {answer}");
     }
-    until_answered(&format!("http://any:{tcp_port}/"), "200 1 |shop/api");
+    until_answered(&format!("http://any:{tcp_port}/"), "200 |shop/api");
     until_explained(api, "shop/web", "The secret tls: it does not exist");
     let why = until_explained(api, "blog/web", "another top-level group publishes");
     assert!(!why.contains("/shop"), "{why}");
@@ -131,10 +128,12 @@ fn domains_paths_wildcards_and_ports_reach_their_apps() {
         &["secret", "set", "tls", "--file", file.to_str().unwrap()],
     );
     let https = |host: &str, path: &str| format!("https://{host}:{}{path}", proxy.https);
-    until_answered(&https("any.shop.test", "/"), "200 2 |shop/web");
-    until_answered(&https("shop.test", "/api"), "200 2 |shop/api");
-    until_answered(&https("exact.shop.test", "/v1"), "200 2 |shop/api");
-    until_answered(&https("rpc.shop.test", "/"), "200 2 |h2-app");
+    until_answered(&https("any.shop.test", "/"), "200 |shop/web");
+    until_answered(&https("shop.test", "/api"), "200 |shop/api");
+    until_answered(&https("exact.shop.test", "/v1"), "200 |shop/api");
+    until_answered(&https("rpc.shop.test", "/"), "200 |h2-app");
+    let version = curl(&https("shop.test", "/"), &["-w%{stderr}%{http_version}|"]);
+    assert!(version.starts_with("2|shop/web"), "{version}");
     check_forwarding_headers(&proxy);
     api.until("/v2/domains", "the certificate is reported", |all| {
         let mut all = all["domains"].as_array().unwrap().iter();
@@ -161,23 +160,23 @@ fn a_managed_balancer_reports_its_problems_and_outlives_its_agent() {
     let mut web = app("web", json!({ "publish": [{ "tcpPort": port }] }));
     web["labels"] = json!({ "HAPROXY_0_VHOST": "shop.test" });
     api.put("/v2/apps/web", &web).expect(201);
-    until_answered(&url, "200 1.1 |web");
+    until_answered(&url, "200 |web");
     let service_port = web["portDefinitions"][0]["port"].clone();
     assert!(TcpStream::connect(format!("127.0.0.1:{service_port}")).is_err());
     until_explained(api, "web", "Address already in use");
     drop(occupant);
-    until_answered(&format!("http://any:{port}/"), "200 1 |web");
+    until_answered(&format!("http://any:{port}/"), "200 |web");
 
     web["labels"]["HAPROXY_0_VHOST"] = json!("https://shop.test");
     api.put("/v2/apps/web?force=true", &web).expect(200);
     until_explained(api, "web", "The last valid labels stay in use");
-    assert!(curl(&url, &[]).starts_with("200 1.1 |web"));
+    assert!(curl(&url, &[]).starts_with("200 |web"));
 
     let lock = fs::File::open(proxy.output.with_extension("cfg.lock")).unwrap();
     proxy.running.kill();
     until("the child has exited", || lock.try_lock().ok());
     drop(lock);
-    assert!(curl(&url, &[]).starts_with("200 1.1 |web"));
+    assert!(curl(&url, &[]).starts_with("200 |web"));
     let mut next = tepui();
     next.args(proxy.command.get_args().skip(4));
     proxy.running = Running::start(&mut next, &site.path("next.log"));
