@@ -348,7 +348,7 @@ fn a_name_server_that_dies_is_replaced(mesh: &Mesh, shop: &Instance) {
 
 fn an_unmarked_host_stops_serving(mesh: &Mesh) {
     let host = mesh.cluster.hosts[CLIENT_HOST].ip.as_str();
-    mesh.cluster.says(&["balancer", "remove", host]);
+    mesh.cluster.says(&["balancer", "remove", host, "--yes"]);
     until("the port is closed", || {
         TcpStream::connect((host, 80)).err()
     });
