@@ -228,7 +228,7 @@ fn a_new_leader_renews_a_certificate_without_a_failed_request() {
     let created = operator.call(cluster.service(), "PUT", "/v2/apps/web", &web);
     created.expect(201);
     pebble.until_served("localhost");
-    println!("HTTPS after {:?}", started.elapsed());
+    eprintln!("HTTPS after {:?}", started.elapsed());
     let first = served_expiry(&pebble);
     let root = fs::read_to_string(&pebble.root_file).unwrap();
     let load = Load::start(&Identity::tls(&root, None).unwrap(), 443);
@@ -259,7 +259,7 @@ fn wrong_records_and_refusals_are_explained_and_the_ca_can_ask_for_a_renewal() {
     if !is_prepared("wrong_records_and_refusals_are_explained_and_the_ca_can_ask_for_a_renewal") {
         return;
     }
-    let others = "127.0.0.1 blocked.test limited.test late.test";
+    let others = "127.0.0.9 closed.test\n127.0.0.1 blocked.test limited.test late.test";
     set_records(&format!(
         "127.0.0.1 shop.test\n127.0.0.9 shop.test\n{others}"
     ));
@@ -290,10 +290,8 @@ fn wrong_records_and_refusals_are_explained_and_the_ca_can_ask_for_a_renewal() {
 
     // The earliest date, in case midnight passes during the test.
     let in_two_days = day_after(2);
-    publish(
-        "web",
-        &["shop.test", "none.test", "blocked.test", "limited.test"],
-    );
+    publish("web", &["shop.test", "none.test"]);
+    publish("refused", &["blocked.test", "limited.test"]);
     until_certificate(api, "shop.test", "error", "127.0.0.9");
     until_certificate(api, "none.test", "error", "no A or AAAA record");
     until_certificate(api, "blocked.test", "error", "Correct the domain");
@@ -330,5 +328,8 @@ fn wrong_records_and_refusals_are_explained_and_the_ca_can_ask_for_a_renewal() {
     until_certificate(api, "late.test", "error", "to create a new one");
     site.says(0, &[&enable[..], &["--skip_self_check"]].concat());
     site.says(0, &["acme", "retry", "late.test", "--yes"]);
+    publish("closed", &["closed.test"]);
     pebble.until_served("late.test");
+    // Without the self-check, the CA finds the wrong record.
+    until_certificate(api, "closed.test", "error", "the CA cannot connect");
 }
