@@ -218,13 +218,13 @@ fn network_hosts_route_only_to_ready_instances_of_allowed_apps() {
         "network.update-lost",
         "network.domain-shared",
     ];
-    reach("network/calm", 8, &probes);
+    reach("network/calm", 4, &probes);
 }
 
 #[test]
 fn network_views_converge_under_random_faults() {
     let probes = ["network.agent-restarted", "network.kill-confirmed"];
-    reach("network/swarm", 12, &probes);
+    reach("network/swarm", 6, &probes);
 }
 
 #[test]
@@ -234,10 +234,10 @@ fn network_certificates_back_off_and_are_renewed_across_failovers() {
         "network.order-limited",
         "network.certificate-renewed",
     ];
-    reach("network/certificates", 4, &probes);
+    reach("network/certificates", 2, &probes);
 }
 
 #[test]
 fn network_orders_of_an_operator_lose_no_data() {
-    reach("operator/routing", 8, &["network.address-assigned"]);
+    reach("operator/routing", 4, &["network.address-assigned"]);
 }

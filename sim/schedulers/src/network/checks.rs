@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
+use tepui_core::scheduler::replicated::Replicated;
 use tepui_network::{View, Zone};
 use tepui_services::{App, AppView, KillCause, PathId, Services, Site, Task};
 
@@ -125,13 +126,15 @@ impl Checks {
 
     pub fn on_step(&mut self, cx: &mut Context<'_>, leader: &Services, hosts: &[Host]) {
         let views = leader.apps(&PathId::root());
-        self.watch_kills(cx.now(), leader, &views, hosts);
+        self.watch_kills(cx.now(), leader, hosts);
         self.check_addresses(cx, leader, &views);
         self.check_domains(cx, leader, &views);
     }
 
-    fn watch_kills(&mut self, now: Duration, leader: &Services, views: &[AppView], hosts: &[Host]) {
-        let tasks = views.iter().flat_map(|view| view.tasks.values());
+    fn watch_kills(&mut self, now: Duration, leader: &Services, hosts: &[Host]) {
+        // This includes the tasks of a deleted app, which no view lists.
+        let ids = leader.tasks();
+        let tasks = ids.iter().filter_map(|(id, _)| leader.task(id));
         for task in tasks.filter(|task| task.kill.is_some()) {
             self.kills.entry(task.id.clone()).or_insert_with(|| {
                 let awaited = hosts
