@@ -25,17 +25,16 @@ fn a_lost_host_gets_no_new_connections() {
     }
     let mut bed = Bed::new(Tunnel::Vxlan, 2);
     let service = bed.app("/db", &[]);
-    let _instances = [
-        bed.instance(0, "/db", "near"),
-        bed.instance(1, "/db", "far"),
-    ];
+    let _near = bed.instance(0, "/db", "near");
+    let far = bed.instance(1, "/db", "far");
     let client = bed.container(0, "/", None);
     bed.deliver();
     let host = &bed.hosts[0];
     let reaches_far = || client.namespace.ask(service).starts_with("far");
     wait_until("the far instance answers", reaches_far);
+    let list_probes = format!("conntrack -L -p icmp -d {}", bed.hosts[1].subnet.gateway());
     wait_until("its host has answered a probe", || {
-        let probes = host.namespace.shell("conntrack -L -p icmp -d 10.76.1.1");
+        let probes = host.namespace.shell(&list_probes);
         !probes.is_empty() && !probes.contains("UNREPLIED")
     });
 
@@ -43,7 +42,7 @@ fn a_lost_host_gets_no_new_connections() {
     let lost_at = Instant::now();
     wait_until("the far instance is out of use", || {
         let backends = host.namespace.shell("nft list map inet tepui backends");
-        !backends.contains("10.60.1.")
+        !backends.contains(&far.address.to_string())
     });
     println!("out of use after {:.1?}", lost_at.elapsed());
     assert!((0..20).all(|_| !reaches_far()));
