@@ -5,6 +5,8 @@ use nix::libc::{EINVAL, EPERM};
 use nix::unistd::{Group, User, geteuid};
 use rustix::thread::{CapabilitySet, capabilities};
 use serde::Serialize;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,6 +14,21 @@ use tepui_services::balancer_labels::is_word;
 
 /// The empty directory that distributions create for HAProxy's `chroot`.
 const PACKAGED_CHROOT: &str = "/var/lib/haproxy";
+
+/// The maximum length of the directory with the relay's sockets. Linux allows 107 bytes, which must
+/// include a socket's name, and the suffix `.PID.tmp` that HAProxy appends.
+const RELAY_BYTES_MAX: usize = 89;
+
+/// Where the sockets are through which an old worker passes requests to the current one.
+///
+/// They cannot be abstract sockets: HAProxy 2.6 crashes if it has to pause such a listener, which
+/// it does when a reload cannot bind a port.
+#[derive(Clone, Debug, Serialize)]
+pub struct Relay {
+    pub directory: String,
+    /// The same directory as workers see it. It is empty for the root of their `chroot`.
+    worker_directory: String,
+}
 
 /// A user and a group. They are given by name, because the file may be loaded on another host,
 /// where the IDs differ.
@@ -97,16 +114,43 @@ pub fn chroot(own_output: Option<&Path>) -> Option<String> {
         return None;
     }
     let directory = match own_output {
-        Some(output) => {
-            let directory = beside(output, ".chroot");
-            std::fs::create_dir_all(&directory).ok()?;
-            directory
-        }
+        Some(output) => create_worker_directory(output)?,
         // Another program starts HAProxy, which may not see the directories of this process.
         None => PathBuf::from(PACKAGED_CHROOT),
     };
     let text = directory.display().to_string();
     (directory.is_dir() && is_word(&text)).then_some(text)
+}
+
+fn create_worker_directory(output: &Path) -> Option<PathBuf> {
+    let directory = beside(output, ".chroot");
+    fs::create_dir_all(&directory).ok()?;
+    // Workers run as another user, and an agent's umask would keep them from the sockets.
+    fs::set_permissions(&directory, Permissions::from_mode(0o755)).ok()?;
+    Some(directory)
+}
+
+impl Relay {
+    /// The relay of the HAProxy that this process starts with the file `output`. `None` if its
+    /// workers might not reach the sockets.
+    pub fn new(output: &Path, has_account: bool, has_chroot: bool) -> Option<Relay> {
+        if has_account && !has_chroot {
+            return None;
+        }
+        let directory = create_worker_directory(output)?.display().to_string();
+        if !is_word(&directory) || directory.contains(',') || directory.len() > RELAY_BYTES_MAX {
+            return None;
+        }
+        let worker_directory = if has_chroot {
+            String::new()
+        } else {
+            directory.clone()
+        };
+        Some(Relay {
+            directory,
+            worker_directory,
+        })
+    }
 }
 
 #[cfg(test)]

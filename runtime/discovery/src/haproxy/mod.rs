@@ -19,7 +19,7 @@ mod warnings;
 
 use crate::catalog::Snapshot;
 use crate::source::{self, Confirmation, Source};
-use account::Account;
+use account::{Account, Relay};
 use balancer::{Balancer, Reload};
 use certificates::Certificates;
 use meter::Meter;
@@ -157,6 +157,7 @@ impl Flags {
             group: self.group.clone(),
             account: account.or_else(|| Account::by_default(is_supervised)),
             chroot: None,
+            relay: None,
             trusted_proxies: self.trusted_proxies.clone(),
             is_managed: self.managed,
             reserved_ports: BTreeSet::new(),
@@ -165,6 +166,9 @@ impl Flags {
         };
         if is_supervised {
             settings.chroot = account::chroot(output);
+            let has_account = settings.account.is_some();
+            let has_chroot = settings.chroot.is_some();
+            settings.relay = output.and_then(|path| Relay::new(path, has_account, has_chroot));
         } else if settings.account.is_some() {
             settings.chroot = account::chroot(None);
         }
