@@ -98,8 +98,9 @@ impl Host {
             config["cniVersion"] = list["cniVersion"].clone();
             config["prevResult"] = result;
             if let Some(port) = host_port {
-                let mapping = json!({"hostPort": port, "containerPort": PORT, "protocol": "tcp"});
-                config["runtimeConfig"] = json!({"portMappings": [mapping]});
+                let mappings = ["tcp", "udp"]
+                    .map(|name| json!({"hostPort": port, "containerPort": PORT, "protocol": name}));
+                config["runtimeConfig"] = json!({"portMappings": mappings});
             }
             let program = Path::new(PLUGINS).join(plugin["type"].as_str().unwrap());
             let mut command = Command::new(program);

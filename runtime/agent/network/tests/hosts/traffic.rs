@@ -1,7 +1,7 @@
 //! Who reaches whom.
 
 use crate::bed::{Bed, Host, is_available};
-use crate::namespace::{Connection, Namespace, PORT, wait_until};
+use crate::namespace::{Connection, Namespace, PORT, TIMEOUT, wait_until};
 use rustix::process::Uid;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -214,4 +214,39 @@ fn wrong_source_addresses_and_tunnel_packets_of_strangers_are_dropped() {
         "{state}"
     );
     assert!(!state.contains(&removed.subnet.to_string()), "{state}");
+}
+
+#[test]
+fn replies_from_a_mapped_port_do_not_reach_the_tunnel() {
+    if !is_available() {
+        return;
+    }
+    let mut bed = Bed::new(Tunnel::Vxlan, 2);
+    let client = bed.container(0, "/blog", None);
+    let server = bed.container(1, "/blog", Some(31_000));
+    let [near, far] = &bed.hosts[..] else {
+        panic!("there are two hosts");
+    };
+    let any = Ipv4Addr::UNSPECIFIED;
+    let bind = |namespace: &Namespace, port: u16| {
+        let socket = namespace.enter(|| UdpSocket::bind((any, port)).unwrap());
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket
+    };
+    let listener = bind(&server.namespace, PORT);
+    let exchange_from = |port: u16| {
+        let socket = bind(&client.namespace, port);
+        socket.send_to(b"?", (far.address, 31_000)).unwrap();
+        let (_, source) = listener.recv_from(&mut [0; 16]).unwrap();
+        assert_eq!(source.port(), port);
+        listener.send_to(b"hello", source).unwrap();
+        socket
+    };
+
+    let port = bed.settings().port;
+    count_arrivals(&near.namespace, port);
+    exchange_from(port);
+    assert_eq!(exchange_from(port + 1).recv(&mut [0; 16]).unwrap(), 5);
+    send(&far.namespace, any, near.address, port);
+    wait_until("one packet has arrived", || has_counted(&near.namespace, 1));
 }
