@@ -4,8 +4,7 @@
 mod builder;
 mod published;
 
-use super::account::Account;
-use super::file::digest;
+use super::account::{Account, Relay};
 use super::warnings::Warnings;
 use crate::catalog::{App, Snapshot, Task, Upstream};
 use serde::Serialize;
@@ -29,6 +28,7 @@ pub struct Settings {
     pub group: Option<String>,
     pub account: Option<Account>,
     pub chroot: Option<String>,
+    pub relay: Option<Relay>,
     /// The addresses and subnets whose forwarding headers are trusted.
     pub trusted_proxies: Vec<String>,
     /// Whether an agent runs this load balancer, which then opens no service ports.
@@ -49,8 +49,7 @@ pub struct Model {
     managed: bool,
     supervised: bool,
     trusted_proxies: Vec<String>,
-    /// The prefix of the sockets through which an old worker passes requests to the current one.
-    relay: String,
+    relay: Option<Relay>,
     /// Whether `http_address` is opened.
     serves_http: bool,
     http_address: String,
@@ -182,18 +181,11 @@ struct Route {
 impl Model {
     fn empty(settings: &Settings) -> Model {
         let address = |port| SocketAddr::new(settings.ip, port).to_string();
-        let ports = [
-            settings.http_port,
-            settings.https_port,
-            settings.health_port,
-        ];
-        let identity = format!("{:?}", (settings.ip, ports, settings.is_managed));
-        // Abstract sockets need no file, so they also work in HAProxy's `chroot`.
-        let relay = format!("abns@tepui-{}", digest(identity.as_bytes()));
-        let health_address = if settings.is_managed {
-            format!("{relay}.health")
-        } else {
-            address(settings.health_port)
+        // A managed load balancer opens no port for this, but HAProxy needs at least one listener.
+        let health_address = match &settings.relay {
+            _ if !settings.is_managed => address(settings.health_port),
+            Some(relay) => format!("{}/idle", relay.directory),
+            None => format!("127.0.0.1:{}", settings.health_port),
         };
         Model {
             account: settings.account.clone(),
@@ -201,7 +193,7 @@ impl Model {
             managed: settings.is_managed,
             supervised: settings.is_supervised,
             trusted_proxies: settings.trusted_proxies.clone(),
-            relay,
+            relay: settings.relay.clone(),
             serves_http: false,
             http_address: address(settings.http_port),
             health_address,

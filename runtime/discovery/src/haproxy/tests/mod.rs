@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 /// The number of backends that the default template has for routes without HTTPS.
-const FIXED_BACKENDS: usize = 6;
+const FIXED_BACKENDS: usize = 4;
 
 fn app(id: &str, service_port: u16, labels: &[(&str, &str)], ports: &[u16]) -> App {
     let task = |port: &u16| Task {
@@ -55,6 +55,7 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
         group: None,
         account: Account::by_default(true),
         chroot: None,
+        relay: None,
         trusted_proxies: Vec::new(),
         is_managed: false,
         reserved_ports: BTreeSet::new(),
@@ -157,7 +158,7 @@ fn ports_names_and_routes_are_not_used_twice() {
         "api_0 if { req.hdr(host),field(1,:) -i shop.example } { path_beg /api }",
         "a_b_0 if { req.hdr(host),field(1,:) -i shop.example }",
     ];
-    assert_eq!(found("use_backend ").0[2..4], routes);
+    assert_eq!(found("use_backend ").0[1..3], routes);
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn labels_yield_to_published_domains() {
         .iter()
         .filter_map(|line| line.split([' ', ':']).next());
     let expected = ["shop_docs_0", "shop_web", "unpublished", "a_path_0"];
-    assert_eq!(Vec::from_iter(backends.skip(2)), expected);
+    assert_eq!(Vec::from_iter(backends.skip(1)), expected);
     let problems = problems(&settings, &apps);
     assert!(problems[0].starts_with("/a/dotted: shop.example. is left out"));
     assert!(problems[1].starts_with("/shop/old: shop.example/v1/ is served by another app"));
@@ -78,8 +78,12 @@ fn a_managed_balancer_opens_only_what_is_published() {
         reserved_ports: TEPUI_PORTS.into(),
         ..settings(80, 9090)
     };
+    // Without a relay, the health port is opened, but only on loopback.
     let (bound, warnings) = lines(&managed, &apps, "bind 127.0.0.1:");
-    assert_eq!((bound.join(" ").as_str(), warnings), ("80 5432 2222", 2));
+    assert_eq!(
+        (bound.join(" ").as_str(), warnings),
+        ("9090 80 5432 2222", 2)
+    );
     let external = Settings {
         group: Some(String::from("external")),
         ..settings(80, 9090)
@@ -145,10 +149,9 @@ async fn start(path: &Path, apps: &[App]) -> Option<(Balancer, u16)> {
         return None;
     }
     let [http_port, health_port] = [listener().await, listener().await].map(|(_, port)| port);
-    let settings = Settings {
-        chroot: account::chroot(Some(path)),
-        ..settings(http_port, health_port)
-    };
+    let mut settings = settings(http_port, health_port);
+    settings.chroot = account::chroot(Some(path));
+    settings.relay = Relay::new(path, settings.account.is_some(), settings.chroot.is_some());
     let reload = Reload::Own(Box::new(Process::new(&haproxy, path)));
     let mut balancer = Balancer::new(settings, default_template(), haproxy, path.into(), reload);
     balancer.apply(&snapshot(apps)).await.unwrap();
@@ -229,4 +232,38 @@ async fn only_the_least_used_old_workers_are_stopped() {
     let closed = async { while echoes(&mut streams[3]).await {} };
     timeout(Duration::from_secs(60), closed).await.unwrap();
     assert!(echoes(&mut streams[0]).await);
+}
+
+#[tokio::test]
+async fn a_connection_survives_a_failed_reload_and_is_relayed_after_another() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("cfg");
+    let site = [Listener::Domain(domain("shop.example", None))];
+    let web = |port| publishing(app("/web", 0, &[], &[port]), &site);
+    let Some((mut balancer, port)) = start(&path, &[web(instance("old").await)]).await else {
+        return;
+    };
+    let idle = connect(port).await;
+    assert_eq!(get(port).await, "old");
+    let connected = Instant::now();
+    let mut process = Process::new(Path::new("haproxy"), &path);
+    let pid = process.workers().await.unwrap().current[0];
+    let (_occupied, taken) = listener().await;
+    let good = std::fs::read_to_string(&path).unwrap();
+    let bad = format!("{good}frontend taken\n bind 127.0.0.1:{taken}\n");
+    std::fs::write(&path, bad).unwrap();
+    assert!(process.load().await.is_err());
+    assert_eq!(process.workers().await.unwrap().current, [pid]);
+
+    let mut new = web(instance("new").await);
+    new.routing.idle_timeout = Some(Duration::from_secs(5));
+    balancer.apply(&snapshot(&[new])).await.unwrap();
+    let accepts = |info: String| info.contains("Stopping: 0");
+    let info = || process.ask_worker(pid, "show info");
+    let stopped = async { while info().await.is_some_and(accepts) {} };
+    timeout(Duration::from_secs(60), stopped).await.unwrap();
+    // HAProxy closes a connection without a request after 15 seconds.
+    if connected.elapsed() < Duration::from_secs(10) {
+        assert_eq!(get_on(idle).await, "new");
+    }
 }
