@@ -64,8 +64,8 @@ impl Domains {
     }
 }
 
-/// Whether the site's strings are safe in HAProxy's configuration. The scheduler validates them too,
-/// but it is not trusted with this host.
+/// Whether the site's strings are safe in HAProxy's configuration. The scheduler validates them
+/// too, but it is not trusted with this host.
 fn is_plain(site: &Site) -> bool {
     let has_only = |text: &str, others: &[u8]| {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || others.contains(&byte);
