@@ -79,6 +79,11 @@ pub fn host_names(labels: &BTreeMap<String, String>) -> impl Iterator<Item = Str
     names.filter(|name| is_word(name)).map(str::to_lowercase)
 }
 
+/// The ports of load balancers that the labels request.
+pub fn ports(labels: &BTreeMap<String, String>) -> impl Iterator<Item = u16> {
+    values(labels, "_PORT").filter_map(|text| text.parse().ok())
+}
+
 /// The names of the secrets with the certificates of all ports.
 pub fn certificate_secrets(labels: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
     values(labels, "_TLS_SECRET").map(|name| name.strip_prefix('/').unwrap_or(name))

@@ -127,6 +127,8 @@ impl Domains {
     /// Applies changes of apps, and stores the owners. Returns whether any name is affected.
     pub fn apply(&mut self, changes: &[AppDifference], writes: &mut Writes) -> bool {
         let names = Domains::names_in(changes);
+        let mut new_names = names.clone();
+        new_names.retain(|name| !self.names.contains_key(name));
         for change in changes {
             let before = change.before.iter();
             for publication in before.flat_map(|version| &version.app.routing.published) {
@@ -139,7 +141,7 @@ impl Domains {
             }
         }
         for name in &names {
-            let Some(domain) = self.names.get_mut(name) else {
+            let Some(domain) = self.names.get(name) else {
                 continue;
             };
             let Some(first) = domain.apps.keys().next() else {
@@ -147,11 +149,23 @@ impl Domains {
                 writes.delete(key(DOMAIN, name));
                 continue;
             };
-            if domain.publications_of_owner().next().is_none() {
-                // The owner has left, so a remaining group inherits the name.
-                domain.owner = Zone::of_app(first.as_str());
+            let mut owner = domain.owner.clone();
+            let has_owner_left = domain.publications_of_owner().next().is_none();
+            if has_owner_left {
+                owner = Zone::of_app(first.as_str());
             }
-            writes.put(key(DOMAIN, name), wire::encode(&domain.owner));
+            // A rollback is not checked, so it can bring a name under another group's wildcard.
+            if (has_owner_left || new_names.contains(name))
+                && let Some(wildcard) = wildcard_of(name).and_then(|all| self.names.get(&all))
+                && !wildcard.admits(&owner)
+                && (new_names.contains(name) || wildcard.owner == domain.owner)
+            {
+                owner = wildcard.owner.clone();
+            }
+            writes.put(key(DOMAIN, name), wire::encode(&owner));
+            if let Some(domain) = self.names.get_mut(name) {
+                domain.owner = owner;
+            }
         }
         !names.is_empty()
     }
@@ -218,8 +232,9 @@ impl Domains {
         None
     }
 
-    /// Why an existing publication is not served. That happens after the owner stops sharing the
-    /// name, or after a rollback restores a name that another app has taken meanwhile.
+    /// Why an existing publication must not be served, which also keeps it from load balancers.
+    /// That happens after the owner stops sharing the name, or after a rollback restores a name
+    /// that another app has taken meanwhile.
     pub fn conflict(&self, id: &PathId, publication: &Publication) -> Option<Conflict> {
         let name = publication.name();
         let domain = self.names.get(&name)?;

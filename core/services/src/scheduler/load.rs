@@ -57,9 +57,9 @@ impl Services {
         }
     }
 
-    /// Handles [`crate::Request::Move`]: starts moving each task to the given agent or, if none is
-    /// given, to any other agent. Skips unknown tasks, and rejects the whole request if a known
-    /// task cannot move.
+    /// Handles [`crate::Request::Move`]: starts replacing each task by one on another agent. A
+    /// given agent is preferred for a limited time, and a move expires unless the request is
+    /// repeated. Skips unknown tasks, and rejects the whole request if a known task cannot move.
     pub(super) fn start_moves(
         &mut self,
         mut moves: Vec<(TaskId, Option<AgentId>)>,

@@ -3,7 +3,7 @@
 use super::{Services, Turn};
 use crate::api::{Change, Error, Event, Problem, RoutingRequest};
 use crate::catalog::Proposal;
-use crate::definition::PathId;
+use crate::definition::{Listener, PathId, Publication, TargetPort};
 use crate::ingress::wildcard_of;
 use crate::service::{NETWORK_BALANCER, Timer};
 use crate::{Writes, balancer_labels};
@@ -238,8 +238,9 @@ impl Services {
         }
         for (id, index, domain) in self.domains_taken_from_labels(proposal) {
             let why = format!(
-                "An app of another top-level group serves {domain} with a HAPROXY_n_VHOST label. \
-                 That group must remove the label, or publish and share the domain."
+                "An app of another top-level group serves {domain} with a HAPROXY_n_VHOST or \
+                 HAPROXY_n_PORT label. That group must remove the label, or publish and share the \
+                 domain."
             );
             report(&id, &format!("/publish({index})"), why);
         }
@@ -250,16 +251,15 @@ impl Services {
         }
     }
 
-    /// The newly published domains that another group serves by a label. Labels have no owner, but
-    /// publishing the domain would take that group's site offline.
+    /// The newly published domains and ports that another group serves by a label. Labels have no
+    /// owner, but publishing the same name would take that group's traffic.
     fn domains_taken_from_labels(&self, proposal: &Proposal) -> Vec<(PathId, usize, String)> {
         let mut new = Vec::new();
         for after in proposal.apps.iter().filter_map(|app| app.after.as_ref()) {
             for (index, publication) in after.app.routing.published.iter().enumerate() {
-                if let Some(site) = publication.site()
-                    && self.ingress.domains.owner_of(&site.domain).is_none()
-                {
-                    new.push((after.app.id.clone(), index, site.domain.clone()));
+                let name = publication.name();
+                if self.ingress.domains.owner_of(&name).is_none() {
+                    new.push((after.app.id.clone(), index, name));
                 }
             }
         }
@@ -273,6 +273,13 @@ impl Services {
                 continue;
             }
             let zone = Zone::of_app(other.app.id.as_str());
+            for port in balancer_labels::ports(&other.app.labels) {
+                let publication = Publication {
+                    listener: Listener::Tcp(port),
+                    target: TargetPort::First,
+                };
+                labelled.insert((publication.name(), zone.clone()));
+            }
             for host in balancer_labels::host_names(&other.app.labels) {
                 // A new wildcard would own the name too, unless the name has an owner already.
                 if self.ingress.domains.owner_of(&host).is_none() {

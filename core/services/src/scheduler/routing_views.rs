@@ -200,7 +200,11 @@ impl Services {
                 }
             }
         }
-        texts.truncate(ALERTS_IN_WHY_MAX);
+        if texts.len() > ALERTS_IN_WHY_MAX {
+            let more = texts.len() - ALERTS_IN_WHY_MAX;
+            texts.truncate(ALERTS_IN_WHY_MAX);
+            texts.push(format!("`tepui status --json` lists {more} more."));
+        }
         if texts.is_empty() {
             None
         } else {

@@ -183,7 +183,9 @@ impl Service {
             if **name == *super::NETWORK_BALANCER {
                 parts.push("a kill waits for the hosts of the cluster network".into());
             } else {
-                parts.push(format!("a kill waits for the load balancer {name}"));
+                // The name of `tepui haproxy` starts with its host.
+                let host = name.split('/').next().unwrap_or_default();
+                parts.push(format!("a kill waits for the load balancer {host}"));
             }
         }
         if let Some(failure) = self.retried_failure() {

@@ -276,3 +276,33 @@ fn what_a_load_balancer_rejects_is_shown_for_that_app_until_the_balancer_is_gone
     bench.wait(30 * SECOND);
     assert_eq!(bench.alerts(), [""; 0]);
 }
+
+#[test]
+fn a_port_that_another_group_serves_by_a_label_cannot_be_taken_over() {
+    let on_port = |id| {
+        let mut app = site(id, "unused.example");
+        app.routing.published[0].listener = Listener::Tcp(5_432);
+        app
+    };
+    let mut bench = Bench::new();
+    bench.deploy(&labelled("/shop/db", &[("HAPROXY_0_PORT", "5432")]));
+    assert!(refusal(&mut bench, &on_port("/blog/db")).contains("serves port 5432"));
+    bench.deploy(&on_port("/shop/new"));
+}
+
+#[test]
+fn a_rollback_does_not_take_a_name_under_the_wildcard_of_another_group() {
+    let mut bench = with_balancer();
+    bench.deploy(&site("/blog/web", "api.shop.example"));
+    let moving = App {
+        instances: 1,
+        ..site("/blog/web", "blog.example")
+    };
+    let deployment = bench.change(put(&moving));
+    bench.change(put(&site("/shop/web", "*.shop.example")));
+    bench.change(Change::Rollback(deployment.id.clone()));
+    for _ in 0..2 {
+        assert_eq!(served(&bench, "/blog/web"), [""; 0]);
+        bench.fail_over();
+    }
+}

@@ -231,8 +231,9 @@ impl Services {
         }
     }
 
-    /// Drops the records of absent and cloned agents that no longer concern any attached, kept or
-    /// stray volume. Runs periodically, so that those records do not grow forever.
+    /// Drops the records about agents that have left the cluster, or whose disk is a copy of
+    /// another agent's, once the scheduler tracks no volume on them. Runs periodically, so that
+    /// those records do not grow forever.
     pub(in super::super) fn forget_unused_hosts(&mut self, turn: &mut Turn<'_>) {
         if self.shared.hosts.is_empty() {
             return;
