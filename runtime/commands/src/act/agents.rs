@@ -1,6 +1,7 @@
 //! Commands that change agents: `drain`, `deactivate`, `reactivate` and `mark-gone`.
 
 use super::moves::drain::start_first;
+use super::moves::routed;
 use super::{Consent, change};
 use crate::changes::Changes;
 use crate::contexts::To;
@@ -197,13 +198,17 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
     };
     let consent = flags.agents.consent;
     let limit = flags.timeout.unwrap_or(MOVES_TIMEOUT);
-    let is_made = if flags.start_first {
-        start_first(session, &ids(&agents), &act, consent, limit)?
+    // The part of the timeout that is used up, if the drain has started.
+    let used = if flags.start_first {
+        start_first(session, &ids(&agents), &act, consent, limit)?.then_some(Duration::ZERO)
     } else {
-        change(session, &act, consent)?
+        routed::drain(session, &agents, &act, consent, flags.timeout)?
     };
-    if is_made && flags.wait {
-        wait(session, agents, flags.timeout)?;
+    if let Some(used) = used
+        && flags.wait
+    {
+        let left = flags.timeout.map(|timeout| timeout.saturating_sub(used));
+        wait(session, agents, left)?;
     }
     Ok(())
 }

@@ -77,18 +77,9 @@ fn send<T: serde::de::DeserializeOwned>(
 /// Applies a change after the user confirms it. Returns whether it was applied.
 pub fn change(session: &mut Session<'_, '_>, act: &Act, consent: Consent) -> Result<bool, Failure> {
     let preview: Preview = send(session, act, "", true)?;
-    if consent.dry_run {
-        if consent.json {
-            let json = serde_json::to_string(&preview).unwrap_or_default();
-            session.say(format_args!("{}", json_line(&json)))?;
-        } else {
-            let would = would(&preview.title);
-            let text = description(session, &preview, &would) + &rehearsal(session, &preview);
-            session.say(format_args!("{text}"))?;
-        }
+    if !approve(session, &preview, consent)? {
         return Ok(false);
     }
-    agree(session, &preview, consent)?;
     let done: Done = send(session, act, &preview.expect, false)?;
     if consent.json {
         let json = serde_json::to_string(&done).unwrap_or_default();
@@ -96,6 +87,28 @@ pub fn change(session: &mut Session<'_, '_>, act: &Act, consent: Consent) -> Res
     } else {
         session.say(format_args!("{}", plain(&done.done)))?;
     }
+    Ok(true)
+}
+
+/// Prints the master's preview in a dry run, or else prompts for confirmation. Returns whether to
+/// apply the change.
+fn approve(
+    session: &mut Session<'_, '_>,
+    preview: &Preview,
+    consent: Consent,
+) -> Result<bool, Failure> {
+    if consent.dry_run {
+        if consent.json {
+            let json = serde_json::to_string(preview).unwrap_or_default();
+            session.say(format_args!("{}", json_line(&json)))?;
+        } else {
+            let would = would(&preview.title);
+            let text = description(session, preview, &would) + &rehearsal(session, preview);
+            session.say(format_args!("{text}"))?;
+        }
+        return Ok(false);
+    }
+    agree(session, preview, consent)?;
     Ok(true)
 }
 

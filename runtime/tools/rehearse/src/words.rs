@@ -267,12 +267,37 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<Strin
         tasks.filter(|task| !is_simulated(task)).count(),
     ));
     all.push("Masters and schedulers do not fail.".into());
+    all.extend(routed_drain(cluster, change));
     all.extend(adaptive(cluster, change, run));
     all.extend((run.apps.keys()).filter_map(|id| defect(&cluster.defects, id)));
     all.extend(cluster.export.gaps.iter().map(Gap::to_string));
     all.extend(cluster.notes.iter().cloned());
     all.extend(other_work(cluster, change, run.seed));
     all
+}
+
+/// Returns a sentence if `tepui drain` would move instances first, although the runs do not.
+fn routed_drain(cluster: &Cluster, change: &Change) -> Option<String> {
+    if change.starts_first {
+        return None;
+    }
+    let mut ids = Vec::new();
+    for (id, service) in &cluster.apps {
+        let app = service.app();
+        let is_routed = app.network.is_cluster() || !app.routing.published.is_empty();
+        let is_drained = |machine| change.drain.machines.contains(machine);
+        if is_routed && service.homes.iter().any(is_drained) {
+            ids.push(id.as_str());
+        }
+    }
+    if ids.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "The drain stops all tasks at once, as in the web UI. `tepui drain` first tries to move \
+         {}, which is not simulated: it takes longer, and can place instances differently.",
+        some(&ids)
+    ))
 }
 
 /// Whether an app without instances is scaled or restarted.

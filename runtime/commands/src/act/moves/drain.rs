@@ -1,8 +1,8 @@
 //! The command `tepui drain --start-first`, which starts replacement tasks before it drains an
 //! agent.
 
-use super::survey::Survey;
-use super::{Leaving, carry_out, some_of};
+use super::survey::{App, Survey};
+use super::{AppKey, Leaving, carry_out, routed, some_of};
 use crate::act::service::{Service, advised, after, consents, done};
 use crate::act::{Consent, Done, send};
 use crate::failure::Failure;
@@ -51,7 +51,7 @@ fn tasks_on(survey: &Survey, agents: &[String]) -> Vec<usize> {
 }
 
 /// Returns the app tasks whose replacements do not fit, or the reason why that cannot be checked.
-fn stuck(
+pub(super) fn stuck(
     survey: &mut Survey,
     services: &[Service],
     agents: &[String],
@@ -164,16 +164,20 @@ pub fn start_first(
         agents: agents.to_vec(),
     };
     send::<Done>(session, &deactivate, "", false)?;
-    let moved = move_all(session, &mut services, agents, end);
+    let moved = move_all(session, &mut services, agents, &|_, _| true, end);
     moved.map_err(|why| advised(&why, &advice))?;
+    // The moves are complete, so the stops are not limited by their timeout.
+    routed::stop(session, &mut services, agents, Moment(u64::MAX));
     let drained: Done = send(session, drain, "", false)?;
     done(session, consent, &drained.done).map(|()| true)
 }
 
-fn move_all(
+/// Moves the tasks of the selected apps off the agents, except for apps that cannot move.
+pub(super) fn move_all(
     session: &mut Session<'_, '_>,
     services: &mut [Service],
     agents: &[String],
+    is_selected: &dyn Fn(&AppKey, &App) -> bool,
     end: Moment,
 ) -> Result<(), Failure> {
     // Repeat until nothing is left to move, because a task may have been launched just before the
@@ -181,7 +185,10 @@ fn move_all(
     loop {
         let survey = Survey::read(session, services)?;
         let mut moves = Vec::new();
-        for (key, app) in survey.apps.iter().filter(|(_, app)| app.can_move()) {
+        for (key, app) in &survey.apps {
+            if !app.can_move() || !is_selected(key, app) {
+                continue;
+            }
             let tasks = app
                 .status
                 .tasks

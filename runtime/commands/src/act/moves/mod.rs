@@ -4,6 +4,7 @@
 
 pub mod drain;
 pub mod rebalance;
+pub mod routed;
 mod survey;
 
 use super::service::{Service, app_path, until};

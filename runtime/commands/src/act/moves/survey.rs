@@ -83,28 +83,34 @@ pub struct Survey {
     owners: Vec<Option<AppKey>>,
 }
 
-fn read_cluster(session: &mut Session<'_, '_>) -> Result<Given, Failure> {
-    let given = match session.read(tepui_export::PATH, None) {
-        Ok(body) => {
-            let export = tepui_export::file::read(&session.parsed(&body)?);
-            let export = export.map_err(|why| failed(format!("the masters' export {why}")))?;
-            read_export(export, &Snapshot::default())
-        }
+/// Reads the masters' export. Returns `None` if they run release 0.2.0, which has no export.
+pub fn read_masters_export(session: &mut Session<'_, '_>) -> Result<Option<Given>, Failure> {
+    let body = match session.read(tepui_export::PATH, None) {
+        Ok(body) => body,
         // In a secure cluster, masters of release 0.2.0 refuse requests for unknown paths instead
         // of returning 404.
-        Err(failure) if [code::MISSING, code::REFUSED].contains(&failure.code) => {
-            let paths = ["/state", "/slaves", "/roles"];
-            let bodies = paths
-                .iter()
-                .map(|path| session.read(path, None))
-                .collect::<Result<Vec<_>, _>>()?;
-            let mut pages = Pages::default();
-            let mut each = paths.iter().zip(&bodies);
-            let added = each.try_for_each(|(path, body)| pages.add(path, body));
-            added.and_then(|()| pages.given())
-        }
+        Err(failure) if [code::MISSING, code::REFUSED].contains(&failure.code) => return Ok(None),
         Err(failure) => return Err(failure),
     };
+    let export = tepui_export::file::read(&session.parsed(&body)?);
+    let export = export.map_err(|why| failed(format!("the masters' export {why}")))?;
+    let given = read_export(export, &Snapshot::default());
+    given.map(Some).map_err(|why| failed(why.to_string()))
+}
+
+fn read_cluster(session: &mut Session<'_, '_>) -> Result<Given, Failure> {
+    if let Some(given) = read_masters_export(session)? {
+        return Ok(given);
+    }
+    let paths = ["/state", "/slaves", "/roles"];
+    let bodies = paths
+        .iter()
+        .map(|path| session.read(path, None))
+        .collect::<Result<Vec<_>, _>>()?;
+    let mut pages = Pages::default();
+    let mut each = paths.iter().zip(&bodies);
+    let added = each.try_for_each(|(path, body)| pages.add(path, body));
+    let given = added.and_then(|()| pages.given());
     given.map_err(|why| failed(why.to_string()))
 }
 
