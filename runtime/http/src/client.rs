@@ -1,3 +1,4 @@
+use crate::blocked::BlockedAddresses;
 use crate::dial::dial;
 use crate::failure::Failure;
 use crate::link::{Link, Stream};
@@ -15,10 +16,11 @@ use hyper::header::{
 use hyper::{Method, StatusCode};
 use rustls::pki_types::ServerName;
 use std::fmt::Display;
+use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
 /// The approximate limit for the headers of a response.
@@ -80,6 +82,7 @@ pub struct Http {
     proxies: Proxies,
     advice: &'static str,
     cluster: Option<Expect>,
+    blocked: BlockedAddresses,
 }
 
 impl Http {
@@ -92,6 +95,7 @@ impl Http {
             proxies,
             advice: "add it or its CA to the host's certificates, or to SSL_CERT_FILE",
             cluster: None,
+            blocked: BlockedAddresses::default(),
         }
     }
 
@@ -108,6 +112,13 @@ impl Http {
     #[must_use]
     pub fn with_advice(self, advice: &'static str) -> Http {
         Http { advice, ..self }
+    }
+
+    /// Refuses to connect to these addresses, even after a redirect. A proxy resolves names itself,
+    /// so for requests through it, only an address in the URL is checked.
+    #[must_use]
+    pub fn with_blocked(self, blocked: BlockedAddresses) -> Http {
+        Http { blocked, ..self }
     }
 
     /// The time limits of all requests.
@@ -212,7 +223,17 @@ impl Http {
             }
         };
         let late = |_| failed(&format!("no connection within {limit:?}"));
-        let stream = timeout(limit, dial((to.host.as_str(), to.port))).await;
+        let deadline = Instant::now() + limit;
+        let found = timeout_at(deadline, lookup_host((to.host.as_str(), to.port))).await;
+        let found = found.map_err(late)?.map_err(|error| failed(&error))?;
+        let addresses: Vec<SocketAddr> = found.collect();
+        if url == to {
+            self.blocked.check(url, &addresses)?;
+        } else if let Ok(ip) = url.host.parse() {
+            self.blocked.check(url, &[SocketAddr::new(ip, url.port)])?;
+        }
+        // Connect to the addresses that were checked, because a second lookup may find others.
+        let stream = timeout_at(deadline, dial(&addresses[..])).await;
         stream.map_err(late)?.map_err(|error| failed(&error))
     }
 

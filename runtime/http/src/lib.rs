@@ -9,6 +9,7 @@
 //!
 //! [`server`] contains the code that all of Tepui's HTTP servers share.
 
+mod blocked;
 mod client;
 pub mod cluster;
 mod dial;
@@ -21,6 +22,7 @@ mod timeouts;
 mod tls;
 mod url;
 
+pub use blocked::BlockedAddresses;
 pub use client::{Http, Request, Response};
 pub use dial::dial;
 pub use failure::{Failure, excerpt};

@@ -2,7 +2,7 @@
 
 use crate::credentials::Credentials;
 use std::path::PathBuf;
-use tepui_http::Timeouts;
+use tepui_http::{BlockedAddresses, Timeouts};
 
 /// The settings of an agent's image store.
 #[derive(Clone, Debug)]
@@ -31,6 +31,8 @@ pub struct Options {
     pub limits: Limits,
     /// Time limits for requests.
     pub timeouts: Timeouts,
+    /// The addresses that no registry, token server or target of a redirect may have.
+    pub blocked: BlockedAddresses,
 }
 
 impl Options {
@@ -46,6 +48,7 @@ impl Options {
             free_min: 1 << 30,
             limits: Limits::default(),
             timeouts: Timeouts::default(),
+            blocked: BlockedAddresses::default(),
         }
     }
 }

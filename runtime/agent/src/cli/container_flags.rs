@@ -20,6 +20,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use tepui_docker::Logins;
+use tepui_http::BlockedAddresses;
 use tepui_images::{Credentials, Options, Reference};
 use tepui_isolation::network::{Networks, Settings};
 
@@ -166,6 +167,7 @@ impl ContainerFlags {
         isolation: &Isolation,
         work_dir: &WorkDir,
         disk: &DiskFlags,
+        blocked: &BlockedAddresses,
     ) -> Result<(Roots, Missing), String> {
         let registry = self.docker_registry.clone().unwrap_or_default();
         let references = |flag: &str, names: &[String]| {
@@ -202,6 +204,7 @@ impl ContainerFlags {
                 plain_http,
                 certificates: Some(certificates),
                 free_min: disk.policy().margin_on(work_dir.root()),
+                blocked: blocked.clone(),
                 ..Options::new(directory)
             }
         });

@@ -10,6 +10,8 @@ use crate::host_services::{
 };
 use std::io;
 use std::sync::Arc;
+use tepui_core::resources::{Range, Resources, Value};
+use tepui_http::BlockedAddresses;
 use tepui_isolation::network::Networks;
 use tepui_network::JOIN_NAME;
 use tepui_node::cli::security::Security;
@@ -19,6 +21,7 @@ pub(super) fn cluster_network(
     run_dir: &RunDir,
     networks: &Networks,
     name_servers: &NameServers,
+    blocked: BlockedAddresses,
 ) -> ClusterNetwork {
     ClusterNetwork::recover(NetworkOptions {
         children: Arc::new(AgentChildren::new(companions.reaper.clone())),
@@ -26,8 +29,20 @@ pub(super) fn cluster_network(
         state_dir: companions.work_dir.join("meta/cluster-network"),
         run_dir: run_dir.root().to_owned(),
         default_dns: name_servers.of(JOIN_NAME),
+        blocked,
         companions,
     })
+}
+
+/// The ports that an agent with these resources offers, to any role.
+pub(super) fn task_ports(resources: &Resources) -> Vec<Range> {
+    let mut ports = Vec::new();
+    for resource in resources.iter().filter(|one| one.name() == "ports") {
+        if let Value::Ranges(ranges) = &resource.value {
+            ports.extend_from_slice(ranges.as_slice());
+        }
+    }
+    ports
 }
 
 impl Flags {
@@ -37,6 +52,7 @@ impl Flags {
         containers: &Containers,
         security: &Security,
         assignments: &Assignments,
+        task_ports: Vec<Range>,
     ) -> io::Result<HostServices> {
         let settings = containers.settings();
         let host = Host {
@@ -52,8 +68,24 @@ impl Flags {
             directory: settings.run_dir.balancer_dir(),
             security_dir: security_dir.transpose()?,
             agent_port: self.port,
+            task_ports,
         };
         let network = settings.cluster_network.clone();
         Ok(HostServices::start(host, assignments, network, balancer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_core::resources::Role;
+
+    #[test]
+    fn the_ports_of_all_roles_are_for_tasks() {
+        let text = "cpus:1;ids:[1-2];ports:[10-20,30-40];ports(web):[80-80]";
+        let mut ports = task_ports(&Resources::parse(text, &Role::any()).unwrap());
+        ports.sort();
+        let texts = Vec::from_iter(ports.iter().map(ToString::to_string));
+        assert_eq!(texts, ["10-20", "30-40", "80-80"]);
     }
 }

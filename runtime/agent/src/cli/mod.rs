@@ -49,6 +49,7 @@ use tepui_core::agent::{AgentNode, Config};
 use tepui_core::durable::WriteSequence;
 use tepui_core::model::{AgentInfo, Domain};
 use tepui_core::resources::{Attributes, Resources, Role};
+use tepui_http::BlockedAddresses;
 use tepui_mesos::duration;
 use tepui_node::access::Gate;
 use tepui_node::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
@@ -309,17 +310,21 @@ impl Flags {
         let config = self.config();
         let flags = &self.isolation;
         let isolation = flags.isolation(&self.containers, work_dir, &run_dir, privacy.hidden);
-        let roots = self.containers.roots(&isolation, work_dir, &self.disk);
+        let blocked = BlockedAddresses::default();
+        let roots = self
+            .containers
+            .roots(&isolation, work_dir, &self.disk, &blocked);
         let (roots, missing) = roots.map_err(Failure::usage)?;
         let docker = self.containers.docker(work_dir);
-        let fetcher = Fetcher::open(self.fetcher.options(work_dir)).map_err(|error| {
+        let fetcher = Fetcher::open(self.fetcher.options(work_dir), blocked.clone());
+        let fetcher = fetcher.map_err(|error| {
             Failure::usage(format!("--fetcher_cache_dir cannot be used: {error}"))
         })?;
         let networks = self.containers.networks(work_dir, reaper.clone());
         let name_servers = self.containers.name_servers().map_err(Failure::usage)?;
         let companions = Companions::new(reaper, work_dir.root()).map_err(Failure::run)?;
         let cluster_network =
-            host_services::cluster_network(companions, &run_dir, &networks, &name_servers);
+            host_services::cluster_network(companions, &run_dir, &networks, &name_servers, blocked);
         Ok(Settings {
             work_dir: work_dir.clone(),
             volumes: Arc::new(Directories::new(work_dir.root(), Some(gate))),

@@ -53,6 +53,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
         return Ok(ExitCode::SUCCESS);
     };
     tracing::info!("Agent resources: {}", super::detect::text(&info.resources));
+    let task_ports = super::host_services::task_ports(&info.resources);
     let recovered = Recovered {
         writes: flags.recovery.without_refusal(writes),
         live_containers: Vec::new(),
@@ -80,7 +81,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let mut node_loop = NodeLoop::new(machine, ports);
     tokio::spawn(forward_reports(reports, node.clone()));
     flags.watch(&containers, &node);
-    let services = flags.host_services(&containers, &security, &assignments);
+    let services = flags.host_services(&containers, &security, &assignments, task_ports);
     let services = services.map_err(failed)?;
     let policy = flags.disk.policy();
     let disk = disk::start(policy, containers.clone(), node.clone(), ended).map_err(failed)?;

@@ -38,7 +38,7 @@ use tepui_core::model::{Reason, TaskInfo, Termination};
 use tepui_docker::{
     Container, End, Engine, Error, Logins, Rules, Running, Sandbox, Task, remove_pins,
 };
-use tepui_images::Credentials;
+use tepui_images::{Credentials, Reference};
 use tepui_mesos::v1::{self, container_info, volume};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -193,6 +193,10 @@ impl Containers {
                 let is_back = async { health.wait_for(Result::is_ok).await.is_ok() };
                 let _ = tokio::time::timeout(RESUME_PAUSE * RESUME_TRIES, is_back).await;
             } else {
+                if let Ok(image) = container.image().parse::<Reference>() {
+                    let checked = self.settings().fetcher.check_server(image.host()).await;
+                    checked.map_err(|reason| format!("cannot pull {image}: {reason}"))?;
+                }
                 let pull = docker
                     .engine
                     .pull(&container, &docker.logins.with_task(fetched));

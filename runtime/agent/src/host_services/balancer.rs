@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::model::BalancerHost;
+use tepui_core::resources::Range;
+use tepui_host_network::DNS_PORT;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -51,6 +53,8 @@ pub struct Options {
     pub security_dir: Option<PathBuf>,
     /// The agent's own port, which no app may publish.
     pub agent_port: u16,
+    /// The ports that the agent offers to tasks, which no app may publish either.
+    pub task_ports: Vec<Range>,
 }
 
 #[derive(Debug)]
@@ -220,8 +224,11 @@ impl Options {
             format!("--hostname={}", settings.hostname),
             format!("--http_port={}", settings.http_port),
             format!("--https_port={}", settings.https_port),
-            format!("--reserved_ports={}", self.agent_port),
+            format!("--reserved_ports={},{DNS_PORT}", self.agent_port),
         ];
+        for range in &self.task_ports {
+            flags.push(format!("--task_ports={range}"));
+        }
         if let Some(ip) = &settings.ip {
             flags.push(format!("--ip={ip}"));
         }

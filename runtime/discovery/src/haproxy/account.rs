@@ -75,6 +75,11 @@ impl Account {
         (geteuid().is_root() && found.can_be_assumed()).then_some(found)
     }
 
+    /// Whether this is the user as which tasks run by default.
+    pub fn is_nobody(&self) -> bool {
+        self.user == "nobody"
+    }
+
     /// Whether this process can switch to the account. Even root cannot if it lacks the
     /// capabilities, or if its user namespace lacks the IDs. HAProxy would then exit.
     fn can_be_assumed(&self) -> bool {

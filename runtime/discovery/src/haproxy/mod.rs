@@ -29,6 +29,7 @@ use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -115,6 +116,9 @@ pub struct Flags {
     /// With --managed: further ports that no app may use.
     #[arg(long, hide = true, value_delimiter = ',', requires = "managed")]
     reserved_ports: Vec<u16>,
+    /// With --managed: a range of ports that the agent offers to tasks, such as 31000-32000.
+    #[arg(long, hide = true, value_parser = port_range, requires = "managed")]
+    task_ports: Vec<RangeInclusive<u64>>,
     /// A file with the scheduler's current address, which replaces --marathon while it is valid.
     #[arg(long, hide = true, requires = "marathon")]
     marathon_file: Option<PathBuf>,
@@ -161,6 +165,7 @@ impl Flags {
             trusted_proxies: self.trusted_proxies.clone(),
             is_managed: self.managed,
             reserved_ports: BTreeSet::new(),
+            task_ports: self.task_ports.clone(),
             is_supervised,
             supports_publish: template.supports_publish,
         };
@@ -178,6 +183,15 @@ impl Flags {
         settings.template_ports = template_ports(template, &settings);
         settings
     }
+}
+
+/// Parses a value of `--task_ports`. An agent's resources may have numbers that are not ports.
+fn port_range(text: &str) -> Result<RangeInclusive<u64>, String> {
+    let parse = || {
+        let (first, last) = text.split_once('-')?;
+        Some(first.parse().ok()?..=last.parse().ok()?)
+    };
+    parse().ok_or_else(|| String::from("use a range, such as 31000-32000"))
 }
 
 /// Validates an entry of `--trusted_proxies`.

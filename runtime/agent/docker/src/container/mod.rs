@@ -138,6 +138,12 @@ pub enum InvalidTask {
 }
 
 impl Container {
+    /// The name of the container's image.
+    #[must_use]
+    pub fn image(&self) -> &str {
+        &self.image
+    }
+
     /// Builds the settings of a Docker Engine container from a task's description.
     ///
     /// # Errors

@@ -5,7 +5,9 @@ use crate::options::Options;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tepui_http::{Http, Proxies, Timeouts, TlsConnector, TlsError, Url, connector, unverified};
+use tepui_http::{
+    BlockedAddresses, Http, Proxies, Timeouts, TlsConnector, TlsError, Url, connector, unverified,
+};
 
 const ADVICE: &str = "trust it with --registry_certificates, or see --insecure_registries";
 const ADVICE_IF_DAMAGED: &str =
@@ -18,14 +20,16 @@ pub(crate) struct Trust {
     usual: Arc<Http>,
     insecure: Vec<String>,
     certificates: Option<PathBuf>,
+    blocked: BlockedAddresses,
 }
 
 impl Trust {
     pub(crate) fn new(options: &Options) -> Result<Trust, Error> {
         Ok(Trust {
-            usual: client(connector(None), options.timeouts, ADVICE)?,
+            usual: client(connector(None), options.timeouts, &options.blocked, ADVICE)?,
             insecure: options.plain_http.clone(),
             certificates: options.certificates.clone(),
+            blocked: options.blocked.clone(),
         })
     }
 
@@ -45,9 +49,9 @@ impl Trust {
             // it and sometimes leave broken symlinks, and the registry may not need these files.
             Err(error) if directory.is_some() => {
                 tracing::warn!("the certificates for {host} are not used: {error}");
-                client(prepare(None), timeouts, ADVICE_IF_DAMAGED)
+                client(prepare(None), timeouts, &self.blocked, ADVICE_IF_DAMAGED)
             }
-            tls => client(tls, timeouts, ADVICE),
+            tls => client(tls, timeouts, &self.blocked, ADVICE),
         }
     }
 
@@ -74,10 +78,11 @@ impl Trust {
 fn client(
     tls: Result<TlsConnector, TlsError>,
     timeouts: Timeouts,
+    blocked: &BlockedAddresses,
     advice: &'static str,
 ) -> Result<Arc<Http>, Error> {
     let tls = tls.map_err(|TlsError { action, reason }| Error::Storage { action, reason })?;
-    let http = Http::new(tls, timeouts, Proxies::of_environment());
+    let http = Http::new(tls, timeouts, Proxies::of_environment()).with_blocked(blocked.clone());
     Ok(Arc::new(http.with_advice(advice)))
 }
 

@@ -5,6 +5,7 @@ use super::installed::{Builder, Registry, available};
 use super::login::{BASIC, TOOLS, has_login, pull_with};
 use super::{open, options, pull};
 use std::fs;
+use std::net::Ipv4Addr;
 use tepui_images::Error;
 
 /// A registry without any images, which redirects each request to `start` followed by the request's
@@ -123,4 +124,20 @@ async fn a_renamed_repository_has_a_token_of_its_own() {
     let name = format!("{}/old:1", registry.address);
     pull(&images, &name).await.unwrap();
     assert_eq!(tokens.requests().len(), 2);
+}
+
+#[tokio::test]
+async fn a_registry_on_the_cluster_network_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = options(directory.path());
+    let own = Ipv4Addr::LOCALHOST;
+    options.blocked.set(Some(own..=own));
+    let Some(images) = open(options) else {
+        return;
+    };
+    let server = Server::start(|_| Reply::ok("secret"));
+    let pulled = pull(&images, &format!("{}/app", server.address)).await;
+    let error = pulled.err().unwrap().to_string();
+    assert!(error.contains("is on the cluster network"), "{error}");
+    assert!(server.requests().is_empty());
 }

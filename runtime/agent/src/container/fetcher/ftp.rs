@@ -25,6 +25,8 @@ impl Fetch {
         partial: &mut Partial,
         observer: &mut impl Observer,
     ) -> Result<(), FetchError> {
+        // The host's firewall also refuses the connections of `curl`, as those of the task's user.
+        self.fetcher.check_server(url).await?;
         let stall = self.fetcher.options.stall_timeout.as_secs().max(1);
         let stall = stall.to_string();
         let largest = FILE_BYTES_MAX.to_string();
@@ -87,6 +89,7 @@ impl Fetch {
         partial: &mut Partial,
         observer: &mut impl Observer,
     ) -> Result<(), FetchError> {
+        self.fetcher.check_server(url).await?;
         let home = self
             .fetcher
             .options

@@ -26,7 +26,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
-use tepui_http::{Http, Proxies, Timeouts, connector};
+use tepui_http::{BlockedAddresses, Http, Proxies, Timeouts, Url, connector};
 
 /// The size of the largest file that is fetched. A larger one makes the fetch fail.
 const FILE_BYTES_MAX: u64 = 64 << 30;
@@ -55,6 +55,7 @@ pub struct Options {
 pub struct Fetcher {
     options: Options,
     cache: Cache,
+    blocked: BlockedAddresses,
     /// Created on the first request, because loading the host's certificates takes a few
     /// milliseconds.
     http: OnceLock<Result<Http, String>>,
@@ -76,10 +77,11 @@ impl Fetcher {
     ///
     /// # Errors
     /// If the cache directory cannot be used.
-    pub fn open(options: Options) -> io::Result<Fetcher> {
+    pub fn open(options: Options, blocked: BlockedAddresses) -> io::Result<Fetcher> {
         Ok(Fetcher {
             cache: Cache::open(&options.cache_dir, options.cache_bytes)?,
             options,
+            blocked,
             http: OnceLock::new(),
         })
     }
@@ -102,6 +104,20 @@ impl Fetcher {
         self.cache.clear_unused()
     }
 
+    /// Refuses a URL of any scheme whose server is on the cluster network. This is for programs
+    /// that connect by themselves.
+    pub(super) async fn check_server(&self, url: &str) -> Result<(), String> {
+        let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+        let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+        let server = authority.rsplit('@').next().unwrap_or_default();
+        let Ok(server) = Url::new(false, server, "") else {
+            // Some of Hadoop's URLs name no server.
+            return Ok(());
+        };
+        let checked = self.blocked.check_server(&server).await;
+        checked.map_err(|failure| failure.reason)
+    }
+
     fn http(&self) -> Result<&Http, String> {
         let made = self.http.get_or_init(|| {
             let timeouts = Timeouts {
@@ -111,7 +127,8 @@ impl Fetcher {
                 ..Timeouts::default()
             };
             let tls = connector(None).map_err(|error| error.to_string())?;
-            Ok(Http::new(tls, timeouts, Proxies::of_environment()))
+            let http = Http::new(tls, timeouts, Proxies::of_environment());
+            Ok(http.with_blocked(self.blocked.clone()))
         });
         made.as_ref().map_err(Clone::clone)
     }
@@ -142,4 +159,33 @@ trait Observer {
 
     /// An attempt failed, and the next one follows after a pause.
     fn failed(&mut self, why: &str, pause: Duration);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::Ipv4Addr;
+
+    #[tokio::test]
+    async fn programs_get_no_url_of_the_cluster_network() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = Options {
+            cache_dir: directory.path().join("cache"),
+            cache_bytes: 0,
+            stall_timeout: Duration::from_secs(60),
+            frameworks_home: None,
+            hadoop_home: None,
+        };
+        let blocked = BlockedAddresses::default();
+        let fetcher = Fetcher::open(options, blocked.clone()).unwrap();
+        assert_eq!(fetcher.check_server("ftp://127.0.0.1/a").await, Ok(()));
+        blocked.set(Some(Ipv4Addr::LOCALHOST..=Ipv4Addr::LOCALHOST));
+        for url in ["ftp://a:b@127.0.0.1:21/c", "hdfs://localhost/a"] {
+            let error = fetcher.check_server(url).await.unwrap_err();
+            assert!(error.contains("is on the cluster network"), "{error}");
+        }
+        for url in ["ftp://127.0.0.2/a", "hdfs:///a"] {
+            assert_eq!(fetcher.check_server(url).await, Ok(()), "{url}");
+        }
+    }
 }

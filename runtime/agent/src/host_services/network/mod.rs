@@ -1,11 +1,12 @@
 //! This host's part of the cluster network: the kernel's setup, the name server, and the containers
 //! that are attached.
 //!
-//! Nothing is stored besides the containers' CNI records, which have each address and group. A new
-//! agent process leaves the kernel and the name server as they are until it has a current view, so
-//! a restart disturbs no connection.
+//! Nothing is stored besides the network's subnet and the containers' CNI records, which have each
+//! address and group. A new agent process leaves the kernel and the name server as they are until
+//! it has a current view, so a restart disturbs no connection.
 
 mod attach;
+mod blocked;
 mod membership;
 mod name_server;
 
@@ -23,6 +24,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 use tepui_host_network::{HostNetwork, Status};
+use tepui_http::BlockedAddresses;
 use tepui_isolation::network::{Children, Dns, Networks, host_dns};
 use tepui_network::{Change, Settings, Update, Version, Zone};
 
@@ -47,6 +49,8 @@ pub struct Options {
     pub run_dir: PathBuf,
     /// The settings from `--default_container_dns`, which replace the host's if they have servers.
     pub default_dns: Dns,
+    /// Receives the network's addresses, from which the agent must not download for tasks.
+    pub blocked: BlockedAddresses,
 }
 
 /// This host's part of the cluster network. All methods may block.
@@ -109,6 +113,7 @@ impl ClusterNetwork {
     /// Finds the containers that previous agent processes have attached. Changes no device.
     #[must_use]
     pub fn recover(options: Options) -> ClusterNetwork {
+        blocked::recover(&options.state_dir, &options.blocked);
         let members = attach::recover_members(&options.networks);
         let pid_file = options.run_dir.join(tepui_name_feed::ARGUMENT);
         let mut name_server = NameServer::new(options.companions.clone(), pid_file);
@@ -205,6 +210,10 @@ impl ClusterNetwork {
         let is_usable = is_complete && state.is_enabled && state.settings.is_some();
         state.is_current = false;
         if is_usable && let Some(kernel) = &state.kernel {
+            if let Some(settings) = state.settings {
+                let options = &shared.options;
+                blocked::set(&options.state_dir, &options.blocked, settings.subnet);
+            }
             kernel.apply(update);
             state.name_server.apply(update);
             state.is_current = true;
@@ -277,6 +286,7 @@ impl Shared {
         if let Some(kernel) = state.kernel.take() {
             kernel.teardown();
         }
+        blocked::clear(&self.options.state_dir, &self.options.blocked);
         match fs::remove_file(&marker) {
             Ok(()) => tracing::info!("removed the cluster network from this host"),
             Err(error) => tracing::debug!("cannot remove {}: {error}", marker.display()),

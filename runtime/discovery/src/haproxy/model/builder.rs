@@ -3,6 +3,7 @@
 use super::published::Domains;
 use super::{Claim, Model, Route, Server, Service, Settings, Target, addresses, sort, word};
 use crate::catalog::{App, Snapshot};
+use crate::haproxy::account::Account;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,6 +15,9 @@ const HTTPS_PORT: &str = "--https_port";
 const EXTERNAL: &str = "external";
 /// HAProxy rejects timeouts of 2^31 milliseconds or more, which is a little more than this.
 const TIMEOUT_SECONDS_MAX: u64 = 24 * 24 * 3_600;
+const RUNS_AS_NOBODY: &str = "HAProxy runs as the user nobody, which tasks use too, and which \
+                              cannot connect to apps on the cluster network. Run `useradd \
+                              --system tepui-proxy` on its host, and restart the agent";
 
 /// What uses a port of the load balancer.
 #[derive(Clone)]
@@ -275,6 +279,18 @@ impl Builder<'_> {
 
     /// Takes a port for an app. If that is impossible, this warns and returns false.
     pub fn listen(&mut self, app: &App, port: u16) -> bool {
+        let settings = self.settings;
+        let mut offered = settings.task_ports.iter();
+        if let Some(range) = offered.find(|range| range.contains(&u64::from(port))) {
+            let text = format!(
+                "port {port} is left out: the load balancer's host gives the ports {}-{} to tasks. \
+                 Choose another port",
+                range.start(),
+                range.end()
+            );
+            self.warn(app, &text);
+            return false;
+        }
         let why = match self.ports.get(&port).cloned() {
             Some(PortUser::App(other)) => {
                 self.warn_port_taken(app, port, &other);
@@ -393,6 +409,9 @@ impl Builder<'_> {
         self.close_published_domains();
         let settings = self.settings;
         let mut model = self.model;
+        if settings.is_managed && settings.account.as_ref().is_some_and(Account::is_nobody) {
+            model.warnings.add_general(RUNS_AS_NOBODY);
+        }
         sort(&mut model.routes);
         model.all_routes.clone_from(&model.routes);
         let address = SocketAddr::new(settings.ip, settings.http_port);

@@ -11,6 +11,7 @@ use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 
 /// The backend that answers for the paths of a published domain that no app serves.
 const UNPUBLISHED: &str = "unpublished";
@@ -35,6 +36,8 @@ pub struct Settings {
     pub is_managed: bool,
     /// The ports of Tepui's own processes, which no app may use.
     pub reserved_ports: BTreeSet<u16>,
+    /// The ports that this host's agent offers to tasks, which no app may use either.
+    pub task_ports: Vec<RangeInclusive<u64>>,
     /// Whether this process starts and supervises HAProxy.
     pub is_supervised: bool,
     /// Whether the template has the rules that `publish` needs.

@@ -59,6 +59,7 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
         trusted_proxies: Vec::new(),
         is_managed: false,
         reserved_ports: BTreeSet::new(),
+        task_ports: Vec::new(),
         is_supervised: true,
         supports_publish: true,
     }

@@ -51,7 +51,13 @@ fn labels_yield_to_published_domains() {
     let backends = routes
         .iter()
         .filter_map(|line| line.split([' ', ':']).next());
-    let expected = ["shop_docs_0", "shop_web", "unpublished", "a_path_0"];
+    let expected = [
+        "shop_docs_0",
+        "unpublished",
+        "shop_web",
+        "unpublished",
+        "a_path_0",
+    ];
     assert_eq!(Vec::from_iter(backends.skip(1)), expected);
     let problems = problems(&settings, &apps);
     assert!(problems[0].starts_with("/a/dotted: shop.example. is left out"));
@@ -75,6 +81,7 @@ fn a_managed_balancer_opens_only_what_is_published() {
     ];
     let managed = Settings {
         is_managed: true,
+        account: None,
         reserved_ports: TEPUI_PORTS.into(),
         ..settings(80, 9090)
     };
@@ -92,6 +99,40 @@ fn a_managed_balancer_opens_only_what_is_published() {
         lines(&external, &apps, "bind 127.0.0.1:").0,
         ["9090", "10003"]
     );
+}
+
+#[test]
+fn the_ports_of_tasks_cannot_be_published() {
+    let ports = [30_999, 31_000, 32_001].map(Listener::Tcp);
+    let apps = [
+        publishing(app("/db", 0, &[], &[]), &ports),
+        app("/label", 0, &[("0_PORT", "32000")], &[]),
+    ];
+    let managed = Settings {
+        is_managed: true,
+        account: None,
+        task_ports: vec![port_range("31000-32000").unwrap()],
+        ..settings(80, 9090)
+    };
+    let (bound, warnings) = lines(&managed, &apps, "bind 127.0.0.1:");
+    assert_eq!(bound, ["9090", "80", "30999", "32001"]);
+    assert_eq!(warnings, 2);
+    assert!(problems(&managed, &apps)[0].contains("gives the ports 31000-32000 to tasks"));
+}
+
+#[test]
+fn a_managed_balancer_reports_that_it_runs_as_nobody() {
+    let problems_as = |user, is_managed| {
+        let settings = Settings {
+            is_managed,
+            account: Some(Account::named(user).unwrap()),
+            ..settings(80, 9090)
+        };
+        problems(&settings, &[])
+    };
+    assert!(problems_as("nobody", true)[0].contains("useradd --system tepui-proxy"));
+    assert!(problems_as("nobody", false).is_empty());
+    assert!(problems_as("root", true).is_empty());
 }
 
 #[test]
@@ -187,6 +228,43 @@ async fn challenges_are_answered_and_responses_time_out() {
     assert!(ask("a-_Z9").await.ends_with("\r\n\r\na-_Z9.print"));
     let answer = ask("a%3Cb").await;
     assert!(answer.contains(" 504 "), "{answer}");
+}
+
+#[tokio::test]
+async fn dot_segments_are_refused_on_domains_with_published_paths() {
+    let directory = tempfile::tempdir().unwrap();
+    let sites = [
+        domain("shop.example", None),
+        domain("whole.example", None),
+        domain("shop.example", Some("/public")),
+    ];
+    let sites = sites.map(Listener::Domain);
+    let apps = [
+        publishing(app("/a", 0, &[], &[instance("a").await]), &sites[..2]),
+        publishing(app("/b", 0, &[], &[instance("b").await]), &sites[2..]),
+    ];
+    let Some((_balancer, port)) = start(&directory.path().join("cfg"), &apps).await else {
+        return;
+    };
+    for (host, path, status) in [
+        ("shop", "/public/../admin", 404),
+        ("shop", "/public/%2E%2e/admin", 404),
+        ("shop", "/public/..%2fadmin", 404),
+        ("shop", "/public/..;/admin", 404),
+        ("shop", "/public/..\\admin", 404),
+        ("shop", "/public/..", 404),
+        ("shop", "/other/../public", 404),
+        ("shop", "/./public", 404),
+        ("shop", "/public/.hidden/a..b/...?next=/../", 200),
+        ("whole", "/a/../b", 200),
+    ] {
+        let request = format!("GET {path} HTTP/1.0\r\nHost: {host}.example\r\n\r\n");
+        let mut stream = connect(port).await;
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.contains(&format!(" {status} ")), "{path}: {answer}");
+    }
 }
 
 #[tokio::test]

@@ -5,8 +5,9 @@ mod server;
 use super::*;
 use server::{End, Reply, Server};
 use std::io::Read;
+use std::net::Ipv4Addr;
 use std::time::Duration;
-use tepui_http::{Proxies, Timeouts, connector};
+use tepui_http::{BlockedAddresses, Proxies, Timeouts, connector};
 
 /// An observer that records the events of a download.
 #[derive(Default)]
@@ -31,13 +32,21 @@ impl Observer for Events {
 
 /// Downloads `/file`. Returns its content, and the errors of the attempts that failed.
 async fn fetch(url: &str) -> Result<(Vec<u8>, Vec<String>), String> {
+    fetch_unless(BlockedAddresses::default(), url).await
+}
+
+async fn fetch_unless(
+    blocked: BlockedAddresses,
+    url: &str,
+) -> Result<(Vec<u8>, Vec<String>), String> {
     let timeouts = Timeouts {
         stall: Duration::from_secs(2),
         stall_bytes: 1,
         retry: Duration::from_millis(1),
         ..Timeouts::default()
     };
-    let http = Http::new(connector(None).unwrap(), timeouts, Proxies::default());
+    let http =
+        Http::new(connector(None).unwrap(), timeouts, Proxies::default()).with_blocked(blocked);
     let mut partial = Partial::new(tempfile::tempfile().unwrap());
     let mut events = Events::default();
     let address = Address::parse(url).unwrap();
@@ -155,4 +164,30 @@ async fn only_the_own_server_receives_the_login() {
     let circle = Server::start(|_| Reply::status(302).with("Location", "/file"));
     let why = fetch(&format!("http://{}/file", circle.address)).await;
     assert!(why.unwrap_err().contains("in a loop"));
+}
+
+#[tokio::test]
+async fn nothing_is_downloaded_from_the_cluster_network() {
+    let private = Server::start(|_| Reply::ok("secret"));
+    let url = format!("http://{}/file", private.address);
+    let port = Url::parse(&url).unwrap().port;
+    let blocked = BlockedAddresses::default();
+    let network = blocked.clone();
+    // Both servers have the same address, so it is blocked only after the first request.
+    let public = Server::start(move |_| {
+        network.set(Some(Ipv4Addr::LOCALHOST..=Ipv4Addr::LOCALHOST));
+        Reply::status(302).with("Location", &url)
+    });
+    for server in [
+        public.address.to_string(),
+        private.address.to_string(),
+        format!("localhost:{port}"),
+        format!("[::ffff:127.0.0.1]:{port}"),
+    ] {
+        let url = format!("http://{server}/file");
+        let error = fetch_unless(blocked.clone(), &url).await.unwrap_err();
+        assert!(error.contains("is on the cluster network"), "{error}");
+        assert!(!error.contains("attempts"), "{error}");
+    }
+    assert_eq!((public.requests().len(), private.requests().len()), (1, 0));
 }
