@@ -55,8 +55,8 @@ wait_for_requests() {
   for client in "${clients[@]}"; do until_ok 60 has_request_after "$client" $(($1 + 5500)); done
 }
 
-# count_failures TITLE COMMAND..: adds a row to the report, and leaves the requests in step.log.
-count_failures() {
+# under_load TITLE COMMAND..: adds a row to the report, and remembers if a request failed.
+under_load() {
   local title=$1 start end client cells=() slowest
   shift
   start=$(now_ms)
@@ -72,13 +72,8 @@ count_failures() {
   slowest=$(sort -nk 2 step.log | awk 'END { print $2 }')
   add_table_row changes "$title" "${cells[@]}" "$(seconds "$slowest")"
   checked "$title; failed requests: ${cells[0]}, ${cells[1]}, ${cells[2]}"
-}
-
-# under_load TITLE COMMAND..: no request may fail.
-under_load() {
-  count_failures "$@"
   if grep -m 10 ' failed ' step.log; then
-    misses+=("Requests failed during this step: $1.")
+    misses+=("Requests failed during this step: $title.")
   fi
 }
 
@@ -163,8 +158,7 @@ change_under_load() {
   spread_to 2
   under_load "\`tepui drain --start-first\`" drain 2 --start-first
   spread_to 3
-  # A plain drain stops tasks at once, and promises no clean handover.
-  count_failures "\`tepui drain\` without that flag (may lose requests)" drain 3
+  under_load "\`tepui drain\`" drain 3
   under_load 'the leaders are killed' kill_leaders
   spread_to 2
   under_load "\`systemctl restart tepui.target\` on the load balancer's host" restart_units 1
