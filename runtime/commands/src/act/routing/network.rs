@@ -3,7 +3,7 @@
 use super::{HostWait, consents_to_addition, failed_with, preview, read, refuse_older};
 use super::{write_json, write_problems, write_table};
 use crate::act::Consent;
-use crate::act::service::{Service, advised, after, consents, done, until};
+use crate::act::service::{Service, advised, after, consents, done, failed, until};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::list::{ListRequest, first};
@@ -153,6 +153,19 @@ impl Network {
         )
     }
 
+    /// Fails if apps use the network's addresses. The scheduler checks this too, but only after a
+    /// prompt, and never in a dry run.
+    fn require_unused(&self, change: &str) -> Result<(), Failure> {
+        if self.apps.is_empty() {
+            return Ok(());
+        }
+        let ids: Vec<String> = self.apps.iter().map(|app| app.id.clone()).collect();
+        Err(failed(format!(
+            "cannot {change} while apps use it: {}. Delete them, or move them to another network",
+            some_of(&ids)
+        )))
+    }
+
     /// The names of those `agents` whose hosts do not report to the scheduler.
     fn missing(&self, agents: &[AgentRow]) -> Vec<String> {
         let polling = self.hosts.iter().filter(|host| host.polling);
@@ -177,6 +190,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
                     "The cluster network is already disabled.",
                 );
             }
+            network.require_unused("disable the cluster network")?;
             let effect = "Every host removes its tunnel. Jobs on it lose their connections.";
             let preview = preview("Disable the cluster network?".into(), &[effect]);
             if !consents(session, &preview, *consent)? {
@@ -271,6 +285,15 @@ impl Enable {
         given.map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
+    /// Fails if the subnet would change while apps use it.
+    fn check_subnet(&self, current: &Network) -> Result<(), Failure> {
+        let subnet = self.subnet.map(|subnet| subnet.to_string());
+        if subnet.is_none() || subnet == current.subnet {
+            return Ok(());
+        }
+        current.require_unused("change the subnet of the cluster network")
+    }
+
     /// Whether the hosts must replace a tunnel that apps use.
     fn interrupts(&self, current: &Network) -> bool {
         let changes_tunnel = self.tunnel.is_some() && self.tunnel != current.tunnel;
@@ -291,6 +314,7 @@ fn enable(
     current: &Network,
     flags: &Enable,
 ) -> Result<(), Failure> {
+    flags.check_subnet(current)?;
     let end = after(session, RELEASES_TIMEOUT);
     let mut agents = connected_agents(session)?;
     while agents.iter().any(|agent| agent.release.is_none()) && session.now() < end {
@@ -410,11 +434,32 @@ mod tests {
         serde_json::from_value(json).unwrap()
     }
 
+    fn enable_with(flag: &str) -> Enable {
+        let command = Enable::augment_args(clap::Command::new("enable"));
+        Enable::from_arg_matches(&command.get_matches_from(["enable", flag])).unwrap()
+    }
+
+    #[test]
+    fn the_subnet_can_change_only_while_no_app_uses_it() {
+        let mut current = network("vxlan", None);
+        current.subnet = Some("10.60.0.0/14".into());
+        let other = enable_with("--subnet=10.100.0.0/16");
+        assert_eq!(other.check_subnet(&current), Ok(()));
+
+        current.apps.push(App {
+            id: "/shop/db".into(),
+            ..App::default()
+        });
+        let failure = other.check_subnet(&current).unwrap_err();
+        assert!(failure.message.contains("while apps use it: /shop/db"));
+        for flag in ["--subnet=10.60.0.0/14", "--mtu=1300"] {
+            assert_eq!(enable_with(flag).check_subnet(&current), Ok(()));
+        }
+    }
+
     #[test]
     fn only_a_default_port_changes_with_the_tunnel() {
-        let command = Enable::augment_args(clap::Command::new("enable"));
-        let matches = command.get_matches_from(["enable", "--tunnel=vxlan"]);
-        let flags = Enable::from_arg_matches(&matches).unwrap();
+        let flags = enable_with("--tunnel=vxlan");
         let mut current = network("wireguard", None);
         current.port = Some(Tunnel::WireGuard.default_port());
         assert_eq!(
