@@ -65,6 +65,40 @@ pub struct InvalidLabel {
     expected: String,
 }
 
+/// The labels whose name is one typo away from a supported label that is not set. No label of
+/// marathon-lb is that close to another.
+pub fn misspelled(labels: &BTreeMap<String, String>) -> impl Iterator<Item = InvalidLabel> {
+    labels.keys().filter_map(|key| {
+        let (index, suffix) = key.strip_prefix("HAPROXY_")?.split_once('_')?;
+        index.parse::<u16>().ok()?;
+        if SUFFIXES.contains(&suffix) {
+            return None;
+        }
+        let suffix = suffix.to_ascii_uppercase();
+        let mut known = SUFFIXES.into_iter();
+        let meant = known.find(|known| is_within_one_edit(known.as_bytes(), suffix.as_bytes()))?;
+        let meant = format!("HAPROXY_{index}_{meant}");
+        if labels.contains_key(&meant) {
+            return None;
+        }
+        Some(InvalidLabel {
+            key: crate::plain_text(key),
+            expected: format!("spelled {meant}"),
+        })
+    })
+}
+
+/// Whether two words differ by at most one added, removed or replaced byte, or one swap of
+/// neighbours.
+fn is_within_one_edit(one: &[u8], other: &[u8]) -> bool {
+    let common = one.iter().zip(other).take_while(|(a, b)| a == b).count();
+    match (&one[common..], &other[common..]) {
+        ([], rest) | (rest, []) => rest.len() <= 1,
+        ([a, b, one @ ..], [c, d, other @ ..]) if a == d && b == c && one == other => true,
+        (one, other) => one[1..] == other[1..] || one[1..] == *other || *one == other[1..],
+    }
+}
+
 /// The values of the labels with this suffix, for all ports.
 fn values<'a>(labels: &'a BTreeMap<String, String>, suffix: &str) -> impl Iterator<Item = &'a str> {
     let matching = labels

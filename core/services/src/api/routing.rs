@@ -1,8 +1,8 @@
 //! Requests and views for the cluster network, the load balancers and their certificates.
 
 use super::Task;
-use crate::definition::{PathId, Publication, TargetPort};
-use alloc::collections::BTreeSet;
+use crate::definition::{PathId, Publication, TargetPort, Version};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -143,6 +143,9 @@ pub struct Route {
     pub certificate_secret: Option<String>,
     /// The ACME account's thumbprint, if load balancers must answer the domain's challenges.
     pub acme_thumbprint: Option<String>,
+    /// The ports of outdated tasks, which may listen elsewhere than new ones. The key is the version
+    /// from which a task was launched. Only [`crate::Services::balancer_routes`] fills this in.
+    pub earlier_targets: BTreeMap<Version, TargetPort>,
 }
 
 /// A host on the cluster network.
@@ -196,19 +199,12 @@ impl Task {
         self.is_up() && self.passed_readiness_check
     }
 
-    /// The host and port at which this task receives the traffic of `current`, a publication of
-    /// the app's latest version.
+    /// The host and port at which this task receives the traffic of a route.
     #[must_use]
-    pub fn published_endpoint(&self, current: &Publication) -> Option<(&str, u16)> {
+    pub fn published_endpoint(&self, route: &Route) -> Option<(&str, u16)> {
         let app = &self.definition.app;
-        let mut target = &current.target;
-        if self.is_outdated {
-            // The new version may listen on another port than this task does.
-            let mut own = app.routing.published.iter();
-            if let Some(same) = own.find(|own| own.address() == current.address()) {
-                target = &same.target;
-            }
-        }
+        let earlier = route.earlier_targets.get(&self.definition.version);
+        let target = earlier.unwrap_or(&route.publication.target);
         match target {
             TargetPort::Number(port) if app.network.is_cluster() => {
                 Some((self.ip_addresses.first()?, *port))

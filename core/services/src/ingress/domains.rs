@@ -249,6 +249,13 @@ impl Domains {
         None
     }
 
+    /// Whether no app publishes this address, and no other group owns its name.
+    pub fn is_available(&self, id: &PathId, publication: &Publication) -> bool {
+        let owner = self.owner_of(&publication.name());
+        owner.is_none_or(|owner| *owner == Zone::of_app(id.as_str()))
+            && self.publishers(publication).next().is_none()
+    }
+
     /// The apps that publish the same address as `publication`, and are allowed to.
     fn publishers(&self, publication: &Publication) -> impl Iterator<Item = &PathId> {
         let address = publication.address();

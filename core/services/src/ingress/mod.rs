@@ -7,7 +7,7 @@ mod domains;
 pub use domains::{Domains, wildcard_of};
 
 use crate::api::{Acme, BalancerReport, CertificateOrder, Error, Route, ServedCertificate};
-use crate::definition::{App, PathId, Tls};
+use crate::definition::{App, PathId, Publication, Tls};
 use crate::keys::{self, ACME, ACME_DIRECTORY, CERTIFICATE, HOST_SERVICES};
 use crate::{ACME_SECRET_PREFIX, Writes, plain_text};
 use alloc::collections::BTreeMap;
@@ -202,28 +202,50 @@ impl Ingress {
     pub fn routes(&self, id: &PathId, app: &App) -> Vec<Route> {
         let mut routes = Vec::new();
         for publication in &app.routing.published {
-            if self.domains.conflict(id, publication).is_some() {
-                continue;
+            if self.domains.conflict(id, publication).is_none() {
+                routes.push(self.route(publication, self.domains.tls(&publication.name())));
             }
-            let mut route = Route {
-                publication: publication.clone(),
-                certificate_secret: None,
-                acme_thumbprint: None,
-            };
-            let name = publication.name();
-            match self.domains.tls(&name) {
-                Tls::Secret(secret) => route.certificate_secret = Some(secret),
-                Tls::Automatic => {
-                    // A certificate stays in use after ACME is disabled, until it expires.
-                    if self.acme.is_some() || self.orders.contains_key(&name) {
-                        route.certificate_secret = Some(format!("{ACME_SECRET_PREFIX}{name}"));
-                    }
-                    route.acme_thumbprint = self.acme.as_ref().map(|one| one.thumbprint.clone());
-                }
-                Tls::Off => {}
-            }
-            routes.push(route);
         }
         routes
+    }
+
+    /// The routes of an app's previous version that no app publishes any more.
+    pub fn released_routes(&self, previous: &App) -> Vec<Route> {
+        let mut routes = Vec::new();
+        for publication in &previous.routing.published {
+            if !self.domains.is_available(&previous.id, publication) {
+                continue;
+            }
+            let mut tls = self.domains.tls(&publication.name());
+            if tls == Tls::Off
+                && let Some(site) = publication.site()
+            {
+                tls = site.tls.clone();
+            }
+            routes.push(self.route(publication, tls));
+        }
+        routes
+    }
+
+    fn route(&self, publication: &Publication, tls: Tls) -> Route {
+        let mut route = Route {
+            publication: publication.clone(),
+            certificate_secret: None,
+            acme_thumbprint: None,
+            earlier_targets: BTreeMap::new(),
+        };
+        match tls {
+            Tls::Secret(secret) => route.certificate_secret = Some(secret),
+            Tls::Automatic => {
+                let name = publication.name();
+                // A certificate stays in use after ACME is disabled, until it expires.
+                if self.acme.is_some() || self.orders.contains_key(&name) {
+                    route.certificate_secret = Some(format!("{ACME_SECRET_PREFIX}{name}"));
+                }
+                route.acme_thumbprint = self.acme.as_ref().map(|one| one.thumbprint.clone());
+            }
+            Tls::Off => {}
+        }
+        route
     }
 }

@@ -102,6 +102,7 @@ impl Services {
             if !self.deployments.advance(id, turn.step) {
                 self.deployments
                     .end(id, &mut self.catalog.archive, turn.step);
+                release_routes(&plan, turn);
                 turn.emit(Event::DeploymentSucceeded(plan));
             } else if !self.begin_step(id, turn) {
                 return;
@@ -154,7 +155,20 @@ impl Services {
                 }
             });
         }
+        release_routes(&running.plan, turn);
         turn.emit(Event::StepFailed(Arc::clone(&running.plan), running.step()));
         turn.emit(Event::DeploymentFailed(running.plan, reason));
+    }
+}
+
+/// Tells load balancers that a deployment has ended, if they were still serving routes that it
+/// removes.
+fn release_routes(plan: &Deployment, turn: &mut Turn<'_>) {
+    for app in &plan.apps {
+        if let (Some(before), Some(after)) = (&app.before, &app.after)
+            && before.app.routing.published != after.app.routing.published
+        {
+            turn.emit(Event::RoutesChanged(Some(app.id.clone())));
+        }
     }
 }

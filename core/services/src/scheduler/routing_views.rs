@@ -6,10 +6,11 @@ use crate::api::{
 };
 use crate::balancer_labels::{self, PortLabels};
 use crate::catalog::Proposal;
-use crate::definition::{App, PathId, Tls};
+use crate::definition::{App, Definition, PathId, Tls, Version as AppVersion};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::AgentId;
 use tepui_core::model::{HostRef, HostServices};
@@ -21,7 +22,7 @@ const HINTS_MAX: usize = 100;
 /// How many alerts `why` shows for one app.
 const ALERTS_IN_WHY_MAX: usize = 3;
 
-/// How many earlier versions of an app are searched for valid labels.
+/// How many earlier versions of an app are searched for valid labels, or for a task's port.
 const HISTORY_MAX: usize = 50;
 
 const NO_BALANCER: &str = "No load balancer serves its `publish`. An administrator can run \
@@ -104,22 +105,66 @@ impl Services {
         }
     }
 
-    /// If an app's `HAPROXY_*` labels are invalid: the labels of its newest version with valid
-    /// ones. Load balancers use those instead, so that a typo does not take a site offline.
+    /// What load balancers must serve for an app now: its [routes](Self::routes), and during a
+    /// deployment also those that the deployment removes. A site thus stays up if the deployment
+    /// fails and is rolled back.
+    #[must_use]
+    pub fn balancer_routes(&self, id: &PathId) -> Vec<Route> {
+        let mut routes = self.routes(id);
+        if let Some(running) = self.deployments.locking(id)
+            && let Ok(index) = running.plan.apps.binary_search_by(|app| app.id.cmp(id))
+            && let Some(previous) = &running.plan.apps[index].before
+        {
+            routes.extend(self.ingress.released_routes(&previous.app));
+        }
+        if routes.is_empty() {
+            return routes;
+        }
+        for (version, adopting) in self.versions_of_outdated_tasks(id) {
+            for route in &mut routes {
+                let address = route.publication.address();
+                let mut published = adopting.app.routing.published.iter();
+                if let Some(same) = published.find(|other| other.address() == address) {
+                    route.earlier_targets.insert(version, same.target.clone());
+                }
+            }
+        }
+        routes
+    }
+
+    /// For each version from which an outdated task was launched: the last version under which that
+    /// task was current. Its `publish` may have been corrected without a restart.
+    fn versions_of_outdated_tasks(&self, id: &PathId) -> BTreeMap<AppVersion, Arc<Definition>> {
+        let mut found = BTreeMap::new();
+        let tasks = self.services.get(id).into_iter();
+        let outdated = tasks.flat_map(|service| service.tasks().members(|class| class.is_outdated));
+        for task in outdated {
+            found.entry(task.definition.version).or_insert_with(|| {
+                let adopting = self.history(id).find(|one| one.adopts(&task.definition));
+                adopting.unwrap_or_else(|| Arc::clone(&task.definition))
+            });
+        }
+        found
+    }
+
+    /// The newest stored versions of an app, newest first.
+    fn history(&self, id: &PathId) -> impl Iterator<Item = Arc<Definition>> {
+        let versions = self.catalog.app_versions(id).unwrap_or_default();
+        let newest = versions.iter().rev().take(HISTORY_MAX);
+        newest.filter_map(|version| self.catalog.archive.get(id, *version))
+    }
+
+    /// If an app's `HAPROXY_*` labels are invalid or misspelled: the labels of its newest version
+    /// with valid ones. Load balancers use those instead, so that a typo does not take a site
+    /// offline.
     #[must_use]
     pub fn fallback_labels(&self, id: &PathId) -> Option<BTreeMap<String, String>> {
         let is_valid = |app: &App| invalid_labels(app).next().is_none();
         if is_valid(&self.catalog.app(id)?.app) {
             return None;
         }
-        let newest = self
-            .catalog
-            .app_versions(id)?
-            .iter()
-            .rev()
-            .take(HISTORY_MAX);
-        let mut earlier = newest.filter_map(|version| self.catalog.archive.get(id, *version));
-        let mut labels = earlier.find(|one| is_valid(&one.app))?.app.labels.clone();
+        let valid = self.history(id).find(|one| is_valid(&one.app))?;
+        let mut labels = valid.app.labels.clone();
         labels.retain(|key, _| key.starts_with("HAPROXY_"));
         // Without such labels there was no route to keep, and a load balancer without a group
         // would expose the ports that the invalid labels may have been meant to hide.
@@ -284,9 +329,10 @@ impl Services {
     }
 }
 
-/// The first invalid `HAPROXY_*` label of each of an app's ports.
+/// The first invalid `HAPROXY_*` label of each of an app's ports, and the misspelled ones.
 fn invalid_labels(app: &App) -> impl Iterator<Item = balancer_labels::InvalidLabel> {
     let has_labels = app.labels.keys().any(|key| key.starts_with("HAPROXY_"));
     let count = if has_labels { app.ports.len() } else { 0 };
-    (0..count).filter_map(|index| PortLabels::read(&app.labels, index).err())
+    let invalid = (0..count).filter_map(|index| PortLabels::read(&app.labels, index).err());
+    invalid.chain(balancer_labels::misspelled(&app.labels))
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn scaling(min: u32) -> App {
+pub(super) fn scaling(min: u32) -> App {
     App {
         autoscale: Some(Autoscale {
             min,

@@ -306,3 +306,73 @@ fn a_rollback_does_not_take_a_name_under_the_wildcard_of_another_group() {
         bench.fail_over();
     }
 }
+
+#[test]
+fn a_misspelled_label_leaves_the_last_valid_labels_in_use() {
+    let mut bench = with_balancer();
+    let good = labelled("/shop/web", &[("HAPROXY_0_VHOST", "shop.example")]);
+    bench.deploy(&good);
+    for name in ["VHOSTS", "VHST", "VHSOT", "vhost", "WHOST"] {
+        let key = format!("HAPROXY_0_{name}");
+        bench.deploy(&labelled("/shop/web", &[(&key, "shop.example")]));
+        let fallback = bench.services.fallback_labels(&good.id);
+        assert_eq!(fallback.as_ref(), Some(&good.labels), "{name}");
+    }
+    bench.deploy(&labelled("/shop/web", &[("HAPROXY_0_AUTH", "user")]));
+    assert_eq!(bench.services.fallback_labels(&good.id), None);
+}
+
+#[test]
+fn a_domain_that_a_deployment_removes_is_served_until_the_deployment_ends() {
+    let balanced = |bench: &Bench| -> Vec<String> {
+        let routes = bench.services.balancer_routes(&path("/shop/web"));
+        routes.iter().map(|one| one.publication.address()).collect()
+    };
+    let mut bench = Bench::new();
+    let on = |domain, cmd| App {
+        instances: 1,
+        ..with_cmd(&site("/shop/web", domain), cmd)
+    };
+    bench.deploy(&on("old.example", "one"));
+    bench.change(put(&on("new.example", "two")));
+    assert_eq!(balanced(&bench), ["new.example", "old.example"]);
+    bench.events.clear();
+    bench.settle();
+    assert_eq!(balanced(&bench), ["new.example"]);
+    let event = Event::RoutesChanged(Some(path("/shop/web")));
+    assert!(bench.events.contains(&event));
+}
+
+#[test]
+fn an_outdated_task_keeps_the_port_that_was_corrected_while_it_ran() {
+    let on = |port: &str, cmd| {
+        let mut app = with_cmd(&site("/shop/web", "shop.example"), cmd);
+        app.instances = 1;
+        app.ports = Vec::from(["wrong", "right", "new"].map(|name| tepui_workload::Port {
+            name: Some(name.into()),
+            ..tepui_workload::Port::default()
+        }));
+        app.routing.published[0].target = TargetPort::Name(port.into());
+        app
+    };
+    let mut bench = Bench::new();
+    bench.deploy(&on("wrong", "one"));
+    bench.deploy(&on("right", "one"));
+    bench.change(put(&on("new", "two")));
+    let route = bench.services.balancer_routes(&path("/shop/web")).remove(0);
+    let view = bench.view("/shop/web");
+    let old = view.tasks.values().find(|task| task.is_outdated).unwrap();
+    assert_eq!(old.published_endpoint(&route), old.endpoint(1));
+}
+
+#[test]
+fn an_app_that_publishes_a_port_without_listing_it_can_scale_by_requests() {
+    let mut app = site("/shop/web", "shop.example");
+    app.network = tepui_workload::Network::cluster();
+    app.ports.clear();
+    app.instances = 1;
+    app.routing.published[0].target = TargetPort::Number(8_000);
+    app.autoscale = super::autoscale::scaling(0).autoscale;
+    app.normalise();
+    assert_eq!(app.problems(None, &Config::default()), []);
+}

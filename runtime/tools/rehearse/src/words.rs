@@ -248,6 +248,10 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<Strin
     ));
     if !change.losses.is_empty() {
         all.push("A lost host never returns, and is not marked gone by an operator.".into());
+        let services = cluster.services.as_ref();
+        if services.is_some_and(|services| !services.published_apps().is_empty()) {
+            all.push("Clients can still reach a load balancer. Those are not simulated.".into());
+        }
     }
     let apps = simulated(cluster, change, run.seed);
     let is_simulated = |task: &&tepui_export::Task| {

@@ -88,7 +88,9 @@ impl Rules<'_> {
             self.require(time >= SECOND, &path, "must be at least 1");
         }
         self.require(
-            (scale.requests.is_none() && scale.min > 0) || !app.ports.is_empty(),
+            (scale.requests.is_none() && scale.min > 0)
+                || !app.ports.is_empty()
+                || !app.routing.published.is_empty(),
             "/autoscale",
             "needs a port, on which a load balancer counts requests",
         );

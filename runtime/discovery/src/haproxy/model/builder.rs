@@ -177,6 +177,12 @@ impl Builder<'_> {
                 self.warn(app, &text);
             }
         }
+        if (0..app.ports.len()).any(|index| self.settings.covers(&valid, index)) {
+            for why in tepui_services::balancer_labels::misspelled(&app.labels) {
+                let text = format!("{why}. The last valid labels stay in use until you fix it");
+                self.warn(app, &text);
+            }
+        }
         Arc::new(valid)
     }
 

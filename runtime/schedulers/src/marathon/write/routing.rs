@@ -33,9 +33,9 @@ impl Routing {
     pub fn read(services: &Services, view: &AppView, caller: &Caller) -> Routing {
         let id = &view.definition.app.id;
         let mut routes = Vec::new();
-        for mut route in services.routes(id) {
+        for mut route in services.balancer_routes(id) {
             route.certificate_secret = visible_secret(&route, caller).map(str::to_owned);
-            let servers = servers(services, view, &route.publication);
+            let servers = servers(services, view, &route);
             routes.push((route, servers));
         }
         Routing {
@@ -75,12 +75,12 @@ impl Routing {
     }
 }
 
-/// The tasks that have an address for `publication`, including those that are draining.
-fn servers(services: &Services, view: &AppView, publication: &Publication) -> Vec<Server> {
+/// The tasks that have an address for `route`, including those that are draining.
+fn servers(services: &Services, view: &AppView, route: &Route) -> Vec<Server> {
     let mut servers = Vec::new();
     for task in view.tasks.values() {
         if matches!(task.state(), TaskState::Running | TaskState::Killing)
-            && let Some((host, port)) = task.published_endpoint(publication)
+            && let Some((host, port)) = task.published_endpoint(route)
             && classify(services.network(), task, host) != Address::Foreign
         {
             servers.push(Server {
