@@ -46,7 +46,11 @@ fn a_plain_drain_moves_published_apps_first() {
 fn a_task_that_cannot_move_stops_after_the_load_balancer_has_removed_it() {
     let mut site = Cluster::start(1, 0);
     add_agent(&mut site);
-    let service = site.service(&["--task_min_uptime=0", "--task_drain_time=0"]);
+    let service = site.service(&[
+        "--mesos_role=services",
+        "--task_min_uptime=0",
+        "--task_drain_time=0",
+    ]);
     let api = &service.api;
     let agent = site.agent_id();
     (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
