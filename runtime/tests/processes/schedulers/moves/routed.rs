@@ -16,7 +16,7 @@ fn published(id: &str, instances: u32) -> Value {
 /// Confirms, as a load balancer, that these tasks receive no more requests.
 fn confirm(api: &Api, removed: &[&Value]) {
     let report = json!({ "name": "edge", "removed": removed });
-    api.post("/v2/balancers", &report).expect(200);
+    api.post("/v2/balancers", &report).expect(204);
 }
 
 #[test]
