@@ -372,7 +372,7 @@ fn an_app_that_publishes_a_port_without_listing_it_can_scale_by_requests() {
     app.ports.clear();
     app.instances = 1;
     app.routing.published[0].target = TargetPort::Number(8_000);
-    app.autoscale = super::autoscale::scaling(0).autoscale;
+    app.autoscale = autoscale::scaling(0).autoscale;
     app.normalise();
     assert_eq!(app.problems(None, &Config::default()), []);
 }
