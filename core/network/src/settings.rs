@@ -12,7 +12,7 @@ use thiserror::Error;
 const HOST_PREFIX: u8 = 24;
 const HOST_ADDRESSES: u32 = 256;
 
-/// A `/12` has room for 3,072 hosts. Every host receives every change, which limits their number.
+/// A `/12` allows 3,072 hosts. Every host receives every change, which limits their number.
 const PREFIXES: RangeInclusive<u8> = 12..=22;
 
 /// Ranges that cannot be routed between hosts: "this network", loopback, link-local, and multicast
@@ -97,7 +97,7 @@ pub enum SettingsError {
 }
 
 impl Settings {
-    /// Has room for 768 hosts and 65,533 apps. The large cloud providers, Docker, Podman and the
+    /// Allows 768 hosts and 65,533 apps. The large cloud providers, Docker, Podman and the
     /// usual Kubernetes distributions do not use it by default.
     pub const DEFAULT_SUBNET: Subnet = Subnet::containing(Ipv4Addr::new(10, 60, 0, 0), 14);
 

@@ -14,7 +14,7 @@ pub struct Subnet {
     prefix: u8,
 }
 
-/// Why a text is not a [`Subnet`].
+/// Why a string is not a [`Subnet`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SubnetError {
     /// The text is not in CIDR notation.

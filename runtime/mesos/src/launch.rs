@@ -13,7 +13,7 @@ use tepui_core::access::{HostPath, Launch};
 use tepui_core::model::{CommandInfo, ExecutorInfo, TaskInfo};
 use tepui_network::JOIN_NAME;
 
-/// The privilege of attaching a container to the cluster network. Whoever launches the container
+/// The privilege of attaching a container to the cluster network. The caller who launches it
 /// chooses its group, and so could reach the apps of every group.
 pub const CLUSTER_NETWORK: &str = "the network '_cluster'";
 

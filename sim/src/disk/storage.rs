@@ -32,7 +32,7 @@ impl Record for scheduler::Write {
     }
 }
 
-/// The number of lanes of each disk.
+/// The number of files on each disk to which a node can write independently.
 const LANES: usize = 2;
 
 /// One in `BYTES_ONE_IN` restarts checks that the node's journal can be encoded and read back.

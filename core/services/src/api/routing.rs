@@ -133,7 +133,7 @@ pub struct CertificateOrder {
     pub error: Option<String>,
 }
 
-/// A publication that load balancers must serve.
+/// A publication for which load balancers accept traffic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     /// The entry of the app's `publish`.
@@ -143,8 +143,9 @@ pub struct Route {
     pub certificate_secret: Option<String>,
     /// The ACME account's thumbprint, if load balancers must answer the domain's challenges.
     pub acme_thumbprint: Option<String>,
-    /// The ports of outdated tasks, which may listen elsewhere than new ones. The key is the version
-    /// from which a task was launched. Only [`crate::Services::balancer_routes`] fills this in.
+    /// The ports of outdated tasks, which may listen elsewhere than new ones. The key is the
+    /// version from which a task was launched. Only [`crate::Services::balancer_routes`] fills
+    /// this in.
     pub earlier_targets: BTreeMap<Version, TargetPort>,
 }
 

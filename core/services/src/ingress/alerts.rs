@@ -117,7 +117,7 @@ impl Ingress {
         for publication in &app.routing.published {
             if let Some(conflict) = self.domains.conflict(id, publication) {
                 let why = conflict.explain(id, publication);
-                let text = format!("{} is not served. {why}", publication.address());
+                let text = format!("{} gets no traffic. {why}", publication.address());
                 alerts.push(alert(RoutingAlertKind::Route, Some(id), text));
             } else if let Some(site) = publication.site() {
                 domains.insert(&site.domain);

@@ -197,7 +197,7 @@ impl Ingress {
         self.reports.remove(name);
     }
 
-    /// The publications of an app that load balancers must serve. Those that conflict with another
+    /// The publications of an app that load balancers receive. Those that conflict with another
     /// app are left out.
     pub fn routes(&self, id: &PathId, app: &App) -> Vec<Route> {
         let mut routes = Vec::new();

@@ -96,7 +96,7 @@ impl Services {
         self.ingress.domains.apps().into_iter().cloned().collect()
     }
 
-    /// The entries of an app's `publish` that load balancers must serve.
+    /// The entries of an app's `publish` that conflict with no other app.
     #[must_use]
     pub fn routes(&self, id: &PathId) -> Vec<Route> {
         match self.catalog.app(id) {
@@ -105,7 +105,7 @@ impl Services {
         }
     }
 
-    /// What load balancers must serve for an app now: its [routes](Self::routes), and during a
+    /// What load balancers receive for an app now: its [routes](Self::routes), and during a
     /// deployment also those that the deployment removes. A site thus stays up if the deployment
     /// fails and is rolled back.
     #[must_use]

@@ -125,7 +125,7 @@ fn the_owner_decides_on_sharing_and_on_the_certificate_also_after_a_failover() {
     assert!(bench.events.contains(&Event::RoutesChanged(None)));
     assert_eq!(served(&bench, "/blog/web"), [""; 0]);
     let [alert]: [String; 1] = bench.alerts().try_into().unwrap();
-    assert!(alert.starts_with("shop.example/blog is not served."));
+    assert!(alert.starts_with("shop.example/blog gets no traffic."));
     // The conflict does not block other changes of the app.
     blog.instances = 1;
     bench.deploy(&blog);

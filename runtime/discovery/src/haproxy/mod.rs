@@ -421,7 +421,7 @@ async fn follow(
     };
     let mut result = balancer.apply(&snapshot).await;
     // If HAProxy is not running at all, exit on an error: the cause is probably a mistake in the
-    // flags. Nobody watches a managed load balancer start, so it reports the error instead.
+    // flags. A managed load balancer starts unattended, so it reports the error instead.
     if !is_serving && !is_managed {
         result.clone()?;
     }

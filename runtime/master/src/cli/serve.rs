@@ -3,6 +3,7 @@
 use super::mesos_access::store;
 use super::{Flags, agreement, owner};
 use crate::counters::Counters;
+use crate::host_services::AssignmentReader;
 use crate::http;
 use crate::http::leader::Leader;
 use crate::http::operator::{Events, Requests};
@@ -12,7 +13,6 @@ use crate::http::scheduler::{SchedulerHttp, Streams};
 use crate::http::ui::{Mirror, Unexplained, absence};
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
 use crate::peers::{Connections, PeerGuard};
-use crate::host_services::AssignmentReader;
 use crate::security::{AccessManager, Replica, perform_duties};
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -149,7 +149,7 @@ impl FirstStartFlags {
         let advice = match &obstacle {
             // Such a cluster is for trials on one host.
             Obstacle::NotRoot | Obstacle::Loopback => return Ok(None),
-            // Their own texts name the command, in the first case with `--tunnel vxlan`.
+            // Their own messages name the command, in the first case with `--tunnel vxlan`.
             Obstacle::Host(
                 problem @ (Problem::NoTunnel { .. }
                 | Problem::Overlap { .. }

@@ -32,7 +32,7 @@ const OF_NETWORKS: [&str; 13] = [
     "strand",
 ];
 
-/// Random faults that pick a framework at random, unless their key `of` names one.
+/// The faults that affect one framework. A scenario can choose it with the fault's key `of`.
 const OF_FRAMEWORKS: [&str; 4] = ["crash_scheduler", "forget", "scale", "teardown"];
 
 /// Removes the `outside` entry from the scenario's workload and returns it. If the workload has no

@@ -56,7 +56,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 
 fn certificate(published: &Published, now: Moment) -> Cell {
     if !published.served {
-        return Cell::new("not served", Tone::Bad);
+        return Cell::new("in conflict", Tone::Bad);
     }
     let source = match (published.tls.as_deref(), &published.secret) {
         _ if published.tcp_port.is_some() => return Cell::new("-", Tone::Quiet),

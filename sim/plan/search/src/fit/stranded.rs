@@ -242,8 +242,8 @@ impl<'a> Mixed<'a> {
     }
 
     /// Why a machine with only `left` free cannot take one more task that requests a resource.
-    /// Kinds can have different reasons: the one that applies to the most tasks wins. Kinds that do
-    /// not fit on this machine at all are considered only if no kind fits.
+    /// Each kind of task can have its own reason: the one that applies to the most tasks wins. A
+    /// kind that this machine can never run counts only if it can run no other kind either.
     fn because(&self, resource: usize, on: (usize, &[Fits]), left: &Free) -> Option<Cause> {
         let mut causes: Vec<((bool, Cause), usize)> = Vec::new();
         for (number, _) in &self.useful[resource] {
