@@ -190,6 +190,17 @@ fn no_two_sections_have_the_same_name() {
 }
 
 #[test]
+fn connections_do_not_depend_on_haproxys_defaults() {
+    let behind_a_proxy = Settings {
+        trusted_proxies: vec!["10.0.0.1".parse().unwrap()],
+        ..settings(80, 9090)
+    };
+    let values = |keyword| lines(&behind_a_proxy, &[], keyword).0;
+    assert_eq!(values("timeout http-keep-alive "), ["75s"]);
+    assert_eq!(values("mworker-max-reloads "), ["1000000000"]);
+}
+
+#[test]
 fn the_user_can_be_chosen() {
     let users = |account| {
         let settings = Settings {
