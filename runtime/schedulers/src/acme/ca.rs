@@ -22,6 +22,8 @@ const RESPONSE_BYTES_MAX: usize = 48 << 10;
 /// each time.
 const NONCE_RETRIES_MAX: u32 = 5;
 
+const REPLAY_NONCE: &str = "replay-nonce";
+
 /// A client for one CA. Clones are cheap.
 #[derive(Clone)]
 pub struct Ca {
@@ -77,6 +79,17 @@ pub fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     }
     let date = httpdate::parse_http_date(text).ok()?;
     Some(date.duration_since(now).unwrap_or_default())
+}
+
+/// Removes a `Replay-Nonce` that is not in base64url (RFC 8555, section 6.5.1).
+pub fn remove_invalid_nonce(headers: &mut HeaderMap) {
+    let Some(nonce) = headers.get(REPLAY_NONCE) else {
+        return;
+    };
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
+    if nonce.is_empty() || !nonce.as_bytes().iter().all(is_allowed) {
+        headers.remove(REPLAY_NONCE);
+    }
 }
 
 /// Repeats a request while the CA rejects its nonce (RFC 8555, section 6.5).
@@ -156,6 +169,7 @@ impl Ca {
         let retry_after = retry_after(&headers, SystemTime::now());
         // instant-acme panics if it cannot add this header to the current time.
         headers.remove(header::RETRY_AFTER);
+        remove_invalid_nonce(&mut headers);
         if response.status.is_success() {
             *self.requested_pause.lock() = retry_after;
         } else {

@@ -1,7 +1,7 @@
 //! Tests the parts that need no CA. The tests of the binary order certificates from Pebble.
 
 use super::Enrollment;
-use super::ca::retry_after;
+use super::ca::{remove_invalid_nonce, retry_after};
 use super::certificate::Certificate;
 use super::error::Refusal;
 use super::renewal::{RenewalInfo, Watch};
@@ -127,6 +127,16 @@ fn retry_after_has_seconds_or_a_date() {
     ] {
         let headers = HeaderMap::from_iter([(header::RETRY_AFTER, text.parse().unwrap())]);
         assert_eq!(retry_after(&headers, now), seconds.map(Duration::from_secs));
+    }
+}
+
+#[test]
+fn only_a_nonce_in_base64url_is_used() {
+    for (nonce, is_valid) in [("aZ0-_", true), ("a+b=", false), ("", false)] {
+        let mut headers = HeaderMap::new();
+        headers.insert("replay-nonce", nonce.parse().unwrap());
+        remove_invalid_nonce(&mut headers);
+        assert_eq!(headers.contains_key("replay-nonce"), is_valid, "{nonce}");
     }
 }
 
