@@ -13,6 +13,9 @@ variable "machine_type" { default = "e2-standard-2" }
 data "google_compute_zones" "all" {}
 
 locals {
+  # The list can contain AI zones, such as us-central1-ai1a, which take no ordinary machines.
+  zones = [for zone in data.google_compute_zones.all.names : zone if can(regex("-[a-z]$", zone))]
+
   store    = "google:projects/${google_compute_network.this.project}/secrets/${var.name}-"
   accounts = [for account in google_service_account.this : account.email]
   # Each entry is: account, secret, role.
@@ -51,6 +54,12 @@ resource "google_compute_router_nat" "this" {
   router                             = google_compute_router.this.name
   nat_ip_allocate_option             = "AUTO_ONLY"
   source_subnetwork_ip_ranges_to_nat = "ALL_SUBNETWORKS_ALL_IP_RANGES"
+
+  # By default, all tasks of an agent share 64 connections to one outside address and port.
+  enable_dynamic_port_allocation      = true
+  enable_endpoint_independent_mapping = false
+  min_ports_per_vm                    = 1024
+  max_ports_per_vm                    = 32768
 }
 
 resource "google_compute_firewall" "cluster" {
@@ -95,7 +104,7 @@ resource "google_secret_manager_secret_iam_member" "this" {
 resource "google_compute_instance" "master" {
   count        = 3
   name         = "${var.name}-master-${count.index + 1}"
-  zone         = data.google_compute_zones.all.names[count.index]
+  zone         = local.zones[count.index]
   machine_type = var.machine_type
   metadata     = { user-data = local.user_data }
   boot_disk {

@@ -8,15 +8,25 @@
 #   token_file  Instead of `token`: a file on the host that contains it. Salt never reads it.
 #   ip          The address at which other hosts reach this one. Required on the first host.
 #   settings    Flags of the components, such as `agent.attributes: rack:r1`.
+#   recommended The packages that container images and networks require, instead of the default list.
 #
 # Once a host is set up, its flags are in node.toml. A run fails if `ip` or `settings` differ from
 # it.
 {% set tepui = pillar['tepui'] %}
-{% for key in tepui if key not in ['package', 'sha256', 'first', 'join', 'token', 'token_file', 'ip', 'settings'] %}
+{% for key in tepui if key not in ['package', 'sha256', 'first', 'join', 'token', 'token_file', 'ip', 'settings', 'recommended'] %}
 {{ raise('the pillar tepui has the unknown key ' ~ key ~ ': the top of tepui/init.sls lists the keys') }}
 {% endfor %}
 {% set file = {'Debian': '/var/cache/tepui.deb', 'RedHat': '/var/cache/tepui.rpm'}.get(grains['os_family'])
   or raise('tepui supports the families Debian and RedHat, not ' ~ grains['os_family']) %}
+{% if grains['os_family'] == 'Debian' %}
+{% set of_family = ['conntrack', 'containernetworking-plugins', 'iptables'] %}
+{% elif grains['os'] not in ['Fedora', 'Amazon'] and grains['osmajorrelease'] | int >= 10 %}
+{# RHEL 10 has no package of the CNI plugins. Extract their own release into /opt/cni/bin. #}
+{% set of_family = ['conntrack-tools', 'iptables-nft'] %}
+{% else %}
+{% set of_family = ['conntrack-tools', 'containernetworking-plugins', 'iptables-nft'] %}
+{% endif %}
+{% set recommended = tepui.get('recommended', ['ca-certificates', 'nftables', 'wireguard-tools'] + of_family) %}
 {% set config, token_file = '/var/lib/tepui/node/node.toml', '/run/tepui-join-token' %}
 {% set flags -%}
 --no_start{% if tepui.get('ip') %} --ip={{ tepui['ip'] | quote }}{% endif %}
@@ -39,14 +49,7 @@ tepui-package:
 # dpkg does not install recommended packages.
 tepui-recommended:
   pkg.installed:
-    - pkgs:
-      - ca-certificates
-      - containernetworking-plugins
-      - iptables
-      - nftables
-      - wireguard-tools
-      - {{ 'conntrack' if grains['os_family'] == 'Debian' else 'conntrack-tools' }}
-    - resolve_capabilities: true
+    - pkgs: {{ recommended | json }}
 
 {% if salt['file.file_exists'](config) %}
 # This only compares the flags. If they differ, it runs again as the command to report the error.

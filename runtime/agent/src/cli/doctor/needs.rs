@@ -141,7 +141,8 @@ pub(super) const NEEDS: [Need; 25] = [
         is_optional: true,
         what: "CNI plugins and `iptables`",
         lost: "no container networks, and no `--publish`",
-        fix: "install `containernetworking-plugins` and `iptables`",
+        fix: "install `iptables` and `containernetworking-plugins`; on RHEL 10, extract the \
+              plugins' own release into `/opt/cni/bin`",
         check: checks::networks,
     },
     Need {

@@ -14,3 +14,14 @@ default['tepui']['ip'] = nil
 # Flags of the components, such as { 'agent.attributes' => 'rack:r1' }. Once a host is set up, its
 # flags are in node.toml, and a run fails if these settings or `ip` differ from that file.
 default['tepui']['settings'] = {}
+
+# Packages that container images and networks require. Tepui's package only recommends them.
+recommended = %w(ca-certificates nftables wireguard-tools)
+if platform_family?('debian')
+  recommended += %w(conntrack containernetworking-plugins iptables)
+else
+  recommended += %w(conntrack-tools iptables-nft)
+  # RHEL 10 has no package of the CNI plugins. Extract their own release into /opt/cni/bin.
+  recommended << 'containernetworking-plugins' if node['platform_version'].to_i < 10
+end
+default['tepui']['recommended'] = recommended

@@ -1,7 +1,7 @@
 require 'shellwords'
 tepui = node['tepui']
 raise 'set the attributes tepui.package and tepui.sha256' unless tepui['package'] && tepui['sha256']
-unknown = tepui.keys - %w(package sha256 first join token_item ip settings)
+unknown = tepui.keys - %w(package sha256 first join token_item ip settings recommended)
 raise "tepui has no attribute #{unknown.first}: see attributes/default.rb" unless unknown.empty?
 raise 'tepui supports the families debian and rhel' unless platform_family?('debian', 'rhel')
 
@@ -10,8 +10,7 @@ cached = "#{Chef::Config[:file_cache_path]}/tepui.#{debian ? 'deb' : 'rpm'}"
 
 # dpkg and rpm do not install recommended packages, and a new machine has no package lists yet.
 apt_update 'tepui' if debian
-package %w(ca-certificates containernetworking-plugins iptables nftables wireguard-tools)
-package debian ? 'conntrack' : 'conntrack-tools'
+package tepui['recommended'].to_a unless tepui['recommended'].empty?
 
 remote_file cached do
   source tepui['package'].sub(%r{\A/}, 'file:///')

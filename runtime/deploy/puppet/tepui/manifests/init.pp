@@ -21,10 +21,7 @@ class tepui (
   Optional[String[1]]            $token_file  = undef,
   Optional[String[1]]            $ip          = undef,
   Hash[String[1], ScalarData]    $settings    = {},
-  Array[String[1]]               $recommended = [
-    'ca-certificates', 'containernetworking-plugins', 'iptables', 'nftables', 'wireguard-tools',
-    $facts['os']['family'] ? { 'Debian' => 'conntrack', default => 'conntrack-tools' },
-  ],
+  Array[String[1]]               $recommended = tepui::recommended(),
 ) {
   [$provider, $file] = $facts['os']['family'] ? {
     'Debian' => ['dpkg', '/var/cache/tepui.deb'],

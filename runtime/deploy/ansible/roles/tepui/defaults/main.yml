@@ -4,13 +4,7 @@ tepui_package: ""
 tepui_package_sha256: ""
 
 # Packages that container images and networks require. Tepui's package only recommends them.
-tepui_extra_packages:
-  - ca-certificates
-  - containernetworking-plugins
-  - iptables
-  - nftables
-  - wireguard-tools
-  - "{{ 'conntrack' if ansible_facts.pkg_mgr == 'apt' else 'conntrack-tools' }}"
+tepui_extra_packages: "{{ ['ca-certificates', 'nftables', 'wireguard-tools'] + tepui_packages_of_family }}"
 
 # The IP address at which the other hosts reach this one. Set it in the inventory.
 tepui_ip: "{{ ansible_host | default(inventory_hostname) }}"

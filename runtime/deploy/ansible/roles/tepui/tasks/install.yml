@@ -38,4 +38,4 @@
     # The package is unsigned, but its checksum was verified above.
     disable_gpg_check: "{{ item == tepui_file }}"
   loop: "{{ tepui_extra_packages + [tepui_file] }}"
-  when: ansible_facts.pkg_mgr == 'dnf'
+  when: ansible_facts.pkg_mgr in ['dnf', 'dnf5']

@@ -1,6 +1,6 @@
-- name: Find the package manager
+- name: Find the distribution and its package manager
   ansible.builtin.setup:
-    gather_subset: ["!all", "!min", pkg_mgr]
+    gather_subset: ["!all", "!min", distribution, pkg_mgr]
 
 - name: Inspect the host  # noqa: risky-shell-pipe (dash has no pipefail)
   ansible.builtin.shell: |
@@ -31,7 +31,7 @@
 - name: Check the inventory
   ansible.builtin.assert:
     that:
-      - ansible_facts.pkg_mgr in ['apt', 'dnf']
+      - ansible_facts.pkg_mgr in ['apt', 'dnf', 'dnf5']
       - tepui_package | length > 0 and tepui_package_sha256 is match('[0-9a-f]{64}$')
       - tepui_ip is match('([0-9.]+|[0-9a-f]*:[0-9a-f:]+)$')
       - tepui_is_new or tepui_is_master == ('master' in tepui_found.stdout_lines)

@@ -5,10 +5,17 @@ tepui_leaving: "{{ groups.tepui_removed | default([]) }}"
 tepui_master_hosts: "{{ groups.tepui_masters | reject('in', tepui_leaving) | list }}"
 tepui_hosts: "{{ (groups.tepui_masters + groups.tepui_agents | default([])) | unique | reject('in', tepui_leaving) | list }}"
 
+# RHEL 10 has no package of the CNI plugins. Extract their own release into /opt/cni/bin.
+tepui_lacks_cni_package: >-
+  {{ ansible_facts.distribution not in ['Fedora', 'Amazon'] and ansible_facts.distribution_major_version | int >= 10 }}
+tepui_packages_of_family: >-
+  {{ ['conntrack', 'containernetworking-plugins', 'iptables'] if ansible_facts.pkg_mgr == 'apt'
+  else ['conntrack-tools', 'iptables-nft'] + ([] if tepui_lacks_cni_package | bool else ['containernetworking-plugins']) }}
+
 # The role's defaults are not visible in other hosts' variables.
 tepui_addresses: >-
   {% for host in tepui_master_hosts | map('extract', hostvars) -%}
-  {{ host.tepui_ip | default(host.ansible_host) | default(host.inventory_hostname) | regex_replace('^(.*:.*)$', '[\\1]') -}}
+  {{ host.tepui_ip | default(host.ansible_host) | default(host.inventory_hostname) | regex_replace('^(.*:.*)$', '[\1]') -}}
   :{{ host.tepui_master.port | default(5050) }}{{ '' if loop.last else ',' }}{% endfor %}
 
 # The settings that `tepui init` and `tepui join` write to node.toml. A host keeps one of them only
@@ -19,6 +26,7 @@ tepui_init_settings:
   - {part: master, key: secret_history, value: 5}
   - {part: service, key: keep_volumes, value: 7days}
   - {part: service, key: reclaim_volumes, value: false}
+  - {part: service, key: require_balance_permission, value: true}
 tepui_kept_settings: >-
   {% set kept = {'master': {}, 'agent': {}, 'service': {}, 'cron': {}} -%}
   {% for one in tepui_init_settings if one.part ~ '.' ~ one.key in tepui_stored_flags.stdout_lines -%}
