@@ -6,9 +6,10 @@ use crate::answer::{Answer, Context, Parameters, Refusal};
 use crate::html as h;
 use crate::pages::Frame;
 use crate::routes::Method;
-use crate::schedulers::editor::Editor;
+use crate::schedulers::editor::{Editor, Subject, Syntax};
 use crate::schedulers::{self, Api, Change, Connection, Planned, Stop};
 use askama::Template;
+use askama::filters::Safe;
 use serde::Serialize;
 
 /// The editor's state and the preview of its definition. The page's script reads this as JSON.
@@ -31,6 +32,16 @@ struct Page<'a> {
     list: &'a str,
 }
 
+impl Page<'_> {
+    fn text(&self) -> Safe<String> {
+        let editor = &self.view.editor;
+        match editor.syntax {
+            Syntax::Json => exact(&editor.text),
+            Syntax::Yaml => Safe(h::whole(&editor.text).0.to_string()),
+        }
+    }
+}
+
 pub fn app(context: &Context<'_>) -> Result<Answer, Refusal> {
     define(context, Api::Marathon, "app")
 }
@@ -46,19 +57,35 @@ fn define(context: &Context<'_>, api: Api, thing: &str) -> Result<Answer, Refusa
         let scheduler = to.scheduler().clone();
         let links = Links::new(context, &scheduler);
         let form = Parameters::parse(context.request.body);
+        let is_new = name.is_empty();
+        let subject = Subject { api, is_new };
+        let syntax = match context.is_json {
+            true => Syntax::Json,
+            false => Syntax::Yaml,
+        };
         let editor = match api {
-            _ if is_sent => Editor::sent(api, &form),
-            _ if name.is_empty() => Editor::blank(api),
+            _ if is_sent => Editor::sent(subject, &form),
+            _ if is_new => Editor::blank(subject, syntax),
             Api::Marathon => {
                 let version = context.parameters.get("version");
-                Editor::of(api, schedulers::definition_at(to, name, version)?)
+                Editor::of(
+                    subject,
+                    schedulers::definition_at(to, name, version)?,
+                    syntax,
+                )
             }
-            Api::Chronos => Editor::of(api, schedulers::job(to, name)?.definition),
+            Api::Chronos => Editor::of(subject, schedulers::job(to, name)?.definition, syntax),
         };
         let mut checked = is_sent.then(|| check(context, to, api, &editor));
+        let mut warning = String::new();
         if let Some(Ok((_, planned))) = &mut checked {
             if let Some(need) = planned.preview.add_room(context) {
                 return Ok(need);
+            }
+            // The editor shows unknown keys as prominently as an error. For scripts, `problem`
+            // still means that the definition is invalid.
+            if context.request.path.starts_with("/ui/") && form.get("step") != "review" {
+                warning = planned.warning.take().unwrap_or_default();
             }
             let hints = std::mem::take(&mut planned.hints);
             let warnings = planned.warning.take().into_iter().chain(hints);
@@ -70,10 +97,13 @@ fn define(context: &Context<'_>, api: Api, thing: &str) -> Result<Answer, Refusa
                 planned.preview.page = change::page(&links, &change, planned.only_adds);
                 return Ok(change::form(&links, &change, 200, &planned.preview, None).into());
             }
-            Some(Ok((_, planned))) => (planned, String::new()),
+            Some(Ok((_, planned))) => (planned, warning),
             // Keep the user's text, even if the scheduler is briefly unavailable.
             Some(Err(Stop::Refused(
-                Refusal::Invalid(text) | Refusal::Failed(text) | Refusal::NotFound(text, _),
+                Refusal::Invalid(text)
+                | Refusal::Failed(text)
+                | Refusal::Forbidden(text)
+                | Refusal::NotFound(text, _),
             ))) => (Planned::default(), text),
             Some(Err(stop)) => return Err(stop),
         };

@@ -54,6 +54,11 @@ fn number(text: &str) -> Value {
 }
 
 impl Field {
+    /// The key of the definition below which the field's value is.
+    pub fn top_key(&self) -> &'static str {
+        self.pointer.split('/').nth(1).unwrap_or_default()
+    }
+
     pub const fn has_lines(&self) -> bool {
         use Kind::{Constraints, Map, Script, Variables, Volumes};
         matches!(self.kind, Script | Map | Variables | Constraints | Volumes)

@@ -1,19 +1,38 @@
 //! The form fields of the app and job editors.
 
+use super::Subject;
 use super::field::Kind::{
     Choice, Constraints, Each, Map, Names, Number, Script, Text, Variables, Volumes,
 };
 use super::field::{Field, Kind};
 use crate::schedulers::Api;
 
-pub fn of(api: Api, is_pod: bool) -> impl Iterator<Item = &'static Field> {
-    let parts: [&[Field]; 2] = match api {
-        Api::Marathon if is_pod => [POD, CHANGES],
-        Api::Marathon => [APP, CHANGES],
-        Api::Chronos => [JOB, &[]],
+pub fn of(subject: Subject, is_pod: bool) -> Vec<&'static Field> {
+    let parts: &[&[Field]] = match subject.api {
+        Api::Marathon if is_pod => &[POD, CHANGES],
+        Api::Marathon if subject.is_new => &[WHAT_RUNS, SHORT, APP, CHANGES],
+        Api::Marathon => &[WHAT_RUNS, APP, CHANGES],
+        Api::Chronos => &[JOB],
     };
-    parts.into_iter().flatten()
+    parts.iter().copied().flatten().collect()
 }
+
+/// The names of the fields in each group of a form.
+#[rustfmt::skip]
+pub const GROUPS: [(&str, &[&str]); 9] = [
+    ("Basics", &[
+        "id", "name", "image", "cmd", "command", "schedule", "zone", "port", "domain", "ready",
+        "instances", "cpus", "mem", "env",
+    ]),
+    ("Parent jobs and retries", &["parents", "on", "delay", "catch-up", "retries", "epsilon"]),
+    ("Network", &["network", "ports", "mapped"]),
+    ("Health check", &["health", "path", "check", "interval", "grace"]),
+    ("Volumes and files", &["disk", "fetch", "volumes"]),
+    ("User, limits and placement", &["user", "after", "constraints", "cpus-limit", "mem-limit"]),
+    ("Rolling updates", &["least", "over", "deadline", "canaries", "promote"]),
+    ("Autoscaling", &["fewest", "most", "load", "rate"]),
+    ("Description and labels", &["description", "owner", "owner-name", "labels"]),
+];
 
 const fn field([name, label, hint]: [&'static str; 3], pointer: &'static str, kind: Kind) -> Field {
     Field {
@@ -35,22 +54,44 @@ const HEALTH: &[&str] = &[
     "COMMAND",
 ];
 
-const APP: &[Field] = &[
+const WHAT_RUNS: &[Field] = &[
     field(["id", "Id", "e.g. /shop/web"], "/id", Text),
-    field(
-        ["cmd", "Command", "e.g. python3 -m http.server $PORT0"],
-        "/cmd",
-        Script,
-    ),
-    field(["instances", "Instances", "1"], "/instances", Number),
-    field(["cpus", "CPUs", "1"], "/cpus", Number),
-    field(["mem", "Memory (MiB)", "128"], "/mem", Number),
-    field(["disk", "Disk (MiB)", "0"], "/disk", Number),
     field(
         ["image", "Image", "e.g. nginx:1.27"],
         "/container/docker/image",
         Text,
     ),
+    field(
+        ["cmd", "Command", "e.g. python3 -m http.server $PORT0"],
+        "/cmd",
+        Script,
+    ),
+];
+
+/// Short keys. A stored app has only their long forms, so these fields are for new apps.
+const SHORT: &[Field] = &[
+    field(
+        ["port", "Port in the container", "e.g. 80"],
+        "/port",
+        Number,
+    ),
+    field(
+        ["domain", "Domain", "e.g. shop.example.com"],
+        "/publish",
+        Text,
+    ),
+    field(
+        ["ready", "Health check", "e.g. /health, or tcp"],
+        "/health",
+        Text,
+    ),
+];
+
+const APP: &[Field] = &[
+    field(["instances", "Instances", "1"], "/instances", Number),
+    field(["cpus", "CPUs", "1"], "/cpus", Number),
+    field(["mem", "Memory (MiB)", "128"], "/mem", Number),
+    field(["disk", "Disk (MiB)", "0"], "/disk", Number),
     field(["user", "User", "e.g. nobody"], "/user", Text),
     field(
         ["network", "Network", "host"],
@@ -68,7 +109,7 @@ const APP: &[Field] = &[
         Each("containerPort"),
     ),
     field(
-        ["health", "Health check", "none"],
+        ["health", "Protocol", "none"],
         "/healthChecks/0/protocol",
         Choice(HEALTH),
     ),
@@ -144,7 +185,7 @@ const APP: &[Field] = &[
     ),
 ];
 
-/// The fields of a pod. Its containers can only be edited in the JSON.
+/// The fields of a pod. Its containers can only be edited in the text.
 const POD: &[Field] = &[
     field(["id", "Id", "e.g. /shop/web"], "/id", Text),
     field(
@@ -258,3 +299,11 @@ const JOB: &[Field] = &[
         Constraints,
     ),
 ];
+
+#[test]
+fn every_field_is_in_exactly_one_group() {
+    for field in [WHAT_RUNS, SHORT, APP, POD, CHANGES, JOB].concat() {
+        let groups = GROUPS.iter().filter(|(_, all)| all.contains(&field.name));
+        assert_eq!(groups.count(), 1, "{}", field.name);
+    }
+}
