@@ -8,7 +8,7 @@ function redeem() {
   history.replaceState(null, "", here);
   const next = document.querySelector("input[name=next]")?.getAttribute("value") ?? here;
   const form = Object.assign(document.createElement("form"), { method: "post", action: "/ui/login" });
-  for (const [name, value] of Object.entries({ code, next })) {
+  for (const [name, value] of Object.entries({ code, next, share: "yes" })) {
     form.append(Object.assign(document.createElement("input"), { type: "hidden", name, value }));
   }
   document.body.append(form);

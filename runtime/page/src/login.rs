@@ -36,6 +36,33 @@ pub fn form(next: &str, problem: Option<&str>, is_from_elsewhere: bool) -> Respo
     html(if problem.is_some() { 401 } else { 200 }, &form)
 }
 
+#[derive(Template)]
+#[template(path = "sharing.html")]
+struct Sharing<'a> {
+    assets: &'static str,
+    next: &'a str,
+}
+
+/// Renders the page that takes a new session to the other masters, and then opens `next`. On those
+/// masters, the same page receives the session.
+#[must_use]
+pub fn sharing(next: &str) -> Response {
+    let page = Sharing {
+        assets: assets::directory(),
+        next: own_page(next),
+    };
+    let mut response = html(200, &page);
+    for (name, value) in &mut response.headers {
+        // The script checks which masters it can reach. A policy cannot list IPv6 addresses.
+        if *name == "content-security-policy" {
+            *value = value
+                .replace("connect-src 'self'", "connect-src https:")
+                .into();
+        }
+    }
+    response
+}
+
 /// Returns `next` if it is a page of this server, or else the home page.
 #[must_use]
 pub fn own_page(next: &str) -> &str {

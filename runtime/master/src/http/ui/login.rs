@@ -2,7 +2,7 @@
 //! password nor a long-lived token.
 
 use super::absence::leader_soon;
-use super::{ANONYMOUS_BYTES_MAX, UiRequest, forward, sent, serve};
+use super::{ANONYMOUS_BYTES_MAX, UiRequest, forward, sent, serve, sessions};
 use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
 use axum::body::Bytes;
@@ -15,13 +15,15 @@ use tepui_http::secure::Arrival;
 use tepui_node::access::{COOKIE, Credential};
 use tepui_node::http::ending;
 use tepui_node::http::reply::Parameters;
-use tepui_page::login::{LOGIN, LOGOUT, form, own_page};
+use tepui_page::login::{LOGIN, LOGOUT, form, own_page, sharing};
 use tepui_page::routes::Method;
 use tepui_page::{Response as Page, encoded};
 use tepui_security::api::Issued;
 
 const SPENT: &str = "This link was used already, has expired, or is incomplete. \
                      `tepui login --link` prints a new one.";
+
+const NOT_SHARED: &str = "Your session could not be brought to this master. Please log in.";
 
 /// Handles [`LOGIN`] and [`LOGOUT`].
 pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Response {
@@ -44,6 +46,24 @@ pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Respo
     }
     let port = arrival.to.port();
     let is_logout = asked.head.uri.path() == LOGOUT;
+    let fields = Parameters::read(&String::from_utf8_lossy(&asked.body));
+    if !is_logout {
+        if fields.get("step") == Some("offer") {
+            return sessions::offer(&master, &asked, port).await;
+        }
+        let code = fields.get("code").unwrap_or_default();
+        if let Some(code) = code.strip_prefix(sessions::CODE_PREFIX) {
+            let next = fields.get("next").unwrap_or_default();
+            let mut answer = sent(Page::redirect(own_page(next).to_owned()));
+            match sessions::redeem(&master, code, arrival).await {
+                Some(token) => set_cookie(&mut answer, port, &token),
+                // The browser has received a session earlier.
+                None if asked.caller.name().is_some() => {}
+                None => return sent(form(next, Some(NOT_SHARED), false)),
+            }
+            return answer;
+        }
+    }
     let cookie = Credential::in_headers(&asked.head.headers, Some(port));
     if is_logout && let Ok(Some(Credential::Token(session))) = cookie {
         // Followers do not forward cookies, so send the token in the body.
@@ -54,6 +74,12 @@ pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Respo
         _ => lead(&master, &asked, arrival).await,
     };
     if let Some(token) = token_in(&answer) {
+        // Only the web UI's own forms send `share`: other clients cannot run the script.
+        if fields.get("share").is_some() && sessions::addresses_of_masters(&master).await.len() > 1
+        {
+            let next = encoded(own_page(fields.get("next").unwrap_or_default()));
+            answer = sent(Page::redirect(format!("{LOGIN}?step=share&next={next}")));
+        }
         set_cookie(&mut answer, port, &token);
     }
     answer
@@ -62,6 +88,11 @@ pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Respo
 fn show(asked: &UiRequest) -> Response {
     let query = Parameters::of(asked.head.uri.query());
     let next = query.get("next").unwrap_or_default();
+    match query.get("step") {
+        Some("probe") => return sessions::probe(),
+        Some("share" | "receive") => return sent(sharing(next)),
+        _ => {}
+    }
     if asked.caller.name().is_some() {
         return sent(Page::redirect(own_page(next).to_owned()));
     }
