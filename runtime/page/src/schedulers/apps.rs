@@ -442,6 +442,10 @@ pub(crate) fn definition_at(
     id: &str,
     version: &str,
 ) -> Result<Value, Stop> {
+    if super::is_short_version(version) {
+        let version = super::versions::find_version(to, id, version)?;
+        return definition_at(to, id, &version);
+    }
     if !version.is_empty() {
         let [app, pod] = to.ask([false, true].map(|is_pod| pods::version(id, version, is_pod)))?;
         return Ok(definition(if pod.is_success() { pod } else { app }.read()?));

@@ -113,7 +113,10 @@ impl FailedDeployment {
         let what = match (self.outcome.as_str(), &self.reverted_to) {
             ("cancelled", _) => "was cancelled".to_string(),
             ("superseded", _) => "was superseded by a later change".to_string(),
-            (_, Some(version)) => format!("failed, and was rolled back to version {version}"),
+            (_, Some(version)) => {
+                let version = super::short_version(version);
+                format!("failed, and was rolled back to version {version}")
+            }
             _ => "failed".to_string(),
         };
         let reason = if self.is_failure() {

@@ -7,7 +7,8 @@ use crate::html as h;
 use crate::schedulers::apps::{absolute, definition_at, found, path, unknown};
 use crate::schedulers::definitions::{definition, lift_labels};
 use crate::schedulers::deployments::{Action, Actions, DEPLOYMENTS};
-use crate::schedulers::pods::{as_app, instances_at, is_pod};
+use crate::schedulers::pods::{as_app, is_pod};
+use crate::schedulers::versions::{find_version, is_short_version, short_version};
 use crate::schedulers::volumes::persistent;
 use crate::schedulers::{Call, Connection, Deployment, Reply, Stop, counted, with_query};
 use crate::text::command;
@@ -37,6 +38,12 @@ struct DryRun {
 
 pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Result<Plan, Stop> {
     let id = absolute(change.name());
+    if let Change::Revert { version, .. } = change
+        && is_short_version(version)
+    {
+        let version = find_version(to, &id, version)?;
+        return plan(&Change::Revert { app: id, version }, to, force);
+    }
     let own = path("apps", &id);
     let put = |path, body: &Value| Call::new("PUT", path, Some(body));
     let call = match change {
@@ -177,9 +184,14 @@ fn say_effects(
 /// really changes.
 fn comparable(change: &Change, current: Option<&Value>) -> Change {
     let mut change = change.clone();
-    let (Change::PutApp { definition: new } | Change::PutPod { definition: new }, Some(current)) =
-        (&mut change, current)
+    let (Change::PutApp { definition: new } | Change::PutPod { definition: new }) = &mut change
     else {
+        return change;
+    };
+    let Some(current) = current else {
+        if let Some(count) = autoscaled_count(new, &Value::Null) {
+            set_instances(new, &json!(count));
+        }
         return change;
     };
     lift_labels(new);
@@ -199,15 +211,25 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
             _ => {}
         }
     }
-    // For an autoscaled app, the scheduler keeps the current instance count unless the file's
-    // `instances` differs from the previously defined value.
-    let defined = current["tepui"]["autoscale"]["definedInstances"].as_u64();
-    let at = instances_at(new);
-    let scales = new["autoscale"].is_object();
-    if scales && defined == new.pointer(at).map_or(Some(1), Value::as_u64) {
-        set_instances(new, &current["instances"]);
+    if let Some(count) = autoscaled_count(new, current) {
+        set_instances(new, &json!(count));
     }
     change
+}
+
+/// The number of instances that an app has after the change to `new`, as `adapt_autoscaling` of the
+/// scheduler chooses it. `None` if `new` does not autoscale, or suspends the app.
+fn autoscaled_count(new: &Value, current: &Value) -> Option<u32> {
+    let app = tepui_formats::apps(new).ok()?.pop()?;
+    let rules = app.autoscale.filter(|_| app.instances > 0)?;
+    let count = |value: &Value| u32::try_from(value.as_u64()?).ok();
+    let running = count(&current["instances"]).unwrap_or(0);
+    let defined = count(&current["tepui"]["autoscale"]["definedInstances"]).unwrap_or(running);
+    Some(match running {
+        _ if defined != app.instances => rules.bounded(running.max(app.instances)),
+        0 if rules.min == 0 => 0,
+        _ => rules.bounded(running),
+    })
 }
 
 fn set_instances(definition: &mut Value, count: &Value) {
@@ -274,7 +296,7 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
         }
         Change::Restart { .. } => (["Restart", "Restarted"], what),
         Change::Revert { version, .. } => {
-            let what = format!("{what} to version {version}");
+            let what = format!("{what} to version {}", short_version(version));
             (["Revert", "Reverted"], what)
         }
         Change::Destroy { .. } => (["Destroy", "Destroyed"], what),
