@@ -43,6 +43,9 @@ pub const PRINCIPALS: &str = "/security/principals";
 pub const DELETE_PRINCIPAL: &str = "/security/principals/delete";
 /// GET: a list of [`ListedHost`].
 pub const HOSTS: &str = "/security/hosts";
+/// Changes the calling host's names or role. POST an [`UpdateHost`] with the host's certificate;
+/// returns [`Joined`].
+pub const UPDATE_HOST: &str = "/security/hosts/update";
 /// Revokes a host. POST an [`Id`] that contains the host's id, or a name that only this host has.
 pub const REVOKE: &str = "/security/hosts/revoke";
 /// GET returns the trusted CAs in PEM, not JSON.
@@ -72,6 +75,7 @@ pub struct Status {
     pub pin: Option<String>,
     /// The number of the current CA; 0 if the cluster has none.
     pub authority: u64,
+    /// When the current CA, or a certificate above it, expires.
     pub authority_expires: Option<u64>,
     /// Whether a previous CA is still trusted.
     pub is_rotating: bool,
@@ -128,6 +132,24 @@ pub struct Join {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
+pub struct UpdateHost {
+    /// The host's public key in hexadecimal. The client's certificate must have this key.
+    pub public_key: String,
+    /// A join token. It is required to become a master, and for an agent's names that do not
+    /// resolve to the caller's address.
+    pub token: Option<String>,
+    /// The host's address, which replaces its previous one.
+    pub ip: std::net::IpAddr,
+    /// The host's new name in all lists.
+    pub name: Option<String>,
+    /// IP addresses and DNS names to add to the certificate.
+    #[serde(default)]
+    pub names: Vec<String>,
+    /// The `HOST:PORT` of the master that the host asks to run.
+    pub master: Option<String>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Joined {
     pub identity: HostIdentity,
     /// The cluster keys, which only a joining master receives.
@@ -160,6 +182,9 @@ pub struct HostIdentity {
     pub chain: String,
     /// The trusted CAs in PEM, oldest first.
     pub authorities: String,
+    /// The certificates above those CAs in PEM, for other programs. Nodes do not trust them.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub parents: String,
     pub mode: Mode,
     /// The numbers and addresses of the masters. A joining master is already listed, although it is
     /// not a member yet.
@@ -267,6 +292,9 @@ pub struct ListedPrincipal {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListedHost {
     pub id: String,
+    /// The host's name in all lists. `None` if it has no DNS name of its own.
+    #[serde(default)]
+    pub name: Option<String>,
     pub names: Vec<String>,
     pub master: Option<u32>,
     /// The number of the CA that signed the host's latest certificate.

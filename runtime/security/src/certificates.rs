@@ -3,9 +3,11 @@
 //! Certificates and keys are in DER unless a name says PEM. Times are seconds since 1970.
 
 mod error;
+mod hierarchy;
 mod key;
 
 pub use error::CertificateError;
+pub use hierarchy::{CopiesBreak, chain, check_copies, expiry, is_root};
 pub use key::Key;
 pub use tepui_http::secure::from_pem;
 pub use tepui_http::secure::{Pin, key_digest};
@@ -21,6 +23,7 @@ use rcgen::{
 use rustls::pki_types::{DnsName, UnixTime};
 use std::net::IpAddr;
 use std::time::Duration;
+use tepui_core::access::{self, Sealed};
 use tepui_http::secure::{Name, Trust};
 use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
@@ -81,6 +84,7 @@ impl Validity {
 #[derive(Clone, Debug)]
 pub struct Authority {
     certificate: Vec<u8>,
+    parents: Vec<Vec<u8>>,
     key: Key,
     pin: Pin,
 }
@@ -100,7 +104,7 @@ impl Authority {
         Authority::of(certificate.der(), key)
     }
 
-    /// Loads a stored CA.
+    /// Loads a stored CA, without its parents.
     ///
     /// # Errors
     /// If the certificate or the key is invalid, or they do not match.
@@ -109,8 +113,8 @@ impl Authority {
     }
 
     /// Loads a root or intermediate CA that the operator supplies. `certificates` may also contain
-    /// its parent CAs. The cluster does not trust those, because they also sign certificates
-    /// outside of the cluster.
+    /// its parent CAs. Those are only passed on to other programs. The cluster does not trust
+    /// them, because they also sign certificates outside of the cluster.
     ///
     /// # Errors
     /// If the CA cannot be used. The message explains what to do.
@@ -120,9 +124,12 @@ impl Authority {
         now: u64,
     ) -> Result<Authority, CertificateError> {
         let key = Key::from_pem(key)?;
-        let mut all = from_pem(certificates)?.into_iter();
-        let own = all.find(|der| public_key(der).is_ok_and(|public| public == key.public()));
-        let authority = Authority::of(&own.ok_or(CertificateError::KeyMismatch)?, key)?;
+        let all = from_pem(certificates)?;
+        let has_key = |der: &&Vec<u8>| public_key(der).is_ok_and(|public| public == key.public());
+        let own = all.iter().find(has_key);
+        let own = own.ok_or(CertificateError::KeyMismatch)?;
+        let mut authority = Authority::of(own, key)?;
+        authority.parents = hierarchy::parents_of(own, &all);
         let parsed = parse(&authority.certificate)?;
         let usage = parsed.key_usage().ok().flatten();
         if !parsed.is_ca() || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
@@ -143,6 +150,7 @@ impl Authority {
         Ok(Authority {
             pin: pin(certificate)?,
             certificate: certificate.to_vec(),
+            parents: Vec::new(),
             key,
         })
     }
@@ -170,6 +178,25 @@ impl Authority {
     #[must_use]
     pub fn certificate(&self) -> &[u8] {
         &self.certificate
+    }
+
+    /// The certificates above this CA that the operator has supplied, its issuer first.
+    #[must_use]
+    pub fn parents(&self) -> &[Vec<u8>] {
+        &self.parents
+    }
+
+    /// The record that the masters store. `key` is this CA's sealed key, and `cross` the result of
+    /// [`Authority::cross_sign`] by the previous CA.
+    #[must_use]
+    pub fn record(&self, number: u64, key: Sealed, cross: Option<&[u8]>) -> access::Authority {
+        access::Authority {
+            number,
+            certificate: self.certificate().into(),
+            key: Some(key),
+            cross: cross.map(Into::into),
+            parents: self.parents.iter().map(|der| der[..].into()).collect(),
+        }
     }
 
     /// The private key with which this CA signs certificates.
@@ -232,6 +259,13 @@ impl Authority {
             if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
                 params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
             }
+        }
+        if !is_root(&new.certificate) {
+            // Servers also send the real certificate of `new`, which leads to the operator's root.
+            // OpenSSL follows only the first issuer whose key identifier matches, so another
+            // identifier makes it choose the real one. Tepui's nodes ignore key identifiers, and
+            // need the cross-certificate to come first.
+            params.key_identifier_method = KeyIdMethod::PreSpecified(random::<20>().to_vec());
         }
         self.sign(params, &new.key.public())
     }
@@ -305,31 +339,6 @@ fn subject_of(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
         name.push(DnType::from_oid(&kind), value);
     }
     Some(name)
-}
-
-/// The chain that a host presents in handshakes: its certificate `own`, followed by
-/// cross-certificates that link it to each previous CA. `authorities` has the certificate and the
-/// cross-certificate of each CA, oldest first, and ends with the issuer of `own`.
-#[must_use]
-pub fn chain<C: AsRef<[u8]>>(
-    own: Vec<u8>,
-    authorities: impl IntoIterator<Item = (C, Option<C>)>,
-) -> Vec<Vec<u8>> {
-    let authorities: Vec<_> = authorities.into_iter().collect();
-    let mut newest = authorities.iter().rev().take(AUTHORITIES_MAX).peekable();
-    let mut chain = vec![own];
-    while let Some((certificate, cross)) = newest.next() {
-        match cross {
-            // Send only the cross-certificate. It contains the CA's public key, so clients that pin
-            // this CA accept it too.
-            Some(cross) if newest.peek().is_some() => chain.push(cross.as_ref().to_vec()),
-            _ => {
-                chain.push(certificate.as_ref().to_vec());
-                break;
-            }
-        }
-    }
-    chain
 }
 
 fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {

@@ -4,15 +4,17 @@
 //! |---|---|
 //! | `host.key` | the host's private key, which never changes |
 //! | `identity.json` | the [`HostIdentity`], in one file so that it changes atomically |
-//! | `authority.crt` | a copy of the trusted CAs, for other programs |
+//! | `authority.crt` | the trusted CAs and those above them, for other programs |
 //! | `cluster-ID.key` | on masters, each cluster key |
 //! | `founding.json` | the initial state, which the first master stores when it is elected |
 
 mod found;
 mod join;
+mod update;
 
 pub use found::{Founding, found, host_id, new_authority, new_host, operator};
 pub use join::{Refused, ask, confirm, join, public_key, with_retries};
+pub use update::update;
 
 use crate::api::HostIdentity;
 use crate::certificates::{self, Authority, CertificateError, Key, Subject, Validity};
@@ -107,7 +109,8 @@ impl Writer<'_> {
     }
 
     fn identity(&self, identity: &HostIdentity) -> Result<(), DirectoryError> {
-        self.write(AUTHORITY, &identity.authorities)?;
+        let for_others = format!("{}{}", identity.authorities, identity.parents);
+        self.write(AUTHORITY, &for_others)?;
         self.write(IDENTITY, &json(identity))
     }
 }

@@ -8,6 +8,8 @@ use tepui_core::access::{self, Access, Action, Change, Mode, Object};
 use tepui_core::master::MasterNode;
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::{self, Expect, Pin};
+use tepui_page::faults::CA_WARNING_TIME;
+use tepui_page::time::Moment;
 use tepui_security::api::{self, Issued, Status};
 use tepui_security::certificates::{self, Authority};
 use tepui_security::directory;
@@ -48,6 +50,45 @@ pub(super) fn pem(access: &Access) -> Result<String, Refusal> {
     latest(access)?;
     let trusted: Vec<_> = trusted(access).map(|one| &one.certificate.0).collect();
     Ok(certificates::to_pem(&trusted))
+}
+
+/// The certificates above the trusted CAs in PEM.
+pub(super) fn parents_pem(access: &Access) -> String {
+    let mut parents = Vec::new();
+    for parent in trusted(access).flat_map(|one| &one.parents) {
+        if !parents.contains(&&parent.0) {
+            parents.push(&parent.0);
+        }
+    }
+    certificates::to_pem(&parents)
+}
+
+/// The certificates that other programs should trust, in PEM. Many of them accept only a root.
+pub(super) fn pem_for_others(access: &Access) -> Result<String, Refusal> {
+    Ok(pem(access)? + &parents_pem(access))
+}
+
+/// When other programs stop accepting the current CA, in seconds since 1970.
+fn expiry(access: &Access) -> Option<u64> {
+    certificates::expiry(access.authorities.last()?)
+}
+
+/// A warning for the log, if the current CA has expired or expires soon.
+pub(super) fn expiry_warning(access: &Access) -> Option<String> {
+    let end = expiry(access)?;
+    let now = certificates::now();
+    let state = if end < now {
+        "expired"
+    } else if end - now <= CA_WARNING_TIME / 1_000 {
+        "expires"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "the cluster's CA {state} at {}. From then on, curl and other clients reject its APIs: \
+         replace it with `tepui authority rotate`",
+        secure::time(end)
+    ))
 }
 
 pub(super) fn is_rotating(access: &Access) -> bool {
@@ -93,14 +134,13 @@ async fn without_identity(call: &SecurityRequest) -> Outcome<Vec<String>> {
 pub(super) async fn status(call: &SecurityRequest) -> Outcome<Status> {
     let access = &call.access;
     let latest = latest(access).ok();
-    let validity = latest.and_then(|one| certificates::validity(&one.certificate.0).ok());
     let hosts = access.hosts.values().filter(|host| host.revoked.is_none());
     let behind = behind(access).map(|(id, host)| hosts::describe(id, host));
     let status = Status {
         mode: access.mode,
         pin: pin(access).ok().map(|pin| pin.to_string()),
         authority: latest.map_or(0, |latest| latest.number),
-        authority_expires: validity.map(|validity| validity.until),
+        authority_expires: expiry(access),
         is_rotating: is_rotating(access),
         ..Status::default()
     };
@@ -122,17 +162,24 @@ pub(super) async fn status(call: &SecurityRequest) -> Outcome<Status> {
 
 /// The change that makes `new` the current CA.
 fn add(access: &Access, new: &Authority, cross: Option<&[u8]>, key: &ClusterKey) -> Change {
-    Change::AddAuthority(access::Authority {
-        number: latest(access).map_or(0, |latest| latest.number) + 1,
-        certificate: new.certificate().into(),
-        key: Some(key.seal(seal::AUTHORITY, &new.key().to_der())),
-        cross: cross.map(Into::into),
-    })
+    let number = latest(access).map_or(0, |latest| latest.number) + 1;
+    let sealed = key.seal(seal::AUTHORITY, &new.key().to_der());
+    Change::AddAuthority(new.record(number, sealed, cross))
 }
 
-fn wanted(call: &SecurityRequest) -> Outcome<Authority> {
+async fn wanted(call: &SecurityRequest) -> Outcome<Authority> {
     let own = call.read::<api::NewAuthority>()?.own;
-    directory::new_authority(own.as_ref()).map_err(invalid)
+    let new = directory::new_authority(own.as_ref()).map_err(invalid)?;
+    // Release 0.2.0 accepted a file with parents and ignored them, so do the same while one of its
+    // nodes may be running.
+    let what = "Storing the certificates above the CA";
+    if !new.parents().is_empty()
+        && let Err(why) = call.master.security.require_upgraded(what).await
+    {
+        tracing::warn!("{why} They are left out.");
+        return Authority::from_der(new.certificate(), &new.key().to_der()).map_err(invalid);
+    }
+    Ok(new)
 }
 
 /// Starts to secure the cluster. A repeated call only issues another token, because the first
@@ -148,7 +195,7 @@ pub(super) async fn enable(call: &SecurityRequest) -> Outcome<Issued> {
         }
         Mode::Securing => (pin(access)?, Vec::new()),
         Mode::Open => {
-            let new = wanted(call)?;
+            let new = wanted(call).await?;
             let add = add(access, &new, None, &manager.key_in_use().await?);
             (new.pin(), vec![add, Change::SetMode(Mode::Securing)])
         }
@@ -214,7 +261,7 @@ pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
     let manager = &call.master.security;
     let access = &call.access;
     let previous = signer(manager, access)?;
-    let new = wanted(call)?;
+    let new = wanted(call).await?;
     let is_same = |one: &access::Authority| Pin::of(&one.certificate.0) == Some(new.pin());
     if access.authorities.iter().any(is_same) {
         let why = "The cluster has or had a CA with this key: use a new key.";
@@ -249,6 +296,12 @@ pub(super) async fn retire(call: &SecurityRequest) -> Outcome {
 }
 
 impl AccessManager {
+    /// When the current CA, or a certificate above it, expires. `None` if there is no CA.
+    #[must_use]
+    pub fn ca_expires(&self) -> Option<Moment> {
+        expiry(&self.access()).map(|seconds| Moment(seconds.saturating_mul(1_000)))
+    }
+
     /// Stops trusting all CAs except the current one of `access`.
     pub(super) async fn retire(&self, access: &Access) -> Result<(), Refusal> {
         let before = latest(access)?.number;

@@ -46,6 +46,7 @@ pub async fn perform_duties(manager: AccessManager) {
     let mut leader = manager.parts.leader.subscribe();
     let mut nudging = None;
     let mut logged = String::new();
+    let mut logged_expiry = None;
     loop {
         let now = access.borrow_and_update().clone();
         let view = leader.borrow_and_update().clone();
@@ -58,6 +59,13 @@ pub async fn perform_duties(manager: AccessManager) {
             tracing::warn!("{why}");
             logged = why;
         }
+        let expiry = authority::expiry_warning(&now);
+        if expiry != logged_expiry
+            && let Some(warning) = &expiry
+        {
+            tracing::warn!("{warning}");
+        }
+        logged_expiry = expiry;
         sleep(PAUSE_MIN).await;
         let is_idle = now.revision == 0 && security::identity().is_none();
         tokio::select! {

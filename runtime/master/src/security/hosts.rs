@@ -27,19 +27,19 @@ use tokio::sync::MutexGuard;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The public key of a request, and its digest.
-fn public_key(text: &str) -> Outcome<(Vec<u8>, [u8; 32])> {
+pub(super) fn public_key(text: &str) -> Outcome<(Vec<u8>, [u8; 32])> {
     let key = unhex(text).ok_or_else(|| invalid("The public key is not hexadecimal."))?;
     let digest = key_digest(&key);
     Ok((key, digest))
 }
 
-fn has_key(call: &SecurityRequest, digest: &[u8; 32]) -> bool {
+pub(super) fn has_key(call: &SecurityRequest, digest: &[u8; 32]) -> bool {
     let peer = call.arrival.peer.as_ref();
     peer.is_some_and(|peer| peer.key == *digest)
 }
 
 /// The canonical spelling of an IP address or a DNS name.
-fn canonical(name: &str) -> String {
+pub(super) fn canonical(name: &str) -> String {
     let name = name.trim_matches(['[', ']']).trim_end_matches('.');
     match name.parse::<IpAddr>() {
         Ok(ip) => ip.to_canonical().to_string(),
@@ -60,12 +60,8 @@ fn masters_names(manager: &AccessManager, access: &Access) -> Vec<String> {
     cached.1.clone()
 }
 
-/// The subset of `wanted` that the caller's certificate may contain. curl and browsers trust a
-/// server by these names alone, so a master's name is granted only to a caller that connects from
-/// that master's address.
-async fn names(call: &SecurityRequest, wanted: &[String], is_master: bool) -> Outcome<Vec<String>> {
-    let from = call.caller.address();
-    let mut names = Vec::new();
+/// The addresses and names of all masters' hosts.
+pub(super) async fn taken_by_masters(call: &SecurityRequest) -> Outcome<Vec<String>> {
     let members = call.master.security.members().await?;
     let members = members
         .iter()
@@ -77,6 +73,16 @@ async fn names(call: &SecurityRequest, wanted: &[String], is_master: bool) -> Ou
         .chain(members.map(|(host, _)| host))
         .map(canonical)
         .collect();
+    Ok(taken)
+}
+
+/// The subset of `wanted` that the caller's certificate may contain. curl and browsers trust a
+/// server by these names alone, so a master's name is granted only to a caller that connects from
+/// that master's address.
+async fn names(call: &SecurityRequest, wanted: &[String], is_master: bool) -> Outcome<Vec<String>> {
+    let from = call.caller.address();
+    let mut names = Vec::new();
+    let taken = taken_by_masters(call).await?;
     for name in wanted.iter().take(PATTERNS_MAX).map(|one| canonical(one)) {
         let is_text = name.bytes().all(|byte| byte.is_ascii_graphic());
         if !is_text || !(1..=NAME_BYTES_MAX).contains(&name.len()) || names.contains(&name) {
@@ -92,13 +98,13 @@ async fn names(call: &SecurityRequest, wanted: &[String], is_master: bool) -> Ou
     Ok(names)
 }
 
-async fn resolves_to(name: &str, ip: IpAddr) -> bool {
+pub(super) async fn resolves_to(name: &str, ip: IpAddr) -> bool {
     let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((name, 0))).await;
     let mut found = found.into_iter().flatten().flatten();
     found.any(|address| address.ip().to_canonical() == ip)
 }
 
-async fn issue(
+pub(super) async fn issue(
     call: &SecurityRequest,
     name: &Name,
     key: &[u8],
@@ -126,17 +132,14 @@ async fn identity(
     let own = signer
         .issue(&subject, certificates::now(), lifetime)
         .map_err(|error| Refusal::Invalid(error.to_string()))?;
-    let all = access
-        .authorities
-        .iter()
-        .map(|one| (&one.certificate.0, one.cross.as_ref().map(|cross| &cross.0)));
     let members = manager.members().await?.into_iter();
     // Only masters get the CA's sealed key, so that they can renew without a leader.
     let ca = latest(access)?;
     let sealed = if is_master { ca.key.clone() } else { None };
     Ok(HostIdentity {
-        chain: certificates::to_pem(&certificates::chain(own, all)),
+        chain: certificates::to_pem(&certificates::chain(own, &access.authorities)),
         authorities: authority::pem(access)?,
+        parents: authority::parents_pem(access),
         mode: access.mode,
         masters: members.map(|one| (one.id.0, one.address)).collect(),
         signer: sealed.map(|key| api::Signer {
@@ -183,7 +186,7 @@ pub(super) async fn certify_leader(manager: &AccessManager) -> Result<(), Refusa
     Ok(())
 }
 
-fn name_of(HostId(host): HostId, master: Option<MasterId>) -> Name {
+pub(super) fn name_of(HostId(host): HostId, master: Option<MasterId>) -> Name {
     match master {
         Some(MasterId(id)) => Name::Master { host, id },
         None => Name::Agent { host },
@@ -192,7 +195,7 @@ fn name_of(HostId(host): HostId, master: Option<MasterId>) -> Name {
 
 /// Chooses the number for a joining master: that of the existing member at `address`, or else a
 /// number that no master has ever had.
-async fn choose_master_id(
+pub(super) async fn choose_master_id(
     call: &SecurityRequest,
     address: &str,
     must_be_member: bool,
@@ -256,7 +259,10 @@ async fn admit<'a>(
 }
 
 /// The host with this key, unless it is revoked.
-fn joined_host<'a>(call: &'a SecurityRequest, digest: &[u8; 32]) -> Outcome<Option<&'a Host>> {
+pub(super) fn joined_host<'a>(
+    call: &'a SecurityRequest,
+    digest: &[u8; 32],
+) -> Outcome<Option<&'a Host>> {
     let id = host_id(digest);
     let host = call.access.hosts.get(&id);
     match host.filter(|host| *host.key.0 == digest[..]) {
@@ -372,9 +378,11 @@ pub(super) fn describe(id: HostId, host: &Host) -> String {
     }
 }
 
-pub(super) fn list(access: &Access) -> Vec<ListedHost> {
-    let hosts = access.hosts.iter().map(|(id, host)| ListedHost {
+pub(super) fn list(call: &SecurityRequest) -> Vec<ListedHost> {
+    let names = call.master.security.host_names(&call.access.hosts);
+    let hosts = call.access.hosts.iter().map(|(id, host)| ListedHost {
         id: id.to_string(),
+        name: names.by_host.get(&id.0).map(ToString::to_string),
         names: host.names.clone(),
         master: host.master.map(|master| master.0),
         authority: host.authority,

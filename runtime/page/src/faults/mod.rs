@@ -2,9 +2,13 @@
 //! a problem. The overview, `tepui status`, `tepui check`, the metrics and the alert rules all read
 //! this one table, so they cannot disagree.
 
+mod authority;
 mod conditions;
 mod duplicates;
 pub mod notes;
+
+pub use crate::schedulers::volumes::BACKUP_PROBLEM;
+pub use authority::CA_WARNING_TIME;
 
 use crate::html::link;
 use crate::model::Cluster;
@@ -27,7 +31,7 @@ pub const JOB_FAILED: &str = "job_failed";
 
 /// The id and meaning of each condition that only the schedulers can detect. These conditions do
 /// not appear in the masters' metrics.
-pub const SCHEDULED: [(&str, &str); 10] = [
+pub const SCHEDULED: [(&str, &str); 11] = [
     (
         DATA_UNAVAILABLE,
         "An app is waiting for the host that has its volume, or for you to choose among its \
@@ -36,6 +40,11 @@ pub const SCHEDULED: [(&str, &str); 10] = [
     (
         DATA_CONFLICT,
         "An app has an unknown volume, a lost one that has returned, or a copy on a cloned host.",
+    ),
+    (
+        BACKUP_PROBLEM,
+        "An app's last backup is too old, its backups keep failing, or no other host can store \
+         them.",
     ),
     (
         VOLUME_MISSING,

@@ -57,6 +57,7 @@ pub fn cluster(size: Size) -> Cluster {
     let mut cluster = Cluster::default();
     cluster.about = About {
         is_secure: false,
+        ca_expires: None,
         name: Arc::from(if size == Size::Full { "prod-eu" } else { "" }),
         colour: Arc::from(if size == Size::Full { "#9b0808" } else { "" }),
         version: Arc::from("0.2.0"),

@@ -127,9 +127,14 @@ fn after_rotations(authorities: &[Authority], now: u64) -> Vec<Vec<u8>> {
     let stored = authorities.iter().enumerate().map(|(index, new)| {
         let previous = index.checked_sub(1).map(|index| &authorities[index]);
         let cross = previous.map(|previous| previous.cross_sign(new).unwrap());
-        (new.certificate.clone(), cross)
+        let key = Sealed {
+            key: 0,
+            bytes: access::Bytes::default(),
+        };
+        new.record(index as u64 + 1, key, cross.as_deref())
     });
-    chain(of_master(authorities.last().unwrap(), now), stored)
+    let stored: Vec<_> = stored.collect();
+    chain(of_master(authorities.last().unwrap(), now), &stored)
 }
 
 #[test]
@@ -218,7 +223,6 @@ fn own_authorities_issue_what_openssl_accepts_in_its_strict_mode() {
     for (trusted, history) in [
         (&ours, vec![ours.clone()]),
         (&root, vec![stored]),
-        (&ours, vec![ours.clone(), below.clone()]),
         (&ours, vec![ours.clone(), root.clone()]),
         (&root, vec![root.clone(), ours.clone()]),
         (&ours, vec![root.clone(), ours.clone()]),
@@ -236,6 +240,59 @@ fn own_authorities_issue_what_openssl_accepts_in_its_strict_mode() {
             directory,
             &format!("verify {checks} -CAfile trusted.crt -untrusted sent.crt sent.crt"),
         );
+    }
+}
+
+/// Creates and loads the CA `name` with a path length limit. The files `above` have its issuer and
+/// the rest of its parents.
+fn intermediate(directory: &Path, name: &str, limit: u8, above: &[&str]) -> Authority {
+    let issuer = above[0].trim_end_matches(".crt");
+    openssl(directory, &EC_KEY.replace("ec.key", &format!("{name}.key")));
+    openssl(
+        directory,
+        &format!(
+            "req -x509 {AS_AUTHORITY} -addext basicConstraints=critical,CA:TRUE,pathlen:{limit} \
+             -subj /CN={name} -key {name}.key -out {name}.crt -CA {issuer}.crt -CAkey {issuer}.key"
+        ),
+    );
+    let own = format!("{name}.crt");
+    let files = [above, &[own.as_str()]].concat();
+    load(directory, &files, &format!("{name}.key"), now()).unwrap()
+}
+
+#[test]
+fn a_companys_root_and_every_previous_ca_verify_its_intermediate() {
+    if !has_openssl() {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    openssl(directory, &EC_KEY.replace("ec.key", "root.key"));
+    let root = format!("req -x509 {AS_AUTHORITY} -subj /CN=Root -key root.key -out root.crt");
+    openssl(directory, &root);
+    intermediate(directory, "policy", 1, &["root.crt"]);
+    let mut history = vec![Authority::new(now()).unwrap()];
+    for year in 0..=AUTHORITIES_MAX {
+        let name = format!("year{year}");
+        let new = intermediate(directory, &name, 0, &["policy.crt", "root.crt"]);
+        assert_eq!(new.parents().len(), 2);
+        history.push(new);
+        let sent = after_rotations(&history, now());
+        assert!(sent.len() <= 10);
+        for previous in history.iter().rev().take(AUTHORITIES_MAX) {
+            assert_eq!(trusting(previous).verify(&sent, now()), Ok(MASTER));
+            assert_eq!(pinning(previous).verify(&sent, now()), Ok(MASTER));
+        }
+        std::fs::write(directory.join("sent.crt"), to_pem(&sent)).unwrap();
+        let verify = "verify -x509_strict -CAfile root.crt -untrusted sent.crt sent.crt";
+        openssl(directory, verify);
+    }
+    // Another cluster's CA has the same parents, and its hosts send them.
+    let foreign = intermediate(directory, "foreign", 0, &["policy.crt", "root.crt"]);
+    let sent = after_rotations(&[foreign], now());
+    for own in &history {
+        assert!(trusting(own).verify(&sent, now()).is_err());
+        assert!(pinning(own).verify(&sent, now()).is_err());
     }
 }
 

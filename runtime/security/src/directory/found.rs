@@ -112,14 +112,10 @@ pub fn found(
     let former = None;
     let key = cluster_key.id();
     let token = None;
+    let record = authority.record(1, sealed.clone(), None);
     let mut changes = vec![
         Change::UseKey { former, key },
-        Change::AddAuthority(access::Authority {
-            number: 1,
-            certificate: authority.certificate().into(),
-            key: Some(sealed.clone()),
-            cross: None,
-        }),
+        Change::AddAuthority(record.clone()),
         Change::SetMode(Mode::Secure),
         Change::Join { token, id, host },
     ];
@@ -135,8 +131,9 @@ pub fn found(
     };
     let certificate = authority.issue(&subject, certificates::now(), lifetime)?;
     let identity = HostIdentity {
-        chain: certificates::to_pem(&[&certificate[..], authority.certificate()]),
+        chain: certificates::to_pem(&certificates::chain(certificate, &[record])),
         authorities: certificates::to_pem(&[authority.certificate()]),
+        parents: certificates::to_pem(authority.parents()),
         mode: Mode::Secure,
         masters: vec![(1, address.to_owned())],
         signer: Some(Signer {

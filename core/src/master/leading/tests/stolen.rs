@@ -29,6 +29,7 @@ pub(super) fn secure(harness: &mut Harness, mode: Mode) {
         certificate: Bytes::default(),
         key,
         cross: None,
+        parents: Vec::new(),
     };
     change(harness, Change::AddAuthority(authority));
     change(harness, Change::SetMode(mode));
