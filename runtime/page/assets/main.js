@@ -6,6 +6,7 @@ if (old) location.replace(`/ui/${old[1]}/${old[2]}`);
 
 // A reader who has logged in can follow a link that logs in under another name.
 if (document.querySelector(".user")) import("./login.js");
+if (document.querySelector(".user")) import("./session.js").then((module) => module.start());
 
 const modules = ["./settings.js", "./times.js", "./keys.js", "./search.js", "./map.js", "./tail.js",
   "./editor.js", "./live.js"];

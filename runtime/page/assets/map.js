@@ -113,7 +113,7 @@ function point(map, canvas, by, { places, step }) {
       if (!tip || !answer || !answer.ok) return;
       const agent = await answer.json();
       tip.hidden = false;
-      tip.textContent = `${agent.hostname.slice(0, 80)}: ${agent.state.replace("_", " ")}, `
+      tip.textContent = `${(agent.name ?? agent.hostname).slice(0, 80)}: ${agent.state.replace("_", " ")}, `
         + `${agent.given.cpus} of ${agent.total.cpus} CPU${agent.total.cpus === 1 ? "" : "s"}, `
       + `${agent.tasks} task${agent.tasks === 1 ? "" : "s"}`;
     }, 100);

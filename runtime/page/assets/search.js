@@ -5,7 +5,7 @@ const WAIT_MS = 120;
 
 /**
  * @typedef {{ task_id: string, framework_id: string, framework: string }} Task
- * @typedef {{ agent_id: string, hostname: string }} Agent
+ * @typedef {{ agent_id: string, hostname: string, name?: string }} Agent
  * @typedef {{ framework_id: string, name: string }} Framework
  * @typedef {{ title: string, path: string }} Page
  * @typedef {{ tasks: { items: Task[] }, agents: { items: Agent[] }, roles: string[],
@@ -21,7 +21,7 @@ function results(found) {
     ...found.pages.slice(0, 3).map((page) => [page.title, "page", page.path]),
     ...found.scheduled.slice(0, 6).map((one) => [one.name, one.kind, one.path]),
     ...found.agents.items.slice(0, 4).map((agent) =>
-      [agent.hostname, "agent", path("agents", agent.agent_id)]),
+      [agent.name ?? agent.hostname, "agent", path("agents", agent.agent_id)]),
     ...found.frameworks.items.slice(0, 4).map((framework) =>
       [framework.name, "framework", path("frameworks", framework.framework_id)]),
     ...found.roles.slice(0, 2).map((role) => [role, "role", path("roles", role)]),

@@ -29,17 +29,23 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const ALL: &[Asset] = assets! {
     "style.css": "text/css; charset=utf-8",
     "schedulers.css": "text/css; charset=utf-8",
+    "access.css": "text/css; charset=utf-8",
+    "app.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
     "theme.js": SCRIPT,
     "main.js": SCRIPT,
     "editor.js": SCRIPT,
     "keys.js": SCRIPT,
     "live.js": SCRIPT,
+    "log.js": SCRIPT,
     "login.js": SCRIPT,
     "map.js": SCRIPT,
+    "screen.js": SCRIPT,
     "search.js": SCRIPT,
+    "session.js": SCRIPT,
     "settings.js": SCRIPT,
     "tail.js": SCRIPT,
+    "terminal.js": SCRIPT,
     "times.js": SCRIPT,
 };
 

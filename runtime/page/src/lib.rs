@@ -14,6 +14,7 @@
 //! | [`reserve`] | capacity for losing a host or rack, and for rolling updates |
 //! | [`view`] | the data of each page, rendered as HTML or JSON |
 //! | [`schedulers`] | apps and jobs, read and changed through their schedulers' APIs |
+//! | `graphs`, [`log`], [`terminal`] | an app's usage and its tasks' output; a shell in a task |
 //! | `pages`, `templates/` | the HTML pages |
 //! | `assets/` | scripts and styles, embedded in the binary |
 //! | [`login`] | the login form |
@@ -29,7 +30,9 @@ pub mod act;
 mod answer;
 pub mod assets;
 pub mod faults;
+mod graphs;
 mod html;
+pub mod log;
 pub mod login;
 pub mod model;
 mod pages;
@@ -41,12 +44,14 @@ pub mod routes;
 #[cfg(feature = "sample")]
 pub mod sample;
 pub mod schedulers;
+pub mod terminal;
 pub mod text;
 pub mod time;
 pub mod view;
 
 pub use answer::{
-    Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, SandboxSearch, Text, answer,
+    Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, SandboxSearch, ServerCall,
+    ServerKind, Text, answer,
 };
 pub use percent::encoded;
 

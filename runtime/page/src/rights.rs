@@ -25,6 +25,7 @@ pub enum Verb {
     ViewTimeline,
     GetMaintenanceSchedules,
     AccessSandboxes,
+    OpenTerminals,
     KillTasks,
     DrainAgents,
     DeactivateAgents,
@@ -42,6 +43,10 @@ pub enum Verb {
     ViewJobs,
     UpdateJobs,
     RunJobs,
+    ManageData,
+    ViewSecrets,
+    UpdateSecrets,
+    Administer,
 }
 
 impl Verb {
@@ -58,6 +63,7 @@ impl Verb {
             Verb::ViewTimeline => "view_timeline",
             Verb::GetMaintenanceSchedules => "get_maintenance_schedules",
             Verb::AccessSandboxes => "access_sandboxes",
+            Verb::OpenTerminals => "launch_nested_container_sessions_as_user",
             Verb::KillTasks => "kill_tasks",
             Verb::DrainAgents => "drain_agents",
             Verb::DeactivateAgents => "deactivate_agents",
@@ -75,6 +81,10 @@ impl Verb {
             Verb::ViewJobs => "view_jobs",
             Verb::UpdateJobs => "update_jobs",
             Verb::RunJobs => "run_jobs",
+            Verb::ManageData => "manage_data",
+            Verb::ViewSecrets => "view_secrets",
+            Verb::UpdateSecrets => "update_secrets",
+            Verb::Administer => "administer",
         }
     }
 }
@@ -96,6 +106,7 @@ pub enum Object {
     Machine(String),
     App(String),
     Job(String),
+    Secret(String),
 }
 
 impl fmt::Display for Object {
@@ -113,6 +124,7 @@ impl fmt::Display for Object {
             Object::Machine(host) => write!(f, "machine {host}"),
             Object::App(id) => write!(f, "app {id}"),
             Object::Job(name) => write!(f, "job {name}"),
+            Object::Secret(name) => write!(f, "secret {name}"),
         }
     }
 }
@@ -120,6 +132,12 @@ impl fmt::Display for Object {
 /// Decides what callers may do.
 pub trait Policy: Sync {
     fn may(&self, caller: &Caller, verb: Verb, object: &Object) -> bool;
+
+    /// Whether a page shows the menu entries and buttons for `verb`. Unlike a refusal by
+    /// [`Policy::may`], the answer is never the reason why a request fails.
+    fn offers(&self, caller: &Caller, verb: Verb) -> bool {
+        self.may(caller, verb, &Object::All)
+    }
 
     /// Whether the caller is authenticated. Pages then show the caller's name and a logout button.
     fn is_logged_in(&self) -> bool {

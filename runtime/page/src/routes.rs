@@ -2,9 +2,10 @@
 //! equivalents under `/tepui/v1`.
 
 use crate::answer::{Answer, Context, Refusal};
-use crate::pages::schedulers::{apps, change, define, jobs};
+use crate::pages::access::{audit, principals, secrets, tokens};
+use crate::pages::schedulers::{apps, change, define, jobs, log};
 use crate::pages::{
-    act, agents, files, frameworks, map, others, overview, roles, sandboxes, tasks, why,
+    act, agents, files, frameworks, map, others, overview, roles, sandboxes, tasks, terminal, why,
 };
 use crate::rights::{Object, Verb};
 use percent_encoding::percent_decode_str;
@@ -92,6 +93,19 @@ pub const ROUTES: &[Route] = &[
         task,
         files::download,
     ),
+    get(
+        "tasks/*/*/terminal",
+        Verb::OpenTerminals,
+        task,
+        terminal::page,
+    ),
+    get(
+        "tasks/*/*/terminal",
+        Verb::OpenTerminals,
+        task,
+        terminal::open,
+    )
+    .posted(),
     get("sandboxes", Verb::AccessSandboxes, all, sandboxes::search),
     get("agents", Verb::ViewAgents, all, agents::list),
     get("agents/*", Verb::ViewAgents, agent, agents::one),
@@ -117,11 +131,57 @@ pub const ROUTES: &[Route] = &[
     get("timeline", Verb::ViewTimeline, all, others::timeline),
     get("apps", Verb::ViewApps, all, apps::list),
     get("apps/*", Verb::ViewApps, app, apps::one),
+    get(
+        "usage/*",
+        Verb::ViewApps,
+        app,
+        crate::schedulers::usage::answer,
+    ),
+    // The handler also checks the permission for each task's sandbox.
+    get("log", Verb::ViewApps, app, log::log),
     get("deployments", Verb::ViewApps, all, apps::deployments),
     get("jobs", Verb::ViewJobs, all, jobs::list),
     get("jobs/*", Verb::ViewJobs, job, jobs::one),
     get("calendar", Verb::ViewJobs, all, jobs::calendar),
     get("graph", Verb::ViewJobs, all, jobs::graph),
+    get("secrets", Verb::ViewSecrets, all, secrets::list),
+    get("secrets/set", Verb::UpdateSecrets, secret, secrets::set),
+    get("secrets/set", Verb::UpdateSecrets, secret, secrets::set).posted(),
+    get(
+        "secrets/delete",
+        Verb::UpdateSecrets,
+        secret,
+        secrets::delete,
+    ),
+    get(
+        "secrets/delete",
+        Verb::UpdateSecrets,
+        secret,
+        secrets::delete,
+    )
+    .posted(),
+    get("principals", Verb::Administer, all, principals::list),
+    get("principals/add", Verb::Administer, all, principals::add),
+    get("principals/add", Verb::Administer, all, principals::add).posted(),
+    get(
+        "principals/delete",
+        Verb::Administer,
+        all,
+        principals::delete,
+    ),
+    get(
+        "principals/delete",
+        Verb::Administer,
+        all,
+        principals::delete,
+    )
+    .posted(),
+    get("tokens", Verb::Administer, all, tokens::list),
+    get("tokens/add", Verb::Administer, all, tokens::add),
+    get("tokens/add", Verb::Administer, all, tokens::add).posted(),
+    get("tokens/delete", Verb::Administer, all, tokens::delete),
+    get("tokens/delete", Verb::Administer, all, tokens::delete).posted(),
+    get("audit", Verb::Administer, all, audit::list),
     // These routes also check the permission for the change that they preview or apply.
     get("define/app", Verb::ViewApps, app, define::app),
     get("define/app", Verb::ViewApps, app, define::app).posted(),
@@ -174,6 +234,13 @@ fn job(context: &Context<'_>) -> Object {
     }
 }
 
+fn secret(context: &Context<'_>) -> Object {
+    match secrets::name(context) {
+        "" => Object::All,
+        name => Object::Secret(name.to_string()),
+    }
+}
+
 fn role(context: &Context<'_>) -> Object {
     Object::Role(context.name(0).to_string())
 }
@@ -194,7 +261,7 @@ fn parts(path: &str) -> Option<Vec<&str>> {
 fn names(route: &Route, parts: &[&str]) -> Option<Vec<String>> {
     // App ids and role names can contain slashes, which users do not percent-encode. So join the
     // remaining segments into one name.
-    if let ("apps/*" | "roles/*", [list, name @ ..]) = (route.path, parts)
+    if let ("apps/*" | "usage/*" | "roles/*", [list, name @ ..]) = (route.path, parts)
         && name.len() > 1
     {
         return names(route, &[*list, name.join("/").as_str()]);

@@ -1,11 +1,8 @@
 // Opens every page and form, in both themes and two widths. With TEPUI_PICTURES=folder it also
 // writes a picture of each, to be looked at.
-import axe from "axe-core";
-import { join } from "node:path";
-import { at, check, cluster, complain, open, run, taskPath } from "./browser.mjs";
+import { at, check, cluster, open, run, taskPath } from "./browser.mjs";
+import { look } from "./look.mjs";
 
-const RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
-const { TEPUI_PICTURES: pictures } = process.env;
 const master = (cluster.leader + 1) % cluster.masters.length;
 
 async function first(list, key) {
@@ -51,6 +48,7 @@ async function addresses() {
     "tasks hostile": taskPath(hostile),
     "tasks/*/*/log": `${taskPath(hostile)}/log?path=stdout`,
     "tasks/*/*/files": `${taskPath("cart.1")}/files`,
+    "tasks/*/*/terminal": `${taskPath("cart.1")}/terminal`,
     agents: "/agents",
     "agents/*": `/agents/${agent}`,
     frameworks: "/frameworks",
@@ -61,8 +59,14 @@ async function addresses() {
     maintenance: "/maintenance",
     masters: "/masters",
     timeline: "/timeline",
+    secrets: "/secrets",
+    "secrets/set": "/secrets/set",
+    principals: "/principals",
+    tokens: "/tokens",
+    audit: "/audit",
     apps: "/apps",
     "apps/*": "/apps/store%2Fweb",
+    log: "/log?app=/store/web",
     deployments: "/deployments",
     jobs: "/jobs",
     "jobs/*": "/jobs/export",
@@ -79,34 +83,11 @@ async function addresses() {
 
 /** Data, the stream, and a second name of the overview. */
 const NO_PAGES = ["overview", "faults", "events", "map", "map/agent", "tasks/*/*/download", "act",
-  "sandboxes"];
+  "sandboxes", "usage/*"];
 
-async function examine(page, place) {
-  const options = { runOnly: RULES, resultTypes: ["violations"], preload: false, iframes: false };
-  const found = await page.evaluate((options) => window.axe.run(document, options), options);
-  for (const { id, nodes } of found.violations) {
-    const why = nodes[0].failureSummary.replace(/\s+/g, " ");
-    complain(`${place} ${id}, ${nodes.length} times: ${nodes[0].html.slice(0, 200)} ${why}`);
-  }
-}
-
-const LOOKS = [[1280, "light"], [400, "dark"], [1280, "dark"], [400, "light"]];
-
-/** Looks at a page. The accessibility check takes most of the time: each page has it once, in
- * another theme and width than the page before, or always if pictures are taken, too. */
-async function look(page, name, number) {
-  for (const [index, [width, colorScheme]] of LOOKS.entries()) {
-    await page.setViewportSize({ width, height: 900 });
-    await page.emulateMedia({ colorScheme });
-    const place = `${page.url()} (${width} px, ${colorScheme})`;
-    const over = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
-    check(over <= 0, `${place} is ${over} px too wide`);
-    if (pictures || index === number % LOOKS.length) await examine(page, place);
-    if (!pictures) continue;
-    const file = `${name.replace(/\W+/g, "-") || "overview"}-${width}-${colorScheme}.png`;
-    await page.screenshot({ path: join(pictures, file), fullPage: true });
-  }
-}
+/** These need a secure cluster, so `access.mjs` opens them. */
+const SECURE_PAGES = ["secrets/delete", "principals/add", "principals/delete", "tokens/add",
+  "tokens/delete"];
 
 /** Looks at pages until none is left. */
 async function walk(browser, left) {
@@ -120,7 +101,6 @@ async function walk(browser, left) {
     // Scripts have started, and the output of a task has been read.
     await page.waitForSelector("[data-settings] select");
     if (name === "tasks/*/*") await page.waitForSelector(".log:not([hidden])");
-    await page.evaluate(axe.source);
     await look(page, name, number);
     check(!await page.evaluate(() => window.hit), `${path} runs a script of a task`);
   }
@@ -134,20 +114,32 @@ async function edit(browser) {
   await page.fill("[name=name]", "typed");
   await page.fill("[name=schedule]", "R/2100-01-01T02:30:00Z/P1D");
   await page.waitForSelector("[data-next]:has-text('2100-01-02T02:30')");
-  const job = JSON.parse(await page.inputValue("[name=definition]"));
-  await page.fill("[name=definition]", JSON.stringify({ ...job, command: "date" }));
+  const job = await page.inputValue("[name=definition]");
+  await page.fill("[name=definition]", `${job}command: date\n`);
   await page.waitForFunction(() => document.querySelector("[name=command]").value === "date");
   await page.click("text=Review…");
   await page.click("button:text-is('Create')");
   await page.waitForSelector("h1:text-is('typed')");
 }
 
+/** A follower passes a terminal's input and output on to the leader. */
+async function shell(browser) {
+  const page = await open(browser);
+  await page.goto(at(master, `${taskPath("cart.1")}/terminal`));
+  await page.getByRole("button", { name: "Open a shell" }).click();
+  await page.getByText("Connected.").waitFor();
+  await page.keyboard.type("exit $((6 * 7))\n");
+  await page.getByText("The shell exited with status 42.").waitFor();
+}
+
 await run(async (browser) => {
   const all = await addresses();
   for (const route of cluster.routes ?? []) {
+    if (SECURE_PAGES.includes(route)) continue;
     check(route in all || NO_PAGES.includes(route), `no page of the route ${route} is opened`);
   }
   const left = Object.entries(all).entries();
   await Promise.all([1, 2, 3].map(() => walk(browser, left)));
   await edit(browser);
+  await shell(browser);
 });

@@ -16,12 +16,16 @@ const QUESTIONS = [
   ["May I take this machine away?", ["127.0.0.1", "Drain…"], /\d+ tasks/],
   ["What happened?", ["Recent events"], /mail\.1/],
   ["Who did that?", ["Recent events", "operator"], /weight of role own[^]*by 127\.0\.0\.1/],
-  ["Is it shared fairly?", ["Roles"], /web[^]*%/],
+  ["Is it shared fairly?", ["More", "Roles"], /web[^]*%/],
 ];
 
 async function answer(page, [question, clicks, answer]) {
   await page.goto(at(server, "/"));
   for (const name of clicks) {
+    if (name === "More") {
+      await page.click(".more summary");
+      continue;
+    }
     const before = page.url();
     const wanted = page.locator("a, button", { hasText: name }).locator("visible=true").first();
     await wanted.click();

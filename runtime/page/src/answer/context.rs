@@ -25,6 +25,8 @@ pub enum Refusal {
     Unauthenticated,
     /// The caller lacks this permission.
     Denied(Verb, Object),
+    /// A server found that the caller lacks a permission. Holds its message.
+    Forbidden(String),
 }
 
 /// A routed request, with everything that its handler needs.
@@ -150,6 +152,7 @@ impl<'a> Context<'a> {
             Refusal::NotFound(text, next) => self.message(404, text, next),
             Refusal::Invalid(text) => self.message(400, text, "Go back and correct it."),
             Refusal::Failed(text) => self.message(502, text, ""),
+            Refusal::Forbidden(text) => self.message(403, text, ""),
             Refusal::Rejected(text) => self.message(409, text, ""),
             Refusal::Unauthenticated => {
                 let text = "The scheduler requires the password of its --http_credentials.";

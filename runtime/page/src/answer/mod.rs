@@ -6,7 +6,7 @@ mod parameters;
 mod response;
 
 pub use context::{Context, Refusal, html, json};
-pub use need::{Entry, Given, Need, Part, Place, SandboxSearch, Text};
+pub use need::{Entry, Given, Need, Part, Place, SandboxSearch, ServerCall, ServerKind, Text};
 pub use parameters::Parameters;
 pub use response::{POLICY, Response};
 

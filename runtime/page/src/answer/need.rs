@@ -1,5 +1,5 @@
 use crate::act::{Act, RoomQuestion};
-use crate::schedulers::{Calls, Reply};
+use crate::schedulers::{Call, Calls, Reply};
 use crate::view::{Fit, Shape, Why, WhyQuestion};
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,11 @@ pub enum Need {
     Directory(Place),
     /// Read a part of a file: [`Given::Part`].
     Part { file: Place, part: Part },
+    /// Read the newest output of several tasks: [`Given::Outputs`].
+    Outputs(Vec<crate::log::OutputQuery>),
+    /// Start a shell in a task's container. Its output is the response, so the handler is not
+    /// called again.
+    Terminal(crate::terminal::TerminalRequest),
     /// Send a whole file as a download. The file is the response, so the handler is not called
     /// again.
     Download(Place),
@@ -30,6 +35,27 @@ pub enum Need {
     /// Send requests to a scheduler: [`Given::Replies`]. A handler can return this up to three
     /// times per request.
     Calls(Calls),
+    /// Send these requests on behalf of the caller, all at once: [`Given::Replies`].
+    Requests(Vec<ServerCall>),
+}
+
+/// A request to a server of the cluster, which checks the caller's permissions itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServerCall {
+    pub kind: ServerKind,
+    /// The server's `host:port`.
+    pub address: String,
+    pub call: Call,
+    /// Whether the page can be rendered without the reply. If so, the server waits only briefly.
+    pub is_optional: bool,
+}
+
+/// What the certificate of a [`ServerCall`]'s server must show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerKind {
+    Master,
+    Agent,
+    Scheduler,
 }
 
 /// The result of a [`Need`].
@@ -37,6 +63,7 @@ pub enum Need {
 pub enum Given {
     Directory(Result<Vec<Entry>, String>),
     Part(Result<Text, String>),
+    Outputs(Vec<crate::log::Output>),
     /// The number of tasks that the sandbox search added to the cluster.
     Recalled(usize),
     /// A sentence that describes the applied change, or the reason why it failed.
@@ -105,4 +132,16 @@ pub struct Text {
     /// The size of the file.
     pub size: u64,
     pub text: String,
+    /// When each line of `text` was written, where that is known. A partial line at either end
+    /// counts as a line. Empty for files other than `stdout` and `stderr`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub times: Vec<Option<crate::time::Moment>>,
+}
+
+impl Text {
+    /// The lines with their times. Each line includes its newline, if it has one.
+    pub fn timed_lines(&self) -> impl Iterator<Item = (Option<crate::time::Moment>, &str)> {
+        let times = self.times.iter().copied().chain(std::iter::repeat(None));
+        times.zip(self.text.split_inclusive('\n'))
+    }
 }

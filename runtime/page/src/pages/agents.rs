@@ -84,8 +84,8 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     if view.row.state != AgentState::Gone {
         buttons.push(button("Mark gone…", Verb::MarkAgentsGone, "mark-gone"));
     }
-    let hostname = &*view.row.hostname;
-    let frame = context.frame("agents", if hostname.is_empty() { id } else { hostname });
+    let name = view.row.shown();
+    let frame = context.frame("agents", if name.is_empty() { id } else { name });
     let frame = frame.below("Agents", h::link::to(&["agents"]));
     context.show(&view, || Page {
         frame,

@@ -32,6 +32,7 @@ pub struct Frame<'a> {
     /// The addresses of all masters. Each of them serves the same web UI.
     pub masters: Vec<&'a str>,
     request: &'a Request<'a>,
+    cluster: &'a Cluster,
 }
 
 impl<'a> Frame<'a> {
@@ -73,6 +74,7 @@ impl<'a> Frame<'a> {
                 .map(|master| &*master.address)
                 .collect(),
             request,
+            cluster,
         }
     }
 
@@ -87,7 +89,21 @@ impl<'a> Frame<'a> {
     /// Whether the user has this permission on any object.
     pub fn may(&self, verb: impl Borrow<Verb>) -> bool {
         let Request { policy, caller, .. } = self.request;
-        policy.may(caller, *verb.borrow(), &Object::All)
+        policy.offers(caller, *verb.borrow())
+    }
+
+    /// The name of an agent's host, or `hostname` if the host has no name.
+    pub fn host<'b>(&'b self, agent_id: &str, hostname: &'b str) -> &'b str {
+        let name = self.cluster.host_name(agent_id);
+        name.map_or(hostname, |name| name)
+    }
+
+    /// Like [`Frame::host`], for the agent of a task.
+    pub fn host_of_task<'b>(&'b self, framework_id: &str, id: &str, hostname: &'b str) -> &'b str {
+        match self.cluster.tasks().get(framework_id, id) {
+            Some(task) => self.host(&task.agent_id, hostname),
+            None => hostname,
+        }
     }
 
     /// Adds a breadcrumb.

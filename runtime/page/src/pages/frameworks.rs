@@ -49,7 +49,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
             html(
                 status,
                 &ListPage {
-                    frame: context.frame("frameworks", "Frameworks"),
+                    frame: context.frame("more", "Frameworks"),
                     view,
                     list,
                 },
@@ -80,7 +80,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
             button("Tear down…", "teardown"),
         ]
     };
-    let frame = context.frame("frameworks", &*view.row.name);
+    let frame = context.frame("more", &*view.row.name);
     let frame = frame.below("Frameworks", h::link::to(&["frameworks"]));
     context.show(&view, || Page {
         frame,

@@ -1,5 +1,6 @@
 //! The handlers of all pages, with their templates.
 
+pub mod access;
 pub mod act;
 pub mod agents;
 pub mod files;
@@ -11,7 +12,9 @@ pub mod overview;
 pub mod roles;
 pub mod sandboxes;
 pub mod schedulers;
+mod task_links;
 pub mod tasks;
+pub mod terminal;
 pub mod why;
 
 pub use frame::{Button, Frame, Listing};

@@ -47,7 +47,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     let view = view::roles(context.cluster);
     let total = context.cluster.totals().total.cpus;
     context.show(&view, || ListPage {
-        frame: context.frame("roles", "Roles"),
+        frame: context.frame("more", "Roles"),
         view: &view,
         total,
     })
@@ -69,7 +69,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         button("Weight…", Verb::UpdateWeights, "weight"),
     ];
     let frame = context
-        .frame("roles", name)
+        .frame("more", name)
         .below("Roles", h::link::to(&["roles"]));
     context.show(&view, || Page {
         frame,

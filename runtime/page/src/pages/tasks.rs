@@ -48,9 +48,12 @@ impl Page<'_> {
 
 /// Shows the tasks that match the filter.
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let found = view::tasks(context.cluster, context.asked(), context.request.now);
+    // Scripts rely on the JSON's order, so only the page starts with the live tasks.
+    let sort = if context.is_json { "-changed" } else { "-live" };
+    let asked = context.asked().or_sorted_by(sort);
+    let found = view::tasks(context.cluster, asked, context.request.now);
     let tally = context.cluster.tasks().tally();
-    listed(context, found, "tasks", "-changed", |status, view, list| {
+    listed(context, found, "tasks", sort, |status, view, list| {
         let frame = context.frame("tasks", "Tasks");
         let states = CHIPS.map(|state| (state, tally.of(state))).into();
         html(
@@ -81,7 +84,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         task_id: task_id.into(),
     };
     let name = format!("{framework_id}/{task_id}");
-    let mut buttons = Vec::new();
+    let mut buttons = super::task_links::buttons(context, &view.row, &object);
     if view.row.is_live() {
         let parameters = [("do", "kill"), ("task", &*name)];
         buttons.push(context.button("Kill…", Verb::KillTasks, &object, &parameters));
@@ -95,7 +98,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         frame: context
             .frame("tasks", &*view.row.task_id)
             .below("Tasks", h::link::to(&["tasks"]))
-            .below(&*view.row.framework, h::link::framework(framework_id)),
+            .below(view.row.owner_name(), view.row.owner_link()),
         view: &view,
         buttons,
         info,

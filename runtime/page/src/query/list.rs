@@ -153,8 +153,8 @@ impl Order {
 
     fn key<R: Row>(self, row: &R) -> Key<&str> {
         let text = |text| Key::Text(start(text, BYTES / 8));
-        match row.value(self.field) {
-            Value::Text(value) => text(value),
+        match row.sort_value(self.field) {
+            Value::Text(value) | Value::Either(value, _) => text(value),
             Value::Names(names) => names.first().map_or(Key::Nothing, |name| text(name)),
             Value::Texts(texts) => texts.first().map_or(Key::Nothing, |first| text(first)),
             Value::Pairs(pairs) => pairs.first().map_or(Key::Nothing, |(_, value)| text(value)),

@@ -7,6 +7,8 @@ use std::sync::Arc;
 pub enum Value<'a> {
     Nothing,
     Text(&'a str),
+    /// Two names of one thing. The first is used for sorting.
+    Either(&'a str, &'a str),
     /// Alternative names for the same value. The first is used for sorting.
     Names(&'static [&'static str]),
     Texts(&'a [Arc<str>]),
@@ -69,6 +71,11 @@ pub trait Row: Copy {
 
     /// This row's value for the field with the name `field`.
     fn value(&self, field: &str) -> Value<'_>;
+
+    /// The value by which this row is sorted, if the list is sorted by `field`.
+    fn sort_value(&self, field: &str) -> Value<'_> {
+        self.value(field)
+    }
 
     /// The key that identifies the row within its list.
     fn id(&self) -> [&str; 2];

@@ -136,7 +136,8 @@ impl Reply {
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         Err(match self.status {
             200..300 => return Ok(()),
-            400 | 403 | 409 | 422 => Refusal::Invalid(self.message()),
+            400 | 409 | 422 => Refusal::Invalid(self.message()),
+            403 => Refusal::Forbidden(self.message()),
             401 => Refusal::Unauthenticated,
             404 => Refusal::NotFound(self.message(), String::new()),
             _ => Refusal::Failed(self.message()),
@@ -175,6 +176,8 @@ impl Reply {
                 // The error for an invalid id quotes Marathon's regular expression, followed by an
                 // explanation. Show only the explanation.
                 let error = error.split_once("$': ").map_or(error, |(_, words)| words);
+                let mismatch = tepui_formats::marathon::Mismatch::of_code(error);
+                let error = mismatch.map_or(error, |mismatch| mismatch.in_words());
                 text.push_str(&format!(" {path}: {}", ended(error)));
             }
         }

@@ -20,6 +20,7 @@ mod rollout;
 pub(crate) mod routing;
 mod settings;
 mod survey;
+pub(crate) mod usage;
 mod versions;
 pub(crate) mod volumes;
 
@@ -39,6 +40,7 @@ pub use routing::{
 pub use settings::Setting;
 pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 pub use tepui_documents::{DEFINITION_KINDS, definition_schema, read_yaml};
+pub use versions::{is_short_version, short_version};
 pub use volumes::{
     AppsWithAlerts, DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
     Volume, VolumeAlert, VolumePath,

@@ -10,6 +10,7 @@ mod map;
 mod masters;
 mod offer;
 mod overview;
+mod owner;
 mod pairs;
 mod reasons;
 mod role;

@@ -38,7 +38,10 @@ impl Row for OfferEntry<'_> {
         let OfferEntry(offer, cluster) = *self;
         match field {
             "framework" => Value::Text(cluster.framework_name(&offer.framework_id)),
-            "agent" => Value::Text(cluster.hostname(&offer.agent_id)),
+            "agent" => Value::Either(
+                cluster.name(&offer.agent_id),
+                cluster.hostname(&offer.agent_id),
+            ),
             "id" => Value::Text(&offer.id),
             "role" => Value::Text(&offer.role),
             "cpus" => Value::Number(offer.resources.cpus as f64 / 1000.0),

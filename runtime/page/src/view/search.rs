@@ -65,6 +65,10 @@ const PAGES: &[(&str, &str, &str)] = &[
     ("Maintenance", "/ui/maintenance", "schedule windows down up"),
     ("Masters", "/ui/masters", "leader quorum replica log"),
     ("Timeline", "/ui/timeline", "events history audit"),
+    ("Secrets", "/ui/secrets", "passwords certificates"),
+    ("Principals", "/ui/principals", "access users permissions"),
+    ("Tokens", "/ui/tokens", "access join sessions"),
+    ("Audit log", "/ui/audit", "access refused"),
     ("Capacity", "/ui/capacity", "fit plan free space"),
     ("Help", "/ui/help", "keys shortcuts filters docs"),
 ];

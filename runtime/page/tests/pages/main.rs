@@ -1,13 +1,16 @@
 //! Tests all pages on sample clusters, without a browser.
 
+mod access;
 mod crawl;
 mod data;
 mod forms;
 mod html;
+mod log;
 mod rights;
 mod rollouts;
 mod room;
 mod schedulers;
+mod usage;
 
 use tepui_page::act::RoomAnswer;
 use tepui_page::model::Cluster;
@@ -75,6 +78,7 @@ impl<'a> TestRequest<'a> {
     fn answer(self, cluster: &Cluster) -> Response {
         match self.send(cluster, None) {
             Answer::Needs(Need::Calls(_)) => schedulers::exchange(self, cluster, sample::reply).0,
+            Answer::Needs(Need::Requests(_)) => access::exchange(self, cluster, access::reply).0,
             Answer::Needs(Need::Sandboxes(sought)) => {
                 let mut cluster = cluster.clone();
                 let given = Given::Recalled(sample::recall(&mut cluster, &sought));
@@ -101,7 +105,9 @@ impl<'a> TestRequest<'a> {
 fn given(need: &Need) -> Option<Given> {
     let hostile = "<script>alert(1)</script>\u{202e}\0".to_string();
     Some(match need {
-        Need::Stream { .. } | Need::Download(_) | Need::Calls(_) => return None,
+        Need::Stream { .. } | Need::Download(_) | Need::Calls(_) | Need::Requests(_) => {
+            return None;
+        }
         Need::Directory(_) => Given::Directory(Ok(vec![Entry {
             name: hostile,
             is_directory: false,
@@ -112,8 +118,11 @@ fn given(need: &Need) -> Option<Given> {
             offset: 70_000,
             length: 26,
             size: 70_026,
+            times: Vec::new(),
             text: hostile,
         })),
+        Need::Outputs(queries) => Given::Outputs(log::outputs(queries, |_| &hostile)),
+        Need::Terminal(_) => return None,
         Need::Sandboxes(_) => Given::Recalled(0),
         Need::Act(_) => Given::Acted(Ok(hostile)),
         Need::Why(_) => Given::Why(Ok(Why {

@@ -42,8 +42,8 @@ pub fn exchange(
 ) -> (Response, Vec<Call>) {
     let mut replies = Vec::new();
     let mut changes = Vec::new();
-    // Call the handler at most four times for one request, as a real master does.
-    for _ in 0..4 {
+    // Call the handler at most six times for one request, as a real master does.
+    for _ in 0..6 {
         match asked.send(cluster, Some(&Given::Replies(replies.clone()))) {
             Answer::Done(response) => return (response, changes),
             Answer::Needs(Need::Calls(calls)) => {
@@ -210,6 +210,40 @@ fn the_editor_begins_with_the_id_and_names_misspelled_keys() {
     let page = text(&send(TestRequest::post("/ui/define/app", &form)).0);
     assert!(page.contains("Check the spelling of cpu: an app has no such setting."));
     assert!(page.contains("{\n  &quot;id&quot;: &quot;new&quot;,\n  &quot;mem"));
+}
+
+#[test]
+fn the_editor_keeps_yaml_as_it_was_typed_until_a_field_changes() {
+    let edit = |definition: &str, fields: &str| {
+        let form = format!("definition={}&{fields}", encoded(definition));
+        let view = send(TestRequest::post("/tepui/v1/define/app", &form)).0;
+        serde_json::from_slice::<Value>(&view.body).unwrap()
+    };
+    let typed = "id: new # 5 €\nimage: web:1\nport: 80\nmem: 1Gi\n";
+    assert_eq!(edit(&typed.replace('\n', "\r\n"), "")["text"], typed);
+    let edited = edit(typed, "image=web:2&was-image=web:1&canaries=1");
+    let wanted = "id: new\nimage: web:2\nport: 80\nmem: 1Gi\nrollout:\n  canaries: 1\n";
+    assert_eq!(edited["text"], wanted);
+    // This edit concerns what `port` stands for, so the short keys are expanded.
+    let edited = edit(typed, "mapped=80+443&was-mapped=80");
+    let edited = edited["text"].as_str().unwrap();
+    assert!(
+        edited.contains("containerPort: 443") && !edited.contains("\nport:"),
+        "{edited}"
+    );
+    let two = edit("id: a\n---\nid: b\n", "")["problem"].to_string();
+    assert!(two.contains("exactly one definition"), "{two}");
+}
+
+#[test]
+fn a_short_version_selects_the_same_rollback() {
+    let version = "2026-12-09T09:30:00.000Z";
+    let short = tepui_page::schedulers::short_version(version);
+    let fields = hidden(&send(TestRequest::get(&REVERT.replace(version, &short))).0);
+    let (_, changes) = send(TestRequest::post("/ui/change", &fields));
+    assert_eq!(changes[0].body, json!({ "version": version }).to_string());
+    let unknown = send(TestRequest::get(&REVERT.replace(version, "v000000"))).0;
+    assert!(text(&unknown).contains("/shop/web has no version v000000"));
 }
 
 #[test]

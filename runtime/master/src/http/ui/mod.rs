@@ -13,15 +13,19 @@ mod files;
 mod forward;
 mod login;
 mod mirror;
+mod outputs;
 mod questions;
 mod reasons;
 pub mod releases;
+mod requests;
 mod reserve;
 mod rights;
 mod room;
 mod sandboxes;
 mod schedulers;
+mod sessions;
 mod stream;
+mod terminal;
 pub mod timeline;
 mod usage;
 
@@ -83,7 +87,7 @@ const OVERVIEWS: [&str; 4] = ["/ui", "/ui/overview", "/tepui/v1", "/tepui/v1/ove
 
 /// The maximum number of times that the web UI's page renderer may ask the master to perform IO
 /// while it builds one response.
-const NEEDS_MAX: usize = 5;
+const NEEDS_MAX: usize = 6;
 
 /// All routes of the web UI.
 pub fn router(master: MasterHttp) -> Routes {
@@ -237,7 +241,10 @@ async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &UiReques
             forward::pass_on_authenticated(&master.leader, leader, asked).await
         }
         LeaderView::Unknown => without_leader(master, asked).await,
-        LeaderView::ThisMaster => lead(master, asked).await,
+        LeaderView::ThisMaster => match terminal::addressed(asked) {
+            Some(id) => terminal::input(asked, id).await,
+            None => lead(master, asked).await,
+        },
     }
 }
 
@@ -361,6 +368,13 @@ async fn lead_once(
             Need::Part { file, part } => {
                 Given::Part(files::read(&master.mirror, &asked.caller, &file, part).await)
             }
+            Need::Outputs(queries) => {
+                Given::Outputs(outputs::read(&master.mirror, &asked.caller, queries).await)
+            }
+            Need::Terminal(wanted) => {
+                drop(turn.take());
+                return terminal::open(master, &asked.caller, wanted).await;
+            }
             Need::Sandboxes(sought) => {
                 Given::Recalled(sandboxes::recall(&master.mirror, &asked.caller, &sought).await)
             }
@@ -370,6 +384,11 @@ async fn lead_once(
                 // block other changes.
                 drop(turn.take());
                 replies.extend(schedulers::call(&master.mirror, asked, calls).await);
+                Given::Replies(replies.clone())
+            }
+            Need::Requests(calls) => {
+                drop(turn.take());
+                replies.extend(requests::send(master, asked, calls).await);
                 Given::Replies(replies.clone())
             }
             Need::Room(question) => {

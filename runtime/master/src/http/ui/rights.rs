@@ -87,6 +87,12 @@ impl Policy for CallerPolicy<'_> {
         is_allowed
     }
 
+    fn offers(&self, _: &rights::Caller, verb: Verb) -> bool {
+        self.check(verb, &Named::All, &|action, object| {
+            self.caller.may(action, object)
+        })
+    }
+
     fn is_logged_in(&self) -> bool {
         self.is_logged_in
     }
@@ -122,6 +128,10 @@ impl<'a> CallerPolicy<'a> {
         }
     }
 
+    fn has_no_secrets(&self) -> bool {
+        self.caller.rights().secrets.is_empty()
+    }
+
     fn check(&self, verb: Verb, named: &Named, may: &dyn Fn(Action, &Object<'_>) -> bool) -> bool {
         if !may(Action::ViewCluster, &Object::CLUSTER) {
             return false;
@@ -145,6 +155,9 @@ impl<'a> CallerPolicy<'a> {
             Named::All if verb == Verb::TeardownFrameworks => {
                 may(Action::Administer, &Object::CLUSTER)
             }
+            Named::All if verb == Verb::UpdateSecrets && self.has_no_secrets() => {
+                may(Action::Administer, &Object::CLUSTER)
+            }
             Named::All if is_of_hosts(verb) => whole(),
             // If the caller's permissions cover no app (or no job) at all, require cluster-wide
             // permission. Such a caller cannot see the scheduler, so the web UI would otherwise
@@ -155,6 +168,7 @@ impl<'a> CallerPolicy<'a> {
             Named::Role(name) => may(action, &Object::role(name)),
             Named::App(id) => may(action, &Object::app(id)),
             Named::Job(name) => may(action, &Object::job(name)),
+            Named::Secret(name) => may(action, &Object::secret(name)),
             Named::Framework(id) => of_framework(id),
             Named::Offer(id) => match self.cluster.offers().get(id.as_str()) {
                 Some(offer) => of_framework(&offer.framework_id),
@@ -202,6 +216,7 @@ const fn action(verb: Verb) -> Action {
         Verb::ViewRoles => Action::ViewRoles,
         Verb::GetMaintenanceSchedules => Action::GetMaintenanceSchedules,
         Verb::AccessSandboxes => Action::AccessSandboxes,
+        Verb::OpenTerminals => Action::LaunchNestedContainerSessionsAsUser,
         Verb::KillTasks => Action::KillTasks,
         Verb::DrainAgents => Action::DrainAgents,
         Verb::DeactivateAgents => Action::DeactivateAgents,
@@ -219,5 +234,9 @@ const fn action(verb: Verb) -> Action {
         Verb::ViewJobs => Action::ViewJobs,
         Verb::UpdateJobs => Action::UpdateJobs,
         Verb::RunJobs => Action::RunJobs,
+        Verb::ManageData => Action::ManageData,
+        Verb::ViewSecrets => Action::ViewSecrets,
+        Verb::UpdateSecrets => Action::UpdateSecrets,
+        Verb::Administer => Action::Administer,
     }
 }

@@ -10,7 +10,7 @@
 
 use super::{Mirror, UiRequest, audit};
 use axum::body::Bytes;
-use axum::http::{HeaderValue, Request, header};
+use axum::http::{HeaderMap, HeaderValue, Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use std::time::Duration;
 use tepui_node::access::Caller;
@@ -103,12 +103,23 @@ pub(crate) async fn send(
     call: &Call,
     login: Option<&HeaderValue>,
 ) -> Result<Reply, String> {
-    let _turn = REQUESTS.acquire().await;
-    let mut request = Request::builder();
+    let mut headers = HeaderMap::new();
     if let Some(login) = login {
-        request = request.header(header::AUTHORIZATION, login);
+        headers.insert(header::AUTHORIZATION, login.clone());
     }
-    let mut request = request
+    send_to(&client::Expect::Scheduler, address, caller, call, headers).await
+}
+
+/// Sends one call to a server of the expected kind, on behalf of `caller`.
+pub(super) async fn send_to(
+    expect: &client::Expect,
+    address: &str,
+    caller: &Caller,
+    call: &Call,
+    headers: HeaderMap,
+) -> Result<Reply, String> {
+    let _turn = REQUESTS.acquire().await;
+    let mut request = Request::builder()
         .method(call.method)
         .uri(&call.path)
         .header(header::HOST, address)
@@ -116,8 +127,9 @@ pub(crate) async fn send(
         .header(header::CONNECTION, "close")
         .body(Full::new(Bytes::from(call.body.clone())))
         .map_err(|error| error.to_string())?;
+    request.headers_mut().extend(headers);
     caller.pass_on(request.headers_mut());
-    let (head, body) = client::Expect::Scheduler
+    let (head, body) = expect
         .send(address, request)
         .await
         .map_err(|error| error.to_string())?

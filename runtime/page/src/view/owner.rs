@@ -1,0 +1,69 @@
+//! The app or job that a task belongs to.
+
+use super::TaskRow;
+use crate::html::link;
+use crate::model::{Cluster, Task, app_of, job_of};
+use crate::schedulers::Api;
+use askama::filters::Safe;
+use std::sync::Arc;
+
+/// Any framework can imitate the task IDs of an app or a job, so check the framework too.
+fn is_of(api: Api, task: &Task, cluster: &Cluster) -> bool {
+    let framework = cluster.framework(&task.framework_id);
+    framework.is_some_and(|framework| framework.api == Some(api))
+}
+
+pub(super) fn app_id(task: &Task, cluster: &Cluster) -> Option<Arc<str>> {
+    if !is_of(Api::Marathon, task, cluster) {
+        return None;
+    }
+    app_of(&task.id).map(Arc::from)
+}
+
+pub(super) fn job(task: &Task, cluster: &Cluster) -> Option<Arc<str>> {
+    if !is_of(Api::Chronos, task, cluster) {
+        return None;
+    }
+    job_of(&task.id).map(Arc::from)
+}
+
+impl TaskRow {
+    /// `App`, `Job`, or `Framework` for a task that belongs to neither.
+    #[must_use]
+    pub const fn owner_kind(&self) -> &'static str {
+        match (&self.app_id, &self.job) {
+            (Some(_), _) => "App",
+            (None, Some(_)) => "Job",
+            (None, None) => "Framework",
+        }
+    }
+
+    /// The app's ID, the job's name, or else the framework's name.
+    #[must_use]
+    pub fn owner_name(&self) -> &str {
+        let own = self.app_id.as_ref().or(self.job.as_ref());
+        own.unwrap_or(&self.framework)
+    }
+
+    /// The app's ID, or else the name that the task shares with its other instances.
+    #[must_use]
+    pub fn app_name(&self) -> &str {
+        self.app_id.as_ref().unwrap_or(&self.app)
+    }
+
+    /// The URL of the page of [`TaskRow::owner_name`].
+    #[must_use]
+    pub fn owner_link(&self) -> Safe<String> {
+        let (api, name) = match (&self.app_id, &self.job) {
+            (Some(id), _) => (Api::Marathon, id.trim_start_matches('/')),
+            (None, Some(job)) => (Api::Chronos, &**job),
+            (None, None) => return link::framework(&self.framework_id),
+        };
+        let Safe(mut address) = link::to(&[api.things(), name]);
+        if *self.framework != *api.name() {
+            address.push_str("?framework=");
+            address.push_str(&link::encoded(&self.framework_id));
+        }
+        Safe(address)
+    }
+}
