@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use tepui_core::access::{Action, Object, Secret};
+use tepui_core::access::{Action, Object, Secret, SharedMap};
 use tepui_core::ids::FrameworkId;
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::{self, AgentPart, FrameworkPart, Snapshot, TaskPart};
@@ -64,7 +64,7 @@ pub struct Source {
     settings: leading::Config,
     operator: OperatorState,
     schedulers: SchedulerRecords,
-    secrets: Arc<BTreeMap<String, Secret>>,
+    secrets: SharedMap<String, Secret>,
     /// The state of each scheduler from its own flight recording. `Some` only if the master is
     /// replayed from a recording, in which case the master has only placeholders for the
     /// schedulers' entries.
@@ -91,7 +91,7 @@ impl Source {
             settings: leading.config().clone(),
             operator: registry.operator().clone(),
             schedulers: registry.schedulers().clone(),
-            secrets: Arc::clone(&registry.access().secrets),
+            secrets: registry.access().secrets.clone(),
             recorded: None,
         })
     }
@@ -297,7 +297,7 @@ impl Export {
     /// secrets exist.
     fn add_secrets(
         &mut self,
-        secrets: &BTreeMap<String, Secret>,
+        secrets: &SharedMap<String, Secret>,
         viewer: &dyn Viewer,
     ) -> Result<(), DecodeError> {
         let may_see = |name: &str| {
@@ -318,7 +318,7 @@ impl Export {
         }
         let mut current = BTreeMap::new();
         let mut history = BTreeMap::new();
-        for (name, secret) in secrets {
+        for (name, secret) in secrets.iter() {
             if may_see(name) || named.contains(name) {
                 current.insert(name.clone(), secret.version);
                 history.insert(name.clone(), secret.history.keys().copied().collect());

@@ -5,6 +5,7 @@ use super::state::{
     PATTERNS_MAX, PRINCIPALS_MAX, Principal, SECRET_BYTES_MAX, SECRETS_BYTES_MAX, SECRETS_MAX,
     Sealed, Secret, TOKENS_MAX, Token, TokenId,
 };
+use crate::ids::MasterId;
 use crate::time::Wall;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -77,6 +78,16 @@ pub enum Change {
         at: Wall,
         keep: u8,
     },
+    /// Replaces the names of a host that has joined.
+    SetHostNames { id: HostId, names: Vec<String> },
+    /// Makes an agent's host the host of `master`, and consumes one use of a token with
+    /// [`Grant::Master`]. Repeating the change does not consume another use.
+    PromoteHost {
+        id: HostId,
+        master: MasterId,
+        token: TokenId,
+        at: Wall,
+    },
 }
 
 /// Why changes were rejected. The message gives the cause and how to fix it.
@@ -145,9 +156,13 @@ impl Access {
         next.revision += 1;
         changes.iter().try_for_each(|change| next.change(change))?;
         let is_admin = |principal: &Arc<Principal>| principal.rights.is_admin();
-        let has_admin = |access: &Access| access.principals.values().any(is_admin);
-        let principals_changed = !Arc::ptr_eq(&self.principals, &next.principals);
-        let removes_last_admin = principals_changed && !has_admin(&next) && has_admin(self);
+        let changes_admin = changes.iter().any(|change| match change {
+            Change::SetPrincipal { name, .. } | Change::DeletePrincipal { name } => {
+                self.principals.get(name).is_some_and(is_admin)
+            }
+            _ => false,
+        });
+        let removes_last_admin = changes_admin && !next.principals.values().any(is_admin);
         require(!removes_last_admin, || {
             String::from("no administrator would be left: give 'admin' to another principal first")
         })?;
@@ -205,13 +220,20 @@ impl Access {
                 require(host.revoked.is_none(), || why_revoked(*id))?;
                 host.authority = *authority;
             }
+            Change::SetHostNames { id, names } => self.set_host_names(*id, names)?,
+            Change::PromoteHost {
+                id,
+                master,
+                token,
+                at,
+            } => self.promote_host(*id, *master, *token, *at)?,
             Change::Revoke { id, at } => {
                 // Revoking a host again keeps the original time.
                 self.host_mut(*id)?.revoked.get_or_insert(*at);
             }
             Change::SetPrincipal { name, principal } => self.set_principal(name, principal)?,
             Change::DeletePrincipal { name } => {
-                let found = Arc::make_mut(&mut self.principals).remove(name);
+                let found = self.principals.remove(name);
                 require(found.is_some(), || format!("there is no principal {name}"))?;
                 self.delete_tokens(|_, one| one.grant.principal() == Some(name));
             }
@@ -235,7 +257,7 @@ impl Access {
                 value,
             } => self.reseal(name, *version, value),
             Change::DeleteSecret { name } => {
-                let found = Arc::make_mut(&mut self.secrets).remove(name);
+                let found = self.secrets.remove(name);
                 require(found.is_some(), || format!("there is no secret {name}"))?;
             }
             Change::SetPlainNetworks(networks) => {
@@ -281,10 +303,7 @@ impl Access {
         check_limit(self.hosts.len(), HOSTS_MAX, "hosts")?;
         check_list(&host.names)?;
         if let Some(master) = host.master {
-            let is_taken = |one: &Arc<Host>| one.master == host.master && one.revoked.is_none();
-            require(!self.hosts.values().any(is_taken), || {
-                format!("another host has the number of {master}: try again")
-            })?;
+            self.check_unused(master)?;
         }
         if let Some(token) = token {
             let (wanted, what) = match host.master {
@@ -294,6 +313,41 @@ impl Access {
             self.use_token(token, host.joined, what, |grant| *grant == wanted)?;
         }
         Arc::make_mut(&mut self.hosts).insert(id, Arc::new(host.clone()));
+        Ok(())
+    }
+
+    fn check_unused(&self, master: MasterId) -> ApplyResult {
+        let is_taken = |one: &Arc<Host>| one.master == Some(master) && one.revoked.is_none();
+        require(!self.hosts.values().any(is_taken), || {
+            format!("another host has the number of {master}: try again")
+        })
+    }
+
+    fn set_host_names(&mut self, id: HostId, names: &[String]) -> ApplyResult {
+        check_list(names)?;
+        let host = self.host_mut(id)?;
+        require(host.revoked.is_none(), || why_revoked(id))?;
+        host.names = names.to_vec();
+        Ok(())
+    }
+
+    fn promote_host(
+        &mut self,
+        id: HostId,
+        master: MasterId,
+        token: TokenId,
+        at: Wall,
+    ) -> ApplyResult {
+        let host = self.host_mut(id)?;
+        require(host.revoked.is_none(), || why_revoked(id))?;
+        if let Some(own) = host.master {
+            return require(own == master, || format!("host {id} already runs {own}"));
+        }
+        self.check_unused(master)?;
+        self.use_token(token, at, "joining a master", |grant| {
+            *grant == Grant::Master
+        })?;
+        self.host_mut(id)?.master = Some(master);
         Ok(())
     }
 
@@ -310,7 +364,7 @@ impl Access {
         })?;
         if let Some(uses) = &mut token.uses {
             *uses -= 1;
-            Arc::make_mut(&mut self.tokens).insert(id, Arc::new(token));
+            self.tokens.insert(id, Arc::new(token));
         }
         Ok(())
     }
@@ -329,7 +383,8 @@ impl Access {
         if !self.principals.contains_key(name) {
             check_limit(self.principals.len(), PRINCIPALS_MAX, "principals")?;
         }
-        Arc::make_mut(&mut self.principals).insert(name.into(), Arc::new(principal.clone()));
+        self.principals
+            .insert(name.into(), Arc::new(principal.clone()));
         Ok(())
     }
 
@@ -350,7 +405,7 @@ impl Access {
             token.expires = token.expires.into_iter().chain(parent_expires).min();
         }
         let cutoff = Wall(token.created.0.saturating_sub(EXPIRED_TOKEN_RETENTION_MS));
-        let tokens = Arc::make_mut(&mut self.tokens);
+        let tokens = &mut self.tokens;
         tokens.retain(|_, one| one.expires.is_none_or(|end| end > cutoff));
         check_limit(tokens.len(), TOKENS_MAX, "tokens")?;
         let previous = tokens.insert(id, Arc::new(token));
@@ -372,7 +427,7 @@ impl Access {
         // A child token can sort before its parent token, so repeat until a pass deletes nothing.
         loop {
             let deleted_before = deleted.len();
-            Arc::make_mut(&mut self.tokens).retain(|id, token| {
+            self.tokens.retain(|id, token| {
                 let is_orphan = token.parent.is_some_and(|parent| deleted.contains(&parent));
                 if is_orphan || should_delete(id, token) {
                     deleted.insert(*id);
@@ -398,8 +453,7 @@ impl Access {
         let value = value.clone();
         let version = self.revision;
         let history = self.history_after_change(name, keep);
-        let secrets = Arc::make_mut(&mut self.secrets);
-        secrets.insert(
+        self.secrets.insert(
             name.into(),
             Secret {
                 value,
@@ -408,10 +462,17 @@ impl Access {
                 history,
             },
         );
-        check_limit(secrets.len() - 1, SECRETS_MAX, "secrets")?;
-        let bytes = secrets.values().map(|one| one.value.bytes.0.len()).sum();
-        check_limit(bytes, SECRETS_BYTES_MAX, "bytes of secrets")?;
-        self.trim_histories(SECRETS_BYTES_MAX - bytes);
+        check_limit(self.secrets.len() - 1, SECRETS_MAX, "secrets")?;
+        let mut current_bytes = 0;
+        let mut previous_bytes = 0;
+        for secret in self.secrets.values() {
+            current_bytes += secret.value.bytes.0.len();
+            for previous in secret.history.values() {
+                previous_bytes += previous.bytes.0.len();
+            }
+        }
+        check_limit(current_bytes, SECRETS_BYTES_MAX, "bytes of secrets")?;
+        self.trim_histories(previous_bytes, SECRETS_BYTES_MAX - current_bytes);
         Ok(())
     }
 }

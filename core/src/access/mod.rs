@@ -7,8 +7,10 @@
 
 mod action;
 mod change;
+pub mod one_off;
 mod rights;
 mod secret_history;
+mod shared_map;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -17,6 +19,7 @@ pub use action::{Action, Verb};
 pub use change::{AccessReject, Change, check_secret_name, why_revoked};
 pub use rights::{Acls, HostPath, Launch, LaunchDenied, Object, Rights, Rule, acl_covers, covers};
 pub use secret_history::SECRET_VERSION_LABEL;
+pub use shared_map::SharedMap;
 pub use state::{
     AUTHORITIES_MAX, Access, Authority, Bytes, Grant, HOSTS_MAX, Host, HostId, Mode,
     NAME_BYTES_MAX, PATTERNS_MAX, PRINCIPALS_MAX, Principal, SECRET_BYTES_MAX, SECRET_HISTORY_MAX,

@@ -3,7 +3,6 @@
 use super::state::{Access, SECRET_HISTORY_MAX, Sealed};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The prefix of a task label that selects a previous version of a secret. The secret's name
@@ -25,10 +24,8 @@ impl Access {
     }
 
     /// Erases the oldest previous values of all secrets until the rest fits in `available` bytes,
-    /// so that a history never causes a new value to be rejected.
-    pub(super) fn trim_histories(&mut self, available: usize) {
-        let previous = self.secrets.values().flat_map(|one| one.history.values());
-        let mut bytes: usize = previous.map(|value| value.bytes.0.len()).sum();
+    /// so that a history never causes a new value to be rejected. `bytes` is their current size.
+    pub(super) fn trim_histories(&mut self, mut bytes: usize, available: usize) {
         if bytes <= available {
             return;
         }
@@ -38,12 +35,11 @@ impl Access {
             oldest_first.extend(versions.map(|version| (*version, name.clone())));
         }
         oldest_first.sort();
-        let secrets = Arc::make_mut(&mut self.secrets);
         for (version, name) in oldest_first {
             if bytes <= available {
                 return;
             }
-            if let Some(secret) = secrets.get_mut(&name)
+            if let Some(secret) = self.secrets.get_mut(&name)
                 && let Some(value) = secret.history.remove(&version)
             {
                 bytes -= value.bytes.0.len();
@@ -53,7 +49,7 @@ impl Access {
     }
 
     pub(super) fn reseal(&mut self, name: &str, version: u64, value: &Sealed) {
-        let Some(secret) = Arc::make_mut(&mut self.secrets).get_mut(name) else {
+        let Some(secret) = self.secrets.get_mut(name) else {
             return;
         };
         if secret.version == version {

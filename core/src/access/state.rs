@@ -1,6 +1,6 @@
 //! What the registry stores about hosts, principals, tokens and secrets.
 
-use super::Rights;
+use super::{Rights, SharedMap};
 use crate::ids::MasterId;
 use crate::time::Wall;
 use alloc::collections::BTreeMap;
@@ -114,6 +114,10 @@ pub struct Authority {
     pub key: Option<Sealed>,
     /// A cross-certificate signed by the previous CA, for hosts that trust only the previous CA.
     pub cross: Option<Bytes>,
+    /// The certificates above an operator's intermediate CA, its issuer first. Other programs need
+    /// them. Hosts do not trust them.
+    #[serde(default)]
+    pub parents: Vec<Bytes>,
 }
 
 /// A host that has joined.
@@ -213,11 +217,11 @@ pub struct Access {
     /// All hosts that have ever joined.
     pub hosts: Arc<BTreeMap<HostId, Arc<Host>>>,
     /// The principals by their names.
-    pub principals: Arc<BTreeMap<String, Arc<Principal>>>,
+    pub principals: SharedMap<String, Arc<Principal>>,
     /// The tokens. Expired tokens are kept for a week, so that errors can report them as expired.
-    pub tokens: Arc<BTreeMap<TokenId, Arc<Token>>>,
+    pub tokens: SharedMap<TokenId, Arc<Token>>,
     /// The secrets by their names.
-    pub secrets: Arc<BTreeMap<String, Secret>>,
+    pub secrets: SharedMap<String, Secret>,
     /// The networks from which principals may call without TLS, as `ADDRESS/BITS`.
     pub plain_networks: Arc<Vec<String>>,
 }

@@ -103,10 +103,9 @@ async fn store(
     Ok(())
 }
 
-fn listing(access: &Access, is_shown: impl Fn(&str) -> bool) -> List {
-    let shown = access.secrets.iter().filter(|(name, _)| is_shown(name));
+fn listing<'a>(access: &Access, shown: impl Iterator<Item = (&'a str, &'a Secret)>) -> List {
     let listed = shown.map(|(name, secret)| Listed {
-        name: name.clone(),
+        name: name.to_owned(),
         version: secret.version,
         changed: secret.changed,
         history: secret.history.keys().copied().collect(),
@@ -135,14 +134,15 @@ async fn list(State(master): State<MasterHttp>, caller: Caller, uri: Uri) -> Ans
     let mut changes = master.security.subscribe();
     let end = tokio::time::Instant::now() + WAIT_MAX;
     loop {
-        let list = listing(&master.security.access(), is_shown);
-        let waits = asked.get("after") == Some(&list.stamp);
-        if !waits
-            || !matches!(
-                tokio::time::timeout_at(end, changes.changed()).await,
-                Ok(Ok(()))
-            )
-        {
+        let access = master.security.access();
+        let all = access.secrets.iter().map(|(name, one)| (&**name, one));
+        let list = listing(&access, all.filter(|(name, _)| is_shown(name)));
+        if asked.get("after") != Some(&list.stamp) {
+            return Ok(json(&list, None));
+        }
+        // Changes of principals, tokens and hosts do not affect the list.
+        let changed = changes.wait_for(|new| !new.secrets.is_clone_of(&access.secrets));
+        if !matches!(tokio::time::timeout_at(end, changed).await, Ok(Ok(_))) {
             return Ok(json(&list, None));
         }
     }
@@ -181,7 +181,9 @@ async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body
         let change = set_secret(&master, name, sealed).await;
         store(&master, &head, change, &format!("Set the secret {name}.")).await?;
     }
-    Ok(json(&listing(&security.access(), |one| one == name), None))
+    let access = security.access();
+    let stored = access.secrets.get(name).map(|secret| (name, secret));
+    Ok(json(&listing(&access, stored.into_iter()), None))
 }
 
 async fn set_secret(master: &MasterHttp, name: &str, value: Sealed) -> Change {

@@ -3,7 +3,7 @@
 use crate::instance::{Hosted, Instance, Leader, Status};
 use axum::http::StatusCode;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tepui_http::cluster;
 use tepui_security::secrets::{LIST, List, Listed};
 use tepui_workload::SecretVersions;
@@ -13,6 +13,32 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The pause after receiving a new list of secrets. It limits the work when many secrets are set in
 /// quick succession.
 const PAUSE: Duration = Duration::from_millis(20);
+/// Each change transfers the whole list. So during a long series of changes, the pause is this time
+/// for each listed secret, which keeps the work per second constant.
+const PAUSE_PER_SECRET: Duration = Duration::from_micros(200);
+/// The sum of such pauses that is skipped after a quiet time, so that single changes are not
+/// delayed.
+const BURST: Duration = Duration::from_secs(2);
+
+/// Spaces out the requests for the list of secrets.
+struct Pace {
+    /// The part of [`BURST`] that was left at `since`.
+    credit: Duration,
+    since: Instant,
+}
+
+impl Pace {
+    /// How long to wait after a list with this many secrets has arrived.
+    fn pause(&mut self, secrets: usize, now: Instant) -> Duration {
+        let earned = now.saturating_duration_since(self.since);
+        let credit = BURST.min(self.credit + earned);
+        let cost = PAUSE_PER_SECRET.saturating_mul(u32::try_from(secrets).unwrap_or(u32::MAX));
+        let debt = cost.saturating_sub(credit);
+        self.credit = credit.saturating_sub(cost);
+        self.since = now + debt;
+        debt.max(PAUSE)
+    }
+}
 
 /// Starts a tokio task that fetches the current versions of the secrets from the master and passes
 /// them to the scheduler, for as long as this replica (`instance`) is the leader.
@@ -45,6 +71,10 @@ async fn feed<L: Hosted>(
 ) {
     let mut sent = None::<String>;
     let mut logged = String::new();
+    let mut pace = Pace {
+        credit: BURST,
+        since: Instant::now(),
+    };
     loop {
         let pause = match list(master, sent.as_deref()).await {
             // A master of an earlier release responds immediately instead of waiting for a change,
@@ -52,13 +82,14 @@ async fn feed<L: Hosted>(
             Ok(list) if sent.as_ref() == Some(&list.stamp) && list.stamp.is_empty() => RETRY,
             Ok(list) if sent.as_ref() == Some(&list.stamp) => Duration::ZERO,
             Ok(List { stamp, secrets, .. }) => {
+                let pause = pace.pause(secrets.len(), Instant::now());
                 let versions = versions(secrets);
                 sent = instance
                     .ask(request(versions))
                     .await
                     .is_ok()
                     .then_some(stamp);
-                PAUSE
+                pause
             }
             Err(why) => {
                 if why != logged {
@@ -93,5 +124,28 @@ async fn list(master: &str, after: Option<&str>) -> Result<List, String> {
         // Masters of earlier releases store no secrets.
         StatusCode::NOT_FOUND => Ok(List::default()),
         status => Err(format!("{master} returned {status}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_series_of_changes_slows_down_the_requests() {
+        let mut now = Instant::now();
+        let mut pace = Pace {
+            credit: BURST,
+            since: now,
+        };
+        let mut pauses = Vec::new();
+        for _ in 0..10 {
+            let pause = pace.pause(3_000, now);
+            now += pause;
+            pauses.push(pause);
+        }
+        assert_eq!(pauses[..3], [PAUSE; 3]);
+        assert_eq!(pauses[5..], [PAUSE_PER_SECRET * 3_000; 5]);
+        assert_eq!(pace.pause(3_000, now + BURST), PAUSE);
     }
 }

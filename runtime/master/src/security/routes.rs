@@ -21,7 +21,7 @@ use tepui_http::server::Routes;
 use tepui_node::access::{Caller, Need};
 use tepui_node::cli::security;
 use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::{Answered, json, method_not_allowed, text};
+use tepui_node::http::reply::{Answered, Parameters, json, method_not_allowed, text};
 use tepui_security::api;
 
 /// The maximum body size for an administrator, who may import many principals at once. Other
@@ -35,7 +35,7 @@ const GET: &[&str] = &["GET"];
 const POST: &[&str] = &["POST"];
 const BOTH: &[&str] = &["GET", "POST"];
 
-const ROUTES: [(&str, &[&str], Need); 23] = [
+const ROUTES: [(&str, &[&str], Need); 24] = [
     (api::STATUS, GET, Need::Named),
     (api::ENABLE, POST, ADMIN),
     (api::ENFORCE, POST, ADMIN),
@@ -52,6 +52,7 @@ const ROUTES: [(&str, &[&str], Need); 23] = [
     (api::PRINCIPALS, BOTH, ADMIN),
     (api::DELETE_PRINCIPAL, POST, ADMIN),
     (api::HOSTS, GET, Need::Partly(Action::ViewCluster)),
+    (api::UPDATE_HOST, POST, Need::Node),
     (api::REVOKE, POST, ADMIN),
     (api::AUTHORITY, GET, Need::Named),
     (api::ROTATE, POST, ADMIN),
@@ -199,7 +200,8 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
     let body = json_body(&master, &head, body, bytes_max, BODY_TIMEOUT).await?;
     let is_local = need == Need::Master || [api::WHOAMI, api::RENEW].contains(&path);
     // All other routes are handled by the leader.
-    if !is_local && let Some(redirect) = master.elsewhere(path) {
+    let target = head.uri.path_and_query().map_or(path, |all| all.as_str());
+    if !is_local && let Some(redirect) = master.elsewhere(target) {
         return Err(redirect);
     }
     if is_post && need == ADMIN {
@@ -234,19 +236,29 @@ async fn answer(call: &SecurityRequest, path: &str, is_post: bool) -> Outcome<Re
     }
     match path {
         api::STATUS => return with(&authority::status(call).await?),
-        api::AUTHORITY => return Ok(text(StatusCode::OK, authority::pem(&call.access)?)),
+        api::AUTHORITY => {
+            let pem = authority::pem_for_others(&call.access)?;
+            return Ok(text(StatusCode::OK, pem));
+        }
         api::ENABLE => return with(&authority::enable(call).await?),
         api::JOIN => return with(&hosts::join(call).await?),
         api::RENEW => return with(&hosts::renew(call).await?),
         api::CERTIFICATE => return with(&hosts::certify(call).await?),
-        api::HOSTS => return with(&hosts::list(&call.access)),
+        api::HOSTS => return with(&hosts::list(call)),
+        api::UPDATE_HOST => return with(&super::host_updates::update(call).await?),
         api::WHOIS => return with(&tokens::whois(call).await?),
         api::WHOAMI => return with(&tokens::whoami(&call.caller)),
         api::TICKET => return with(&tokens::ticket(call).await?),
         api::LOGIN => return with(&tokens::login(call).await?),
         api::TOKENS if is_post => return with(&tokens::create(call).await?),
         api::TOKENS => return with(&tokens::list(&call.access)),
-        api::PRINCIPALS if !is_post => return with(&tokens::principals(&call.access)),
+        api::PRINCIPALS if !is_post => {
+            let asked = Parameters::of(call.head.uri.query());
+            return match asked.get("name") {
+                Some(name) => with(&tokens::principal(&call.access, name).as_slice()),
+                None => with(&tokens::principals(&call.access)),
+            };
+        }
         api::PRINCIPALS => tokens::set_principals(call).await?,
         api::DELETE_TOKEN => tokens::delete(call).await?,
         api::DELETE_PRINCIPAL => tokens::delete_principal(call).await?,

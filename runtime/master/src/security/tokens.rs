@@ -235,12 +235,17 @@ pub(super) async fn ticket(call: &SecurityRequest) -> Outcome<Issued> {
 }
 
 pub(super) fn principals(access: &Access) -> Vec<ListedPrincipal> {
-    let all = access.principals.iter().map(|(name, one)| ListedPrincipal {
-        name: name.clone(),
-        rights: one.rights.clone(),
-        has_password: one.password.is_some(),
-    });
-    all.collect()
+    let names = access.principals.keys();
+    names.filter_map(|name| principal(access, name)).collect()
+}
+
+pub(super) fn principal(access: &Access, name: &str) -> Option<ListedPrincipal> {
+    let found = access.principals.get(name)?;
+    Some(ListedPrincipal {
+        name: name.to_owned(),
+        rights: found.rights.clone(),
+        has_password: found.password.is_some(),
+    })
 }
 
 /// The changes that add or replace a principal. This blocks while it hashes the principal's
