@@ -5,7 +5,10 @@ use crate::resources::Resources;
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr, VariantArray};
 
-/// A permission level of a principal. `run` and `operate` include `view`, which includes `metrics`.
+/// A permission level of a principal. `run` includes `deploy` and `set_secrets`. `deploy`,
+/// `balance` and `operate` include `view`, which includes `metrics`.
+///
+/// Add new variants at the end, since records encode them by number.
 #[derive(
     Clone,
     Copy,
@@ -33,6 +36,13 @@ pub enum Verb {
     Operate,
     /// Do everything, including managing hosts, principals and tokens.
     Admin,
+    /// Start and change apps and jobs, and use secrets in them, but neither delete data nor change
+    /// secrets.
+    Deploy,
+    /// Report as a load balancer.
+    Balance,
+    /// Set and delete secrets.
+    SetSecrets,
 }
 
 /// What a request does. The actions before [`Action::ViewCluster`] take their names from Mesos'
@@ -94,6 +104,11 @@ pub enum Action {
     RescindOffers,
     ViewApps,
     UpdateApps,
+    /// Deletes, replaces, detaches or copies the volumes or backups of an app, also by a change of
+    /// its definition.
+    ManageData,
+    /// Sends a load balancer's report, which can delay kills and scale apps within their bounds.
+    ReportTraffic,
     ViewJobs,
     UpdateJobs,
     RunJobs,
@@ -108,13 +123,19 @@ pub enum Action {
 }
 
 impl Verb {
-    /// All verbs, the weakest first.
+    /// All verbs.
     pub const ALL: &[Verb] = <Verb as VariantArray>::VARIANTS;
 
     /// The verb's name, as it is written on the command line and in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.into()
+    }
+
+    /// Whether release 0.2.0 can read this verb.
+    #[must_use]
+    pub fn is_in_release_0_2(self) -> bool {
+        self <= Verb::Admin
     }
 }
 
@@ -151,8 +172,10 @@ impl Action {
     #[must_use]
     pub const fn verbs(self) -> &'static [Verb] {
         use Action as A;
+        use Verb::{Admin, Balance, Deploy, Metrics, Operate, Run, SetSecrets, View};
         match self {
-            A::GetEndpoints => &[Verb::Metrics, Verb::View, Verb::Run, Verb::Operate],
+            A::GetEndpoints => &[Metrics, View, Balance, Deploy, Run, Operate],
+            A::ViewCluster | A::ViewSecrets => &[View, SetSecrets, Balance, Deploy, Run, Operate],
             A::GetQuotas
             | A::ViewRoles
             | A::ViewFrameworks
@@ -164,29 +187,26 @@ impl Action {
             | A::WaitNestedContainers
             | A::GetMaintenanceSchedules
             | A::GetMaintenanceStatuses
-            | A::ViewCluster
             | A::ViewApps
-            | A::ViewJobs
-            | A::ViewSecrets => &[Verb::View, Verb::Run, Verb::Operate],
+            | A::ViewJobs => &[View, Balance, Deploy, Run, Operate],
+            A::ReportTraffic => &[Balance],
+            A::UpdateSecrets => &[SetSecrets, Run],
+            A::UpdateApps | A::UpdateJobs | A::UseSecrets => &[Deploy, Run],
+            A::KillTasks | A::RunJobs => &[Deploy, Run, Operate],
             A::RegisterFrameworks
             | A::RunTasks
             | A::LaunchNestedContainersAsUser
             | A::LaunchNestedContainerSessionsAsUser
             | A::AttachContainersInput
             | A::RemoveNestedContainers
-            | A::UpdateApps
-            | A::UpdateJobs
-            | A::UpdateSecrets
-            | A::UseSecrets
-            | A::LeadSchedulers => &[Verb::Run],
+            | A::ManageData
+            | A::LeadSchedulers => &[Run],
             A::ReserveResources
             | A::UnreserveResources
             | A::CreateVolumes
             | A::DestroyVolumes
             | A::ResizeVolumes
-            | A::KillTasks
-            | A::KillNestedContainers
-            | A::RunJobs => &[Verb::Run, Verb::Operate],
+            | A::KillNestedContainers => &[Run, Operate],
             A::TeardownFrameworks
             | A::UpdateQuotas
             | A::UpdateWeights
@@ -198,7 +218,7 @@ impl Action {
             | A::UpdateMaintenanceSchedules
             | A::StartMaintenances
             | A::StopMaintenances
-            | A::RescindOffers => &[Verb::Operate],
+            | A::RescindOffers => &[Operate],
             A::LaunchStandaloneContainers
             | A::KillStandaloneContainers
             | A::WaitStandaloneContainers
@@ -207,7 +227,7 @@ impl Action {
             | A::AccessMesosLogs
             | A::ViewFlags
             | A::SetLogLevel
-            | A::Administer => &[Verb::Admin],
+            | A::Administer => &[Admin],
         }
     }
 

@@ -265,6 +265,10 @@ impl Rights {
     }
 
     fn covers_object(&self, object: &Object<'_>) -> bool {
+        // A one-off command has the app's variables and secrets, so it belongs to the app.
+        if let Some(app) = object.job.and_then(super::one_off::app_of) {
+            return any_covers(&self.apps, &app);
+        }
         let named = [
             (object.secret, &self.secrets),
             (object.scheduler, &self.schedulers),

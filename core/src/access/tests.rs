@@ -151,6 +151,30 @@ fn join(id: u64, master: Option<u32>, at: i64) -> [Change; 1] {
 }
 
 #[test]
+fn only_a_masters_token_promotes_a_host_and_a_repetition_needs_no_further_use() {
+    let id = HostId(7);
+    let promote = |token: u64, master: u32| Change::PromoteHost {
+        id,
+        master: MasterId(master),
+        token: TokenId(token),
+        at: Wall(1),
+    };
+    let mut access = Access::default();
+    let of_agents = [token(1, Grant::Agent, None), token(3, Grant::Agent, None)];
+    access.apply(&of_agents).unwrap();
+    access.apply(&[token(2, Grant::Master, None)]).unwrap();
+    access.apply(&join(7, None, 1)).unwrap();
+    let refused = access.apply(&[promote(3, 2)]).unwrap_err();
+    assert!(refused.0.contains("not for joining a master"));
+    access.apply(&[promote(2, 2), promote(2, 2)]).unwrap();
+    assert_eq!(access.hosts[&id].master, Some(MasterId(2)));
+    assert!(access.apply(&[promote(2, 3)]).is_err());
+    access.apply(&[Change::Revoke { id, at: Wall(2) }]).unwrap();
+    let names = Vec::new();
+    assert!(access.apply(&[Change::SetHostNames { id, names }]).is_err());
+}
+
+#[test]
 fn a_join_token_is_good_for_its_role_time_and_uses() {
     let mut access = Access::default();
     access.apply(&[token(1, Grant::Agent, None)]).unwrap();
@@ -227,4 +251,33 @@ fn tokens_end_with_their_parent_and_the_last_administrator_stays() {
     let before = access.clone();
     assert!(access.apply(&[Change::DeletePrincipal { name }]).is_err());
     assert_eq!(access, before);
+}
+
+#[test]
+fn run_includes_deploy_and_set_secrets_and_deploy_deletes_nothing() {
+    let may = |verb, action| {
+        let rights = Rights {
+            may: vec![verb],
+            ..team()
+        };
+        rights.allows_some(action)
+    };
+    let mut changes = Vec::new();
+    for &action in Action::ALL {
+        for weaker in [Verb::Deploy, Verb::SetSecrets] {
+            assert!(!may(weaker, action) || may(Verb::Run, action), "{action:?}");
+        }
+        for stronger in [Verb::Deploy, Verb::Balance] {
+            assert!(
+                !may(Verb::View, action) || may(stronger, action),
+                "{action:?}"
+            );
+        }
+        if may(Verb::Deploy, action) && !action.is_read() {
+            changes.push(action.name());
+        }
+    }
+    changes.sort_unstable();
+    let expected = "kill_tasks run_jobs update_apps update_jobs use_secrets";
+    assert_eq!(changes.join(" "), expected);
 }

@@ -11,7 +11,7 @@ use tepui_core::wire;
 static BALANCER_RIGHTS: LazyLock<Arc<Rights>> = LazyLock::new(|| {
     let all = || vec![String::from("%")];
     Arc::new(Rights {
-        may: vec![Verb::View],
+        may: vec![Verb::Balance],
         roles: all(),
         apps: all(),
         jobs: all(),
@@ -135,6 +135,7 @@ mod tests {
         reader.read("a:8080", &marking(&[7]));
         let rights = reader.current.balancer_rights(HostId(7)).unwrap();
         assert!(rights.sees_all());
+        assert!(rights.allows(Action::ReportTraffic, &Object::CLUSTER));
         assert!(!rights.allows_some(Action::RunTasks));
         assert!(!rights.allows(Action::ViewSecrets, &Object::secret("db")));
         assert_eq!(reader.current.balancer_rights(HostId(8)), None);

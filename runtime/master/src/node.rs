@@ -33,9 +33,6 @@ use tepui_node::net::{FrameReader, Hello, Kind, Links};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::{Notify, mpsc};
 
-/// The first wire version whose agents can use secrets and certificates.
-const SECRETS_SINCE_VERSION: u16 = 6;
-
 /// For each other master, a signal that makes the link to that master reconnect immediately.
 pub type Wakers = Arc<Mutex<BTreeMap<MasterId, Arc<Notify>>>>;
 
@@ -347,6 +344,7 @@ impl MasterPeers {
             Ok(admitted) => admitted,
             Err(why) => return stream.refuse(&why).await,
         };
+        self.guard.connections.note_version(peer, stream.version());
         let sent = match hello.kind {
             Kind::Master(from) => {
                 if self.admits(from, &hello) {
@@ -363,9 +361,6 @@ impl MasterPeers {
                 return;
             }
             Kind::Agent => {
-                if stream.version() < SECRETS_SINCE_VERSION {
-                    self.guard.connections.note_outdated_agent(peer);
-                }
                 let requests = self.agents.open(peer);
                 let to_input = |message| {
                     let message = admitted.stamped(message);

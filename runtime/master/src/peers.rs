@@ -13,6 +13,7 @@ use tepui_core::ids::{MasterId, Peer};
 use tepui_core::master::{Input, MasterNode, Subscriber};
 use tepui_core::message::agent::ToMaster;
 use tepui_core::message::scheduler;
+use tepui_core::wire;
 use tepui_http::secure::{self, Arrival, Name};
 use tepui_node::access::{Caller, Credential, Denied, Gate, How, Identity};
 use tepui_node::cli::security;
@@ -35,6 +36,9 @@ const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 /// How many causes of refusal are remembered per interval. Further causes are audited on every
 /// attempt.
 const REFUSALS_MAX: usize = 4_096;
+
+/// The first wire version whose agents can use secrets and certificates.
+const SECRETS_SINCE_VERSION: u16 = 6;
 
 const NO_NAME: &str = "The cluster is secure now, and this connection is not authenticated.";
 
@@ -60,7 +64,8 @@ struct Entry {
     certificate: Option<secure::Peer>,
     caller: Caller,
     cut: Arc<Notify>,
-    is_outdated_agent: bool,
+    /// The peer's version of the wire format.
+    version: u16,
 }
 
 impl Entry {
@@ -111,18 +116,26 @@ impl Connections {
         }
     }
 
-    /// Records that `peer` is an agent of an earlier release.
-    pub(crate) fn note_outdated_agent(&self, peer: Peer) {
+    /// Records the version of the wire format that `peer` uses.
+    pub(crate) fn note_version(&self, peer: Peer, version: u16) {
         if let Some(entry) = self.0.open.lock().get_mut(&peer) {
-            entry.is_outdated_agent = true;
+            entry.version = version;
         }
     }
 
-    /// The address of one connected agent of an earlier release.
+    /// The address of one connected agent whose release supports neither secrets nor TLS.
     pub(crate) fn outdated_agent(&self) -> Option<IpAddr> {
         let open = self.0.open.lock();
-        let previous = open.values().find(|entry| entry.is_outdated_agent);
+        let mut agents = open.values().filter(|entry| entry.kind == Kind::Agent);
+        let previous = agents.find(|entry| entry.version < SECRETS_SINCE_VERSION);
         previous.map(|entry| entry.from.ip())
+    }
+
+    /// Describes one connected node of an earlier release, as in "agent at 10.0.0.7".
+    pub(crate) fn earlier_node(&self) -> Option<String> {
+        let open = self.0.open.lock();
+        let earlier = open.values().find(|entry| entry.version < wire::VERSION)?;
+        Some(format!("{} at {}", name(earlier.kind), earlier.from.ip()))
     }
 
     /// Queues a refusal for the audit log, so that the node's loop does not wait for a disk.
@@ -280,7 +293,7 @@ impl PeerGuard {
             certificate: proof.0.peer.clone(),
             caller: caller.clone(),
             cut: Arc::clone(&cut),
-            is_outdated_agent: false,
+            version: wire::VERSION,
         };
         let mut open = self.connections.0.open.lock();
         // Check once before registering the connection: `run` may have handled a change after the

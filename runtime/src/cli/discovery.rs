@@ -42,8 +42,8 @@ pub(super) struct HaproxyFlags {
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
 struct Credentials {
-    /// For a secure cluster: the file with the token of a principal that may view all tasks.
-    /// Without it: the variable TEPUI_TOKEN.
+    /// For a secure cluster: the file with the token of a principal that may view all tasks. A load
+    /// balancer needs the permission 'balance'. Without the file: the variable TEPUI_TOKEN.
     #[arg(
         long,
         env = "TEPUI_TOKEN_FILE",

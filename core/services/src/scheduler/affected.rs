@@ -18,8 +18,8 @@ impl Services {
 
     /// Lists everything that `change` would affect if it were the next request, so that the driver
     /// can check the caller's permissions. That is each changed app, with the specs of its new
-    /// tasks unless it is only scaled or removed, the apps of deployments that it would cancel, and
-    /// the choice of roles.
+    /// tasks unless it is only scaled or removed, the apps of deployments that it would cancel, the
+    /// data that it puts at risk, and the choice of roles.
     ///
     /// # Errors
     /// If the change is invalid.
@@ -42,6 +42,11 @@ impl Services {
                 },
                 _ => without_new_tasks(id),
             });
+            let after = app.after.as_ref().map(|definition| &*definition.app);
+            if let Some(effect) = self.effect_on_data(before, after) {
+                let id = app.id.clone();
+                affected.push(Affected::Data { id, effect });
+            }
             // If the change cancels a running deployment, all apps of that deployment are affected
             // too. They may belong to other teams.
             if cancels
@@ -53,6 +58,22 @@ impl Services {
             }
         }
         Ok(affected)
+    }
+
+    /// How the change of an app from `before` to `after` can lead to the deletion of its data.
+    /// Volumes that are kept for a while count too, because they expire without a further order.
+    fn effect_on_data(&self, before: Option<&App>, after: Option<&App>) -> Option<&'static str> {
+        let present = before.map(App::persistent_volumes).unwrap_or_default();
+        let wanted = after.map(App::persistent_volumes).unwrap_or_default();
+        for (path, _) in &present {
+            if !wanted.iter().any(|(other, _)| other == path) {
+                return Some("remove a persistent volume");
+            }
+        }
+        if self.endangers_backups(before, after?) {
+            return Some("expire or replace existing backups");
+        }
+        None
     }
 }
 

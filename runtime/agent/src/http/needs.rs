@@ -39,8 +39,8 @@ pub(super) fn of_route(head: &Parts) -> Option<Need> {
         "/files/browse" | "/files/read" | "/files/download" | FILES | "/sandboxes" => {
             Need::Partly(Action::AccessSandboxes)
         }
-        super::volumes::PATH => Need::Partly(Action::UpdateApps),
-        _ => return None,
+        super::volumes::PATH => Need::Partly(Action::ManageData),
+        _ => return super::volumes::backups::need(head),
     })
 }
 

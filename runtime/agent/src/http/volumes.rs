@@ -6,6 +6,9 @@
 //! A complete archive ends with zeros. If the agent fails after the response has started, it
 //! appends a zero byte and the reason instead.
 
+pub(super) mod backups;
+mod export;
+
 use super::AgentHttp;
 use crate::container::volumes::transfer::{self, Staged, VolumeLocation};
 use crate::container::volumes::{Directories, app_of};
@@ -117,7 +120,7 @@ impl Named {
         let (found, is_new) = found.await.ok_or_else(ending)?;
         for item in &found {
             match app_of(item) {
-                Some(app) => caller.require(Action::UpdateApps, &Object::app(&app))?,
+                Some(app) => caller.require(Action::ManageData, &Object::app(&app))?,
                 None => caller.require(Action::Administer, &Object::CLUSTER)?,
             }
             let id = item.kind.volume().map_or("", |volume| &volume.id);
@@ -255,20 +258,28 @@ impl Write for Sink {
 }
 
 /// Writes an archive of the volumes. After a failure, appends the error message to the partial
-/// archive.
-fn write_archive(directories: &Directories, stored: &[VolumeLocation], mut sink: Sink) {
+/// archive. `check_sources` must fail if a directory has disappeared meanwhile, because that would
+/// have been archived as empty, without an error.
+fn write_archive(
+    stored: &[VolumeLocation],
+    mut sink: Sink,
+    check_sources: impl FnOnce() -> io::Result<()>,
+) {
     let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut sink);
     let saved = transfer::save(stored, &mut buffered);
     // After a failure, the rest of the buffer is of no use.
     let _ = buffered.into_parts();
-    // Check the directories again. One that disappeared during the save would have been archived as
-    // empty, without an error.
-    let saved = saved.and_then(|()| check_present(directories, stored));
+    let saved = saved.and_then(|()| check_sources());
     if let Err(error) = saved.and_then(|()| sink.check()) {
-        let reason = format!("\0{}", error.to_string().replace('\0', ""));
-        // Ignore errors, because the client may have disconnected.
-        let _ = sink.chunks.blocking_send(reason.into());
+        send_failure(&sink, &error);
     }
+}
+
+fn send_failure(sink: &Sink, error: &io::Error) {
+    let reason = error.to_string().replace('\0', "");
+    let reason = format!("\0{}{reason}", tepui_images::volume::FAILURE_PREFIX);
+    // Ignore errors, because the client may have disconnected.
+    let _ = sink.chunks.blocking_send(reason.into());
 }
 
 pub(super) async fn save(
@@ -282,17 +293,26 @@ pub(super) async fn save(
         Some("true") => None,
         _ => Some(Watch::begin(named, &agent).ok_or_else(in_use)?),
     };
+    let directories = agent.directories();
+    Ok(archive_response(hangup, watch, move |sink| {
+        let _permit = permit;
+        write_archive(&stored, sink, || check_present(&directories, &stored));
+    }))
+}
+
+/// Responds with the archive that `write` produces on a thread of its own.
+fn archive_response(
+    hangup: Hangup,
+    watch: Option<Watch>,
+    write: impl FnOnce(Sink) + Send + 'static,
+) -> Response {
     let ((chunks, mut written), (answer, body)) = (mpsc::channel(1), mpsc::channel(CHUNKS_MAX));
     let sink = Sink {
         chunks,
         watch,
         checked_at: Instant::now(),
     };
-    let directories = agent.directories();
-    let writer = on_thread(move || {
-        let _permit = permit;
-        write_archive(&directories, &stored, sink);
-    });
+    let writer = on_thread(move || write(sink));
     tokio::spawn(async move {
         while let Some(chunk) = written.recv().await {
             if answer.send_timeout(chunk, STALL).await.is_err() {
@@ -307,7 +327,7 @@ pub(super) async fn save(
         }
     });
     let kind = [(header::CONTENT_TYPE, "application/x-tar")];
-    Ok((kind, Body::new(Records::new(body))).into_response())
+    (kind, Body::new(Records::new(body))).into_response()
 }
 
 /// Runs `work` on a dedicated thread. Work in tokio's blocking pool would delay the agent's exit.

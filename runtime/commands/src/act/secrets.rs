@@ -14,9 +14,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tepui_core::access::{SECRET_BYTES_MAX, check_secret_name};
+use tepui_core::access::{Action, Object, Rights, SECRET_BYTES_MAX, check_secret_name};
 use tepui_page::schedulers::{App, Job, Rows};
 use tepui_page::time::Moment;
+use tepui_security::api::{WHOAMI, Whoami};
 use tepui_security::secrets::{self as api, List};
 use tepui_services::ACME_SECRET_PREFIX;
 
@@ -186,6 +187,7 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
     let list: List = session.call(api::LIST, None::<&()>)?;
     let mut users = users(session);
     let now = session.now();
+    let rights = own_rights(session);
     let mut rows = Vec::new();
     let stored = list.secrets.iter().map(|one| (one.name.clone(), Some(one)));
     let mut all: BTreeMap<_, _> = users.keys().map(|name| (name.clone(), None)).collect();
@@ -193,6 +195,8 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
     for (name, stored) in all {
         let users = users.remove(&name).unwrap_or_default();
         let (version, changed) = stored.map(|one| (one.version, one.changed)).unzip();
+        // The list omits the secrets that the caller may not view, whether or not they exist.
+        let is_visible = rights.allows(Action::ViewSecrets, &Object::secret(&name));
         if as_json {
             let mut used_by = users.in_tasks;
             for app in users.as_certificate {
@@ -200,13 +204,21 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
                     used_by.push(app);
                 }
             }
-            let row =
-                json!({ "name": name, "version": version, "changed": changed, "used_by": used_by });
+            let row = json!({
+                "name": name,
+                "version": version,
+                "changed": changed,
+                "used_by": used_by,
+                "visible": is_visible,
+            });
             session.say(format_args!("{}", json_line(&row.to_string())))?;
             continue;
         }
-        let changed = changed.map(|at| day_clock(Moment(at.0.unsigned_abs()), now));
-        let changed = changed.unwrap_or_else(|| String::from("missing"));
+        let changed = match changed {
+            Some(at) => day_clock(Moment(at.0.unsigned_abs()), now),
+            None if is_visible => String::from("missing"),
+            None => String::from("not visible"),
+        };
         let mut used_by = users.in_tasks;
         for app in users.as_certificate {
             used_by.push(format!("{app} (certificate)"));
@@ -224,6 +236,9 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
             .write(session.around.out, rows)?;
     }
     match list.secrets.is_empty() {
+        true if !rights.is_admin() && rights.secrets.is_empty() => session.hint(format_args!(
+            "Your permissions cover no secrets: see `tepui whoami`."
+        )),
         true => session.hint(format_args!(
             "There are no secrets. Create one with: tepui secret set NAME"
         )),
@@ -231,6 +246,12 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
         false => {}
     }
     Ok(())
+}
+
+/// The caller's permissions. If the masters do not report them, every secret counts as visible.
+fn own_rights(session: &mut Session<'_, '_>) -> Rights {
+    let me = session.call::<Whoami>(WHOAMI, None::<&()>);
+    me.map_or_else(|_| Rights::all(), |me| me.rights)
 }
 
 fn delete(session: &mut Session<'_, '_>, name: &str, yes: bool) -> Result<(), Failure> {

@@ -3,7 +3,7 @@
 use super::{Asking, Changing, facts, get, send, tokens};
 use crate::credentials::secret_in;
 use crate::failure::{Failure, code};
-use crate::session::Session;
+use crate::session::{Session, encoded};
 use crate::text::{command, plain};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
@@ -16,7 +16,7 @@ use tepui_security::api::{self, ListedPrincipal, NewToken, Purpose, SetPrincipal
 const EXAMPLES: &str = "\
 Examples:
   tepui principal add ana --may admin
-  tepui principal add ci --may run --apps /shop/% --users www --secrets shop/%
+  tepui principal add ci --may deploy --apps /shop/% --users www --secrets shop/%
   tepui principal add prometheus --may metrics
   tepui principal set ci --host_paths /var/cache/ci:ro
   tepui principal import --credentials credentials.json --acls acls.json";
@@ -83,8 +83,8 @@ enum Verb {
 #[command(rename_all = "snake_case")]
 struct Wanted {
     name: String,
-    /// The permissions to grant. run and operate include view, which includes metrics. admin allows
-    /// everything.
+    /// The permissions to grant. deploy changes apps and jobs, but neither data nor secrets. run
+    /// includes deploy and set_secrets. balance is for load balancers. admin allows everything.
     #[arg(
         long,
         visible_alias = "permissions",
@@ -106,7 +106,8 @@ struct Wanted {
     /// The users that its tasks may run as. % does not cover root.
     #[arg(long, value_delimiter = ',')]
     users: Option<Vec<String>>,
-    /// The secrets that it may use and set, as in shop/%.
+    /// The secrets that its permissions cover, as in shop/%. deploy uses them, set_secrets sets
+    /// them, and run does both.
     #[arg(long, value_delimiter = ',')]
     secrets: Option<Vec<String>>,
     /// The replicated schedulers whose instances it may run, as in service/shop.
@@ -164,7 +165,23 @@ impl Wanted {
 
 impl Flags {
     pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
-        let all: Vec<ListedPrincipal> = get(session, api::PRINCIPALS)?;
+        let path = match &self.verb {
+            Some(
+                Verb::Show { name }
+                | Verb::Delete { name }
+                | Verb::Add {
+                    wanted: Wanted { name, .. },
+                    ..
+                }
+                | Verb::Set {
+                    wanted: Wanted { name, .. },
+                    ..
+                },
+            ) => format!("{}?name={}", api::PRINCIPALS, encoded(name)),
+            None | Some(Verb::List | Verb::Import { .. }) => api::PRINCIPALS.to_owned(),
+        };
+        // Masters of release 0.2.0 ignore the name, and list all principals.
+        let all: Vec<ListedPrincipal> = get(session, &path)?;
         let named = |name: &str| {
             let text = format!(
                 "there is no principal {}: see `tepui principal`",
@@ -232,8 +249,7 @@ impl Flags {
         (self.how).protect(session, format!("Add the principal {name}?"))?;
         send(session, api::PRINCIPALS, &[&new])?;
         let rights = &new.rights;
-        if rights.may.contains(&access::Verb::Run) && rights.users.is_empty() && !rights.is_admin()
-        {
+        if rights.allows_some(Action::UpdateApps) && rights.users.is_empty() && !rights.is_admin() {
             let set = command(&["principal", "set", name, "--users", "USER"]);
             session.hint(format_args!("Its tasks cannot choose their user: {set}"));
         }

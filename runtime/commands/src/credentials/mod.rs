@@ -13,6 +13,7 @@ use crate::daily::settings;
 use crate::failure::{Failure, code};
 use crate::text::{command, cut, plain};
 use file::Stored;
+use std::fmt::Display;
 use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
@@ -147,10 +148,23 @@ pub(crate) fn first_line(
     source: std::io::Result<impl Read>,
     origin: &str,
 ) -> Result<String, Failure> {
-    let mut text = String::new();
-    let read = source.and_then(|source| source.take(SECRET_BYTES_MAX).read_to_string(&mut text));
-    read.map_err(|error| Failure::usage(format!("cannot read {origin}: {error}")))?;
-    Ok(text.lines().next().unwrap_or_default().to_owned())
+    let unreadable = |why: &dyn Display| Failure::usage(format!("cannot read {origin}: {why}"));
+    let mut bytes = Vec::new();
+    // Read two more bytes, for the end of the longest line.
+    let read = source.and_then(|source| source.take(SECRET_BYTES_MAX + 2).read_to_end(&mut bytes));
+    read.map_err(|error| unreadable(&error))?;
+    let mut line = &bytes[..];
+    if let Some(end) = line.iter().position(|byte| *byte == b'\n') {
+        line = line[..end].strip_suffix(b"\r").unwrap_or(&line[..end]);
+    }
+    if line.len() as u64 > SECRET_BYTES_MAX {
+        return Err(Failure::usage(format!(
+            "{origin}: the first line is too long. A password or token has at most \
+             {SECRET_BYTES_MAX} bytes"
+        )));
+    }
+    let text = str::from_utf8(line).map_err(|error| unreadable(&error))?;
+    Ok(text.to_owned())
 }
 
 /// Parses a principal's token. `origin` says where it came from, for error messages.
@@ -209,10 +223,15 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Option<cli::Failure> 
              {login}"
         ),
         // Replace the server's advice, which is meant for other clients.
-        401 if text.contains("is secure") => format!(
-            "{address} is a secure cluster, and you have no token for it. Get one from an \
-             administrator (`tepui token create`). Then set {VARIABLE}, or run: {login}"
-        ),
+        401 if text.contains("is secure") => {
+            let advice = crate::this_host::login_at(address).unwrap_or_else(|| {
+                format!(
+                    "Get one from an administrator (`tepui token create`). Then set {VARIABLE}, \
+                     or run: {login}"
+                )
+            });
+            format!("{address} is a secure cluster, and you have no token for it. {advice}")
+        }
         401 | 403 => format!("{address} returned {status}: {text}"),
         _ => return None,
     };

@@ -4,13 +4,17 @@
 mod authenticator;
 mod authority;
 mod duties;
+mod host_names;
+mod host_updates;
 mod hosts;
 mod keys;
 pub(crate) mod networks;
+mod releases;
 mod routes;
 mod tokens;
 
 pub use duties::perform_duties;
+pub use host_names::Hosts;
 pub(crate) use routes::json_body;
 pub use routes::{need, router};
 pub(crate) use tokens::setting;
@@ -18,7 +22,6 @@ pub(crate) use tokens::setting;
 use crate::host_services::SharedAssignment;
 use crate::http::leader::Leader;
 use crate::http::operator::Requests;
-use crate::http::ui::releases;
 use authenticator::Authenticator;
 use keys::Keyring;
 use parking_lot::Mutex;
@@ -33,12 +36,6 @@ use tepui_node::access::{Audit, Gate};
 use tepui_node::driver::Handle;
 use tepui_security::directory::Directory;
 use tokio::sync::watch;
-
-/// The releases that cannot read previous values of secrets.
-const WITHOUT_HISTORY: [&str; 2] = ["0.1.0", "0.2.0"];
-
-/// How long another master may take to report its release.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This master's replica of [`Access`], which handlers read without asking the node.
 #[derive(Clone, Debug, Default)]
@@ -89,6 +86,8 @@ pub struct AccessManager {
     renewed: Arc<Mutex<BTreeMap<HostId, u64>>>,
     /// The cached names of the masters' hosts, and the revision from which they were read.
     masters_names: Arc<Mutex<(u64, Vec<String>)>>,
+    /// The cached names of all hosts, and the table from which they were derived.
+    host_names: Arc<Mutex<(Hosts, Arc<tepui_page::model::HostNames>)>>,
     /// A lock that is held from when a joining master's id is chosen until that id is stored, so
     /// that masters that join at the same time get different ids.
     numbering: Arc<tokio::sync::Mutex<()>>,
@@ -111,6 +110,7 @@ impl AccessManager {
             authenticator,
             renewed: Arc::default(),
             masters_names: Arc::default(),
+            host_names: Arc::default(),
             numbering: Arc::default(),
         }
     }
@@ -125,25 +125,6 @@ impl AccessManager {
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Access> {
         self.parts.replica.0.subscribe()
-    }
-
-    /// How many previous values of a secret to keep. It is zero while any master reports an earlier
-    /// release, because that master could not read a change that keeps previous values.
-    pub async fn secret_history(&self) -> u8 {
-        let writes_as_earlier = tepui_node::format::get().version() < tepui_core::wire::VERSION;
-        if self.parts.secret_history == 0 || writes_as_earlier {
-            return 0;
-        }
-        let members = self.members().await.unwrap_or_default();
-        let others = members.iter().filter(|one| one.id != self.parts.me.id);
-        let addresses = others.map(|one| one.address.as_str().into()).collect();
-        let answers = releases::of_all(addresses, RELEASE_TIMEOUT).await;
-        let has_earlier = (answers.iter()).any(|(_, one)| WITHOUT_HISTORY.contains(&&*one.version));
-        if has_earlier {
-            0
-        } else {
-            self.parts.secret_history
-        }
     }
 
     /// The gate that checks the certificates and tokens of this master's callers.
@@ -167,6 +148,7 @@ impl AccessManager {
             return Ok(());
         }
         self.check_releases().await?;
+        self.check_verbs(&changes).await?;
         let AccessManagerParts { node, requests, .. } = &*self.parts;
         let busy = || Refusal::Busy(String::from("Too many requests are waiting. Try again."));
         let mut expected = requests.expect_answer().ok_or_else(busy)?;

@@ -203,7 +203,12 @@ impl Caller {
     /// Audits a change that was authorized by a secret in the request, not by the caller's
     /// permissions.
     pub fn record(&self, done: &str) {
-        self.note(Action::Administer, &Object::CLUSTER, None);
+        self.record_as(Action::Administer, done);
+    }
+
+    /// Audits a change that the handler has allowed. `done` describes it.
+    pub fn record_as(&self, action: Action, done: &str) {
+        self.note(action, &Object::CLUSTER, None);
         self.specify(done);
     }
 

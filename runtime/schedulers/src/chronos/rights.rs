@@ -96,7 +96,11 @@ impl Api {
                 .try_for_each(|parent| self.require(Action::ViewJobs, parent))?;
         }
         // On the cluster network, the job can connect to every app of the top-level group.
-        if let Some(zone) = job.network_zone() {
+        // A one-off command in the group of its app reaches no more than the app does.
+        let group = job.network_group.as_deref().unwrap_or_default();
+        if let Some(zone) = job.network_zone()
+            && !tepui_core::access::one_off::is_in_group(job.name.as_str(), group)
+        {
             let apps = format!("{}/%", zone.as_str().trim_end_matches('/'));
             let apps_object = Object::app(&apps);
             if !self.caller.may(Action::UpdateApps, &apps_object) {

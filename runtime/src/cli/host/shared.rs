@@ -15,6 +15,7 @@ const NEW_CLUSTER: &[(Role, &str, &str)] = &[
     (Role::Master, "mass_failure_timeout", "10mins"),
     (Role::Master, "secret_history", "5"),
     (Role::Service, "reclaim_volumes", "false"),
+    (Role::Service, "require_balance_permission", "true"),
 ];
 
 /// Flags that a joining host copies from the cluster, in addition to those listed above.

@@ -14,7 +14,7 @@ use tepui_testkit::identity::Identity;
 /// Runs `command` with the words of `line` as arguments, and asserts that it exits with `code`.
 /// Returns its standard output and its standard error.
 #[track_caller]
-fn ends(mut command: Command, line: &str, code: i32) -> (String, String) {
+pub(super) fn ends(mut command: Command, line: &str, code: i32) -> (String, String) {
     let output = command.args(line.split(' ')).output().unwrap();
     assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
@@ -22,7 +22,7 @@ fn ends(mut command: Command, line: &str, code: i32) -> (String, String) {
 }
 
 #[track_caller]
-fn says(command: Command, line: &str) -> String {
+pub(super) fn says(command: Command, line: &str) -> String {
     ends(command, line, 0).0
 }
 
@@ -34,7 +34,7 @@ fn stranger(cluster: &SecureCluster) -> Command {
     command
 }
 
-fn holder(cluster: &SecureCluster, token: &str) -> Command {
+pub(super) fn holder(cluster: &SecureCluster, token: &str) -> Command {
     let mut command = stranger(cluster);
     command.env("TEPUI_TOKEN", token);
     command

@@ -9,7 +9,7 @@ use crate::keys::{self, AUTHORS};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use tepui_core::access::{Action, Object, Rights};
+use tepui_core::access::{Action, Object, Rights, Verb};
 use tepui_core::ids::AgentId;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
@@ -34,6 +34,11 @@ const NO_PERMISSION: &[Rights] = &[Rights {
     privileged: false,
     acls: None,
 }];
+
+/// Whether this author deploys without the permission to delete data, as a token for CI does.
+fn only_deploys(author: &Rights) -> bool {
+    author.may.contains(&Verb::Deploy) && !author.allows_some(Action::ManageData)
+}
 
 /// Loads, for each app, the stored permissions of the callers who last defined or scaled it. A new
 /// leader needs them to decide whose unattached volumes may be deleted early when an app lacks disk
@@ -91,7 +96,12 @@ impl Services {
             }
             if authors.len() > AUTHORS_MAX {
                 // Bound the record's size by treating the authors as having no permissions.
-                authors = NO_PERMISSION.to_vec();
+                let mut merged = Rights::default();
+                if authors.iter().any(only_deploys) {
+                    // Keep the fact that protects the app's own volumes.
+                    merged.may.push(Verb::Deploy);
+                }
+                authors = alloc::vec![merged];
             }
             if self.shared.config.reclaim == Reclaim::Never || !needs_disk(&after.app) {
                 // The authors of this app's changes are not tracked, so delete any that were
@@ -131,11 +141,16 @@ impl Services {
     }
 
     /// Whether all users who wrote the app `waiting` have permission to wipe the volumes of the app
-    /// `owner`. Always true if both are the same app.
+    /// `owner`.
     fn could_wipe(&self, waiting: &PathId, owner: &PathId) -> bool {
+        let authors = self.authors_of(waiting);
+        if waiting == owner {
+            // Every other author, even an unknown one, needed `run` on this app to change it.
+            return !authors.iter().any(only_deploys);
+        }
         let object = Object::app(owner.as_str());
-        let may_wipe = |permissions: &Rights| permissions.allows(Action::UpdateApps, &object);
-        waiting == owner || self.authors_of(waiting).iter().all(may_wipe)
+        let may_wipe = |permissions: &Rights| permissions.allows(Action::ManageData, &object);
+        authors.iter().all(may_wipe)
     }
 
     /// Frees disk space for the `waiting` apps by deleting kept (unattached) volumes before they

@@ -231,7 +231,7 @@ impl Call {
             let before = app.before.as_ref().map(|one| &*one.app);
             let after = &app.after.as_ref()?.app;
             let name = match is_before_0_2 {
-                true => added_setting(before, after),
+                true => added_setting(before, after).or(setting_added_in_0_3(before, after)),
                 false => setting_added_in_0_3(before, after),
             };
             Some((&app.id, name?))
@@ -367,6 +367,10 @@ pub async fn aside<T: Send + 'static>(
 
 /// Returns a setting that the change adds and that release 0.2.0 does not support.
 fn setting_added_in_0_3(before: Option<&App>, after: &App) -> Option<&'static str> {
+    let count = |app: &App| app.persistent_volumes().len();
+    if before.is_some_and(|before| count(before) < count(after)) {
+        return Some("another volume");
+    }
     let present = before.map(settings_of_0_3).unwrap_or_default();
     let mut wanted = settings_of_0_3(after).into_iter();
     wanted.find(|name| !present.contains(name))
@@ -383,6 +387,11 @@ fn settings_of_0_3(app: &App) -> Vec<&'static str> {
         ("minUptimeSeconds", app.rollout.min_uptime.is_some()),
         ("the cluster network", app.network.is_cluster()),
         ("publish", !routing.published.is_empty()),
+        (
+            "an owner or a mode of a secret file",
+            !app.secrets.file_access.is_empty(),
+        ),
+        ("backup", app.backup.is_some()),
         ("allowFrom", routing.is_open || !routing.allowed.is_empty()),
         ("timeouts", timeouts.iter().any(Option::is_some)),
     ];

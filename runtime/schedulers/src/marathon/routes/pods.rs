@@ -22,9 +22,10 @@ pub async fn list(call: &Call, with_status: bool) -> Answer {
     });
     let size = pods.iter().map(|view| 2000 * (1 + view.tasks.len())).sum();
     let with_tepui = call.embeds("tepui");
+    let role = call.api.settings.config.role.clone();
     aside(size, move || {
         json(write::array(&pods, |json, view| match with_status {
-            true => pod_status::status(json, view, None),
+            true => pod_status::status(json, view, None, &role),
             false => pod::shown(json, &view.definition, with_tepui),
         }))
     })
@@ -92,8 +93,10 @@ pub async fn of_one(call: &Call, id: &str, part: &PodPart) -> Answer {
         }))),
         PodPart::Status => {
             let size = 2000 * view.tasks.len();
-            let write =
-                move || write::object(|json| pod_status::status(json, &view, why.as_deref()));
+            let role = call.api.settings.config.role.clone();
+            let write = move || {
+                write::object(|json| pod_status::status(json, &view, why.as_deref(), &role))
+            };
             aside(size, write).await.map(json)
         }
         PodPart::Versions => {
@@ -117,7 +120,7 @@ async fn kill(call: &Call, view: &AppView, ids: &[String], is_one: bool) -> Answ
     let wipe = call.query.flag("wipe", false)?;
     // Wiping destroys the pod's data, so it requires more than the permission to kill tasks.
     let action = if wipe {
-        Action::UpdateApps
+        Action::ManageData
     } else {
         Action::KillTasks
     };

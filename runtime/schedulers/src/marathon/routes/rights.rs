@@ -9,14 +9,17 @@ use crate::marathon::request::Route;
 use crate::rights::may_launch;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tepui_core::access::{Action, Launch, Object, Rights};
 use tepui_node::access::{Caller, Need};
 use tepui_services::{Affected, Change, Group, PathId, Selection};
 use tepui_workload::TaskSpec;
 
 /// One example path for each [`Route`], for the server's list of routes.
-pub const PATHS: [&str; 47] = [
+pub const PATHS: [&str; 51] = [
     "/v2/apps",
     "/v2/apps/{id}",
     "/v2/apps/{id}/*",
@@ -41,6 +44,10 @@ pub const PATHS: [&str; 47] = [
     "/v2/volumes/attach",
     "/v2/volumes/{id}",
     "/v2/volumes/{id}/set-aside",
+    "/v2/usage",
+    "/v2/usage/{id}",
+    "/v2/backups",
+    "/v2/backups/{id}",
     "/v2/queue",
     "/v2/queue/{id}/delay",
     "/v2/events",
@@ -95,14 +102,19 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Domains
         | Route::Acme
         | Route::AcmeRetry => return None,
-        // A load balancer needs to view all apps. No further permission is required, because it can
-        // only delay kills, report problems, and scale apps within their configured bounds.
+        // The response has the history of all apps.
+        Route::UsageHistory => Need::Whole(Action::ViewApps),
+        // A load balancer needs to view all apps. `Call::require_balancer` checks its reports.
         Route::Balancers => Need::Whole(Action::ViewApps),
-        // Check the permission to update apps up front. The usual check is for the permission to
+        // Check the permission to manage data up front. The usual check is for the permission to
         // kill tasks, so its error would name a permission that is not enough for these routes.
         Route::Volumes | Route::Volume(_) | Route::SetAside(_) | Route::Attach if !reads => {
-            Need::Partly(Action::UpdateApps)
+            Need::Partly(Action::ManageData)
         }
+        Route::Backups | Route::Backup(_) if reads => Need::Partly(Action::ViewApps),
+        // A requested backup replaces no other, so whoever deploys an app may request one.
+        Route::Backups => Need::Partly(Action::UpdateApps),
+        Route::Backup(_) => Need::Partly(Action::ManageData),
         Route::Apps
         | Route::App(_)
         | Route::AppsBelow(_)
@@ -125,6 +137,7 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Volume(_)
         | Route::SetAside(_)
         | Route::Attach
+        | Route::Usage(_)
         | Route::Queue
         | Route::Delay(_)
         | Route::Events
@@ -151,6 +164,34 @@ fn forbidden(why: String) -> Error {
 /// Whether the caller may see this app.
 pub fn sees(caller: &Caller, id: &PathId) -> bool {
     caller.may(Action::ViewApps, &Object::app(id.as_str()))
+}
+
+/// Refuses a request that affects the app `id`, which the caller may not see. Only the audit log
+/// names the app.
+fn refuse_hidden(caller: &Caller, id: &PathId) -> String {
+    let what = "change a deployment that includes another team's app";
+    caller.forbid(Action::UpdateApps, &Object::app(id.as_str()), what)
+}
+
+/// When a load balancer's report was last audited, for each caller. Balancers report every few
+/// seconds, so a line for each report would push all other changes out of the audit log.
+#[derive(Debug, Default)]
+pub struct AuditedReports(Mutex<BTreeMap<String, Instant>>);
+
+impl AuditedReports {
+    const INTERVAL: Duration = Duration::from_secs(3_600);
+
+    /// Whether to audit this caller's report. If so, the caller's next interval begins.
+    fn is_due(&self, caller: &str) -> bool {
+        let mut all = self.0.lock();
+        let is_recent = |at: &Instant| at.elapsed() < AuditedReports::INTERVAL;
+        if all.get(caller).is_some_and(is_recent) {
+            return false;
+        }
+        all.retain(|_, at| is_recent(at));
+        all.insert(caller.to_owned(), Instant::now());
+        true
+    }
 }
 
 /// Removes the apps that the caller may not see, and the groups that become empty. Returns whether
@@ -213,7 +254,24 @@ impl Call {
     pub fn require_volume(&self, key: &str) -> Result<(), Error> {
         let id = PathId::of_volume(key)
             .ok_or_else(|| Error::unknown("Volume", tepui_http::excerpt(key)))?;
-        self.require(Action::UpdateApps, &id)
+        self.require(Action::ManageData, &id)
+    }
+
+    /// Checks that the caller may report as a load balancer. The request gate has already required
+    /// the permission to view all apps, which suffices without `--require_balance_permission`.
+    pub fn require_balancer(&self) -> Result<(), Error> {
+        let action = Action::ReportTraffic;
+        let is_required = self.api.settings.requires_balance_permission;
+        if is_required && !self.caller.may(action, &Object::CLUSTER) {
+            let decided = self.caller.decide(action, &Object::CLUSTER);
+            return decided.map_err(|refusal| forbidden(refusal.message));
+        }
+        if let Some(name) = self.caller.name()
+            && self.api.audited_reports.is_due(name)
+        {
+            self.caller.record_as(action, "a load balancer's reports");
+        }
+        Ok(())
     }
 
     /// Checks the permissions for the ids in a change. This runs first, so that scheduler errors
@@ -253,8 +311,13 @@ impl Call {
             .into_iter()
             .find(|view| view.deployment.id == *id)
             .ok_or_else(|| tepui_services::Error::NoDeployment(id.clone()))?;
-        let mut apps = found.deployment.apps.iter();
-        apps.try_for_each(|app| self.require(Action::UpdateApps, &app.id))
+        for app in &found.deployment.apps {
+            if !sees(&self.caller, &app.id) {
+                return Err(forbidden(refuse_hidden(&self.caller, &app.id)));
+            }
+            self.require(Action::UpdateApps, &app.id)?;
+        }
+        Ok(())
     }
 
     /// Returns the [`Guard`] that checks the effects of a change, or `None` if the caller has all
@@ -291,13 +354,28 @@ impl Guard {
                 outlines,
                 certificates,
             } => {
+                if !sees(&self.caller, id) {
+                    return Err(refuse_hidden(&self.caller, id));
+                }
                 self.check_app(id, outlines)?;
                 self.check_certificates(id, certificates)
             }
+            Affected::Data { id, effect } => self.check_data(id, effect),
             Affected::Roles => self.check_app(&PathId::root(), &[]).map_err(|why| {
                 format!("Choosing roles requires the permission to change all apps: {why}")
             }),
         }
+    }
+
+    fn check_data(&self, id: &PathId, effect: &str) -> Result<(), String> {
+        let object = Object::app(id.as_str());
+        if self.caller.may(Action::ManageData, &object) {
+            return Ok(());
+        }
+        let what = format!(
+            "make this change, because it would {effect} of {id}: that needs the verb 'run' there"
+        );
+        Err(self.caller.forbid(Action::ManageData, &object, &what))
     }
 
     /// Load balancers do not check whether an app's author may use a certificate's secret.

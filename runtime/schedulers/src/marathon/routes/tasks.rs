@@ -116,7 +116,7 @@ async fn kill(call: &Call, tasks: Selection) -> Answer {
     call.refuse_dry_run()?;
     // Wiping destroys the app's data, so it requires more than the permission to kill tasks.
     let action = if wipe {
-        Action::UpdateApps
+        Action::ManageData
     } else {
         Action::KillTasks
     };

@@ -97,7 +97,7 @@ pub async fn create(call: &Call) -> Answer {
     });
     let [app, agent] = names.await?;
     let id = existing("App", &app)?;
-    call.require(Action::UpdateApps, &id)?;
+    call.require(Action::ManageData, &id)?;
     call.require_release_0_2()?;
     let agent =
         AgentId::new(&agent).map_err(|why| Error::invalid_at("/agentId", why.to_string()))?;

@@ -2,6 +2,7 @@
 //! receive offers.
 
 mod definitions;
+mod deploy_rights;
 mod hints;
 mod network;
 mod pods;

@@ -34,7 +34,7 @@ pub(super) fn both(verb: Verb) -> (Api, Api) {
     (of(Identity::open()), of(team))
 }
 
-fn app(id: &str) -> Value {
+pub(super) fn app(id: &str) -> Value {
     json!({ "id": id, "cmd": "sleep 9", "user": "www" })
 }
 

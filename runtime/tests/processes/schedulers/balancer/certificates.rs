@@ -96,7 +96,7 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
     put("shop", shop);
     put("blog", labels("blog.example", "blog/tls"));
     let mut command = tepui();
-    let token = cluster.says(&["principal", "add", "proxy", "--may=view", "--secrets=%"]);
+    let token = cluster.says(&["principal", "add", "proxy", "--may=balance", "--secrets=%"]);
     command.env("TEPUI_TOKEN", token.trim());
     let mut proxy = Proxy::start(command, cluster.service(), cluster.directory(), &[]);
     proxy.until_logged("tepui principal set proxy --secrets 'tls:%'");

@@ -17,6 +17,7 @@ pub(super) const ALL: &[Experiment] = &[
     only_the_oldest_kept_volumes_give_way,
     some_volumes_never_give_way,
     reclaiming_needs_the_authors_permission,
+    an_author_who_only_deploys_reclaims_nothing,
 ];
 
 /// Deploys an app with one instance, and removes it. Returns the key of its volume, and the version
@@ -201,8 +202,12 @@ fn some_volumes_never_give_way(bench: &mut Bench) -> Checked {
 }
 
 fn put_as(bench: &mut Bench, app: &App, pattern: &str) -> Checked {
+    put_with(bench, app, Verb::Run, pattern)
+}
+
+fn put_with(bench: &mut Bench, app: &App, verb: Verb, pattern: &str) -> Checked {
     let rights = Rights {
-        may: vec![Verb::Run],
+        may: vec![verb],
         apps: vec![pattern.into()],
         ..Rights::default()
     };
@@ -239,6 +244,24 @@ fn reclaiming_needs_the_authors_permission(bench: &mut Bench) -> Checked {
         vec![&key]
     } else {
         Vec::new()
+    };
+    require_deleted(bench, &keys, DeletionCause::Reclaimed)
+}
+
+fn an_author_who_only_deploys_reclaims_nothing(bench: &mut Bench) -> Checked {
+    bench.configure(|config| config.reclaim = Reclaim::ByPermission)?;
+    bench.cluster.activate_only(0);
+    let owner = bench.database("/shop/db", 1, 600);
+    let (key, _) = leave_volume(bench, &owner)?;
+    // The new app may have the id of the volume's owner.
+    let id = bench.pick(&["/shop/db", "/shop/new"]);
+    let app = bench.database(id, 1, 700);
+    let verb = bench.pick(&[Verb::Deploy, Verb::Run]);
+    put_with(bench, &app, verb, "%")?;
+    bench.wait(MINUTE)?;
+    let keys = match verb {
+        Verb::Run => vec![&key],
+        _ => Vec::new(),
     };
     require_deleted(bench, &keys, DeletionCause::Reclaimed)
 }

@@ -1,0 +1,180 @@
+//! Tests a token for CI, and what commands tell a principal about things that it may not use.
+
+use super::commands::{ends, holder, says};
+use crate::support::secure::SecureCluster;
+use crate::support::until;
+use serde_json::{Value, json};
+use std::fs;
+
+/// Saves `text` in the cluster's directory, and returns the path.
+fn file(cluster: &SecureCluster, name: &str, text: impl ToString) -> String {
+    let path = cluster.path(name);
+    fs::write(&path, text.to_string()).unwrap();
+    path.display().to_string()
+}
+
+fn with_secret(id: &str, secret: &str) -> Value {
+    json!({
+        "id": id, "cmd": "sleep 600", "cpus": 0.1, "mem": 32, "portDefinitions": [],
+        "env": { "KEY": { "secret": "key" } }, "secrets": { "key": { "source": secret } },
+    })
+}
+
+fn database() -> Value {
+    let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 8 } });
+    json!({
+        "id": "/shop/db", "cmd": "echo row >>data/rows; sleep 600", "cpus": 0.1, "mem": 32,
+        "portDefinitions": [], "container": { "type": "MESOS", "volumes": [volume] },
+    })
+}
+
+fn start() -> SecureCluster {
+    let cluster = SecureCluster::start(&["--set=service.task_min_uptime=0"]);
+    until("the scheduler is found", || {
+        cluster.run(&["apps"]).status.success().then_some(())
+    });
+    let value = file(&cluster, "value", "open");
+    for name in ["shop/key", "bank/key"] {
+        cluster.says(&["secret", "set", name, "--file", &value]);
+    }
+    cluster
+}
+
+fn add_ci(cluster: &SecureCluster) -> String {
+    let add = "principal add ci --may deploy --apps /shop/% --secrets shop/%";
+    says(cluster.command(), add)
+}
+
+#[test]
+fn a_token_for_ci_deploys_but_destroys_no_data_and_sets_no_secret() {
+    let cluster = start();
+    let token = add_ci(&cluster);
+    let ci = || holder(&cluster, &token);
+    let mut web = with_secret("/shop/web", "shop/key");
+    says(ci(), &format!("run {}", file(&cluster, "web.json", &web)));
+    web["cmd"] = json!("sleep 601");
+    let second = file(&cluster, "web.json", &web);
+    says(ci(), &format!("run {second} --yes"));
+    says(ci(), "rollback /shop/web --yes");
+    says(ci(), "scale /shop/web 2 --yes");
+    says(ci(), "destroy /shop/web --yes");
+    let db = file(&cluster, "db.json", database());
+    says(ci(), &format!("run {db}"));
+    let volumes = || -> Value { serde_json::from_str(&says(ci(), "volumes --json")).unwrap() };
+    let volume = volumes()["id"].as_str().unwrap().to_owned();
+    let saved = cluster.path("db.tar").display().to_string();
+    cluster.says(&["volumes", "save", "/shop/db", &saved, "--yes"]);
+    says(ci(), "scale /shop/db 0 --yes");
+
+    let value = file(&cluster, "value", "other");
+    let group = file(&cluster, "group.json", json!({ "id": "/shop", "apps": [] }));
+    for line in [
+        String::from("destroy /shop/db --yes"),
+        String::from("destroy /shop/db --wipe --yes"),
+        format!("run {group} --yes"),
+        format!("volumes wipe {volume} --yes"),
+        format!("volumes set-aside {volume} --yes"),
+        format!("volumes restore /shop/db {saved} --yes"),
+        String::from("mark-gone 127.0.0.1 --yes"),
+        format!("secret set shop/key --file {value}"),
+        String::from("secret delete shop/key --yes"),
+    ] {
+        let (_, errors) = ends(ci(), &line, 5);
+        assert!(errors.contains("ci may not"), "{line}: {errors}");
+    }
+    says(ci(), "scale /shop/db 1 --yes");
+    ends(ci(), "exec /shop/db -- rm data/rows", 5);
+    let after = volumes();
+    assert_eq!(after["id"], *volume);
+    assert_eq!(after["state"], "used");
+
+    let add = "principal add rotator --may set_secrets --secrets shop/%";
+    let token = says(cluster.command(), add);
+    let rotator = || holder(&cluster, &token);
+    says(rotator(), &format!("secret set shop/key --file {value}"));
+    ends(rotator(), &format!("secret set bank/key --file {value}"), 5);
+    ends(rotator(), &format!("run {second}"), 5);
+}
+
+#[test]
+fn a_token_for_ci_removes_no_backup() {
+    let mut cluster = start();
+    cluster.join("agent", &[]);
+    let token = add_ci(&cluster);
+    let deploy = |keep: u32, code| {
+        let mut db = database();
+        db["backup"] = json!({ "every": "2s", "keep": keep });
+        let line = format!("run {} --yes", file(&cluster, "db.json", db));
+        ends(holder(&cluster, &token), &line, code).1
+    };
+    deploy(100, 0);
+    let ci = cluster.bearer(&token);
+    let id = until("a backup exists", || {
+        let listed = ci.get(cluster.service(), "/v2/backups").expect(200).json();
+        listed["backups"][0]["id"].as_str().map(String::from)
+    });
+    let errors = deploy(1, 5);
+    assert!(errors.contains("backups of /shop/db"), "{errors}");
+    let path = format!("/v2/backups/{id}");
+    (ci.send(cluster.service(), "DELETE", &path, &[], b"")).expect(403);
+    deploy(101, 0);
+}
+
+#[test]
+fn another_teams_secret_is_neither_missing_nor_usable() {
+    let cluster = start();
+    let token = add_ci(&cluster);
+    let ci = || holder(&cluster, &token);
+    let foreign = file(&cluster, "a.json", with_secret("/shop/web", "bank/key"));
+    ends(ci(), &format!("run {foreign}"), 5);
+    cluster.says(&["run", &foreign]);
+    let absent = file(&cluster, "b.json", with_secret("/shop/new", "shop/absent"));
+    says(ci(), &format!("run {absent} --no-wait"));
+    let list = says(ci(), "secret list");
+    let row = |name| list.lines().find(|line| line.starts_with(name)).unwrap();
+    assert!(row("bank/key").contains("not visible"), "{list}");
+    assert!(row("shop/absent").contains("missing"), "{list}");
+
+    let own = file(&cluster, "c.json", with_secret("/shop/web", "shop/key"));
+    says(ci(), &format!("run {own} --yes"));
+    let (_, errors) = ends(ci(), "rollback /shop/web --yes", 5);
+    assert!(errors.contains("bank/key"), "{errors}");
+
+    let report = json!({ "name": "edge", "removed": [] });
+    for (may, status) in [("view", 403), ("deploy", 403), ("balance", 204)] {
+        let token = says(
+            cluster.command(),
+            &format!("principal add {may} --may {may}"),
+        );
+        for _ in 0..2 {
+            let client = cluster.bearer(&token);
+            (client.post(cluster.service(), "/v2/balancers", &report)).expect(status);
+        }
+    }
+    let audit = || says(cluster.command(), "audit --principal balance");
+    let audit = until("the report is audited", || {
+        Some(audit()).filter(|text| text.contains("report_traffic"))
+    });
+    assert_eq!(audit.matches("report_traffic").count(), 1, "{audit}");
+
+    for (name, length, code) in [("longest", 1_024, 0), ("longer", 1_025, 2)] {
+        let password = file(&cluster, "password", "p".repeat(length) + "\r\n");
+        let add = format!("principal add {name} --may view --password_file {password}");
+        ends(cluster.command(), &add, code);
+    }
+}
+
+#[test]
+fn new_verbs_wait_until_all_nodes_are_upgraded() {
+    let mut cluster = SecureCluster::start(&[]);
+    let previous = cluster.join("agent", &["--set=agent.wire_version=6"]);
+    let add = "principal add ci --may deploy";
+    let (_, errors) = ends(cluster.command(), add, 1);
+    assert!(errors.contains("runs an earlier release"), "{errors}");
+    says(cluster.command(), "principal add ana --may run");
+    cluster.hosts[previous].stop();
+    until("the verb is accepted", || {
+        let output = cluster.command().args(add.split(' ')).output().unwrap();
+        output.status.success().then_some(())
+    });
+}
