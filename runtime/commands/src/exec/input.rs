@@ -1,19 +1,13 @@
 //! Sends the standard input, and the size of the terminal, to a program in a container.
 
-use super::agent::{Agent, record};
 use super::terminal;
 use hyper::body::Bytes;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, read};
 use rustix::stdio::stdin;
 use std::thread;
-use std::time::Duration;
-use tepui_mesos::convert::time::duration_to_v1;
-use tepui_mesos::v1::agent::ProcessIo;
-use tepui_mesos::v1::agent::call::{AttachContainerInput, attach_container_input};
-use tepui_mesos::v1::agent::process_io::{self, control, data};
-use tepui_mesos::v1::tty_info::WindowSize;
-use tepui_mesos::v1::{ContainerId, TtyInfo};
+use tepui_mesos::v1::ContainerId;
+use tepui_node::http::session::{self, Agent, HEARTBEAT, SessionError, sized, typed};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::interval;
@@ -23,10 +17,6 @@ const PIECES_MAX: usize = 8;
 
 /// The maximum size of an input chunk.
 const PIECE_BYTES: usize = 16 << 10;
-
-/// The interval of heartbeats. Without them, a connection might be closed while the user types
-/// nothing.
-const HEARTBEAT: Duration = Duration::from_secs(30);
 
 /// The byte that Ctrl-D sends. It ends the input of a program that has a terminal.
 const END_OF_INPUT: u8 = 4;
@@ -39,16 +29,12 @@ pub(super) async fn send(
     agent: Agent,
     container_id: ContainerId,
     has_terminal: bool,
-) -> Result<(), String> {
+) -> Result<(), SessionError> {
     let (records, body) = mpsc::channel(PIECES_MAX);
-    let begin = AttachContainerInput {
-        r#type: Some(attach_container_input::Type::ContainerId),
-        container_id: Some(container_id),
-        process_io: None,
-    };
+    let begin = session::input_start(container_id);
     let feeding = async {
         // Sending fails only if the request has finished, in which case its response explains why.
-        if records.send(record(begin)).await.is_ok() {
+        if records.send(begin).await.is_ok() {
             feed(&records, has_terminal).await;
         }
         drop(records);
@@ -85,7 +71,7 @@ async fn feed(records: &mpsc::Sender<Bytes>, has_terminal: bool) {
                     typed(vec![END_OF_INPUT; if is_line_over { 1 } else { 2 }])
                 }
                 None => {
-                    let _ = records.send(in_record(typed(Vec::new()))).await;
+                    let _ = records.send(typed(Vec::new())).await;
                     return;
                 }
             },
@@ -93,9 +79,9 @@ async fn feed(records: &mpsc::Sender<Bytes>, has_terminal: bool) {
                 Some(size) => sized(size),
                 None => continue,
             },
-            _ = heartbeat.tick() => still_there(),
+            _ = heartbeat.tick() => session::heartbeat(),
         };
-        if records.send(in_record(message)).await.is_err() {
+        if records.send(message).await.is_err() {
             return;
         }
     }
@@ -146,51 +132,4 @@ fn read_input() -> mpsc::Receiver<Vec<u8>> {
         }
     });
     received
-}
-
-fn in_record(message: ProcessIo) -> Bytes {
-    record(AttachContainerInput {
-        r#type: Some(attach_container_input::Type::ProcessIo),
-        container_id: None,
-        process_io: Some(message),
-    })
-}
-
-fn typed(bytes: Vec<u8>) -> ProcessIo {
-    ProcessIo {
-        r#type: Some(process_io::Type::Data),
-        data: Some(process_io::Data {
-            r#type: Some(data::Type::Stdin),
-            data: Some(bytes),
-        }),
-        control: None,
-    }
-}
-
-fn sized(size: WindowSize) -> ProcessIo {
-    controlled(process_io::Control {
-        r#type: Some(control::Type::TtyInfo),
-        tty_info: Some(TtyInfo {
-            window_size: Some(size),
-        }),
-        heartbeat: None,
-    })
-}
-
-fn still_there() -> ProcessIo {
-    controlled(process_io::Control {
-        r#type: Some(control::Type::Heartbeat),
-        tty_info: None,
-        heartbeat: Some(control::Heartbeat {
-            interval: Some(duration_to_v1(HEARTBEAT)),
-        }),
-    })
-}
-
-fn controlled(control: process_io::Control) -> ProcessIo {
-    ProcessIo {
-        r#type: Some(process_io::Type::Control),
-        data: None,
-        control: Some(control),
-    }
 }

@@ -10,6 +10,7 @@ pub mod prometheus;
 pub mod records;
 pub mod refusal;
 pub mod reply;
+pub mod session;
 pub mod tasks;
 pub mod version;
 
