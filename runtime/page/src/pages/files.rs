@@ -5,7 +5,7 @@ use super::sandboxes::search_first;
 use super::tasks::unknown;
 use crate::answer::{Answer, Context, Entry, Given, Need, Part, Place, Refusal, Text};
 use crate::html as h;
-use crate::model::app_of;
+use crate::model::{Task, app_of};
 use crate::view::{self, TaskDetail};
 use askama::Template;
 use askama::filters::Safe;
@@ -82,27 +82,34 @@ fn place(context: &Context<'_>) -> Result<(TaskDetail, Place), Refusal> {
         return Err(Refusal::Failed(text));
     }
     let known = context.cluster.tasks().get(framework_id, task_id);
-    let container = task_id.strip_prefix(&*task.executor_id);
-    let is_member = container.is_some_and(|name| name.starts_with('_'));
-    let place = Place {
-        former_agent_id: known.and_then(|known| known.former_agent_id.as_deref().map(String::from)),
-        agent_id: task.row.agent_id.to_string(),
-        framework_id: framework_id.to_string(),
-        executor_id: task.executor_id.to_string(),
-        member: (is_member && app_of(task_id).is_some()).then(|| task_id.to_string()),
-        path,
-    };
-    Ok((task, place))
+    let known = known.ok_or_else(|| unknown(framework_id, task_id))?;
+    Ok((task, Place::of(known, path)))
 }
 
-fn frame<'a>(context: &'a Context<'_>, task: &TaskDetail, title: &str) -> Frame<'a> {
+impl Place {
+    /// The file or directory `path` in the sandbox of `task`.
+    pub(crate) fn of(task: &Task, path: String) -> Place {
+        let container = task.id.strip_prefix(task.executor());
+        let is_member = container.is_some_and(|name| name.starts_with('_'));
+        Place {
+            former_agent_id: task.former_agent_id.as_deref().map(String::from),
+            agent_id: task.agent_id.to_string(),
+            framework_id: task.framework_id.to_string(),
+            executor_id: task.executor().to_string(),
+            member: (is_member && app_of(&task.id).is_some()).then(|| task.id.to_string()),
+            path,
+        }
+    }
+}
+
+pub(super) fn frame<'a>(context: &'a Context<'_>, task: &TaskDetail, title: &str) -> Frame<'a> {
     let row = &task.row;
     context
         .frame("tasks", title)
         .below("Tasks", h::link::to(&["tasks"]))
-        .below(&*row.framework, h::link::framework(&row.framework_id))
+        .below(row.owner_name(), row.owner_link())
         .below(
-            &*row.task_id,
+            row.short_name(),
             h::link::task(&row.framework_id, &row.task_id),
         )
 }

@@ -21,6 +21,12 @@ pub struct TaskRow {
     pub name: Arc<str>,
     /// The application that the task is an instance of.
     pub app: Arc<str>,
+    /// The ID of the task's app or pod, if the scheduler of apps has launched the task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app_id: Option<Arc<str>>,
+    /// The name of the task's job, if the scheduler of jobs has launched the task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<Arc<str>>,
     pub state: TaskState,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Arc<str>>,
@@ -28,6 +34,9 @@ pub struct TaskRow {
     pub message: Arc<str>,
     pub agent_id: Arc<str>,
     pub hostname: Arc<str>,
+    /// The name of the agent's host, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_name: Option<Arc<str>>,
     pub role: Arc<str>,
     pub resources: Amounts,
     #[serde(default)]
@@ -58,7 +67,7 @@ pub struct TaskDetail {
     pub statuses: Arc<[Status]>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unacknowledged_since: Option<Moment>,
-    /// Other tasks of the same application, newest first.
+    /// Other tasks of the same application: live ones first, and then the newest.
     pub runs: Vec<Run>,
     /// Mesos' `TaskInfo`.
     pub info: Option<serde_json::Value>,
@@ -82,6 +91,7 @@ impl Row for TaskEntry<'_> {
         Field::searched("task", "task:cart.17"),
         Field::searched("name", "name:cart"),
         Field::of("state", Kind::Text, "state:failed,error"),
+        Field::of("live", Kind::Text, "live:no"),
         Field::searched("framework", "framework:marathon"),
         Field::searched("agent", "agent:agent-0412"),
         Field::of("role", Kind::Text, "role=web"),
@@ -110,8 +120,12 @@ impl Row for TaskEntry<'_> {
             }),
             "state" if cluster.silent_agent_of(task).is_some() => Value::Names(UNKNOWN_NAMES),
             "state" => Value::Names(task.state.names()),
+            "live" => yes(task.state.is_live()),
             "framework" => Value::Text(cluster.framework_name(&task.framework_id)),
-            "agent" => Value::Text(cluster.hostname(&task.agent_id)),
+            "agent" => Value::Either(
+                cluster.name(&task.agent_id),
+                cluster.hostname(&task.agent_id),
+            ),
             "role" => Value::Text(&task.role),
             "app" => Value::Text(task.app()),
             "label" => Value::Pairs(&task.labels),
@@ -136,6 +150,20 @@ impl Row for TaskEntry<'_> {
         }
     }
 
+    fn sort_value(&self, field: &str) -> Value<'_> {
+        /// Later than any real time, and still exact as a floating-point number.
+        const LIVE_LEAD_MILLIS: u64 = 1 << 50;
+        let TaskEntry(task, _) = *self;
+        match field {
+            // Among the live tasks, and among the others, sort by the latest change.
+            "live" if task.state.is_live() => {
+                Value::Time(Moment(task.changed_at.0.saturating_add(LIVE_LEAD_MILLIS)))
+            }
+            "live" => Value::Time(task.changed_at),
+            _ => self.value(field),
+        }
+    }
+
     fn id(&self) -> [&str; 2] {
         [&self.0.framework_id, &self.0.id]
     }
@@ -147,7 +175,8 @@ impl Row for TaskEntry<'_> {
             "agent" => {
                 // A task whose agent or framework is unknown shows the id in place of the name, so
                 // ids must be searched too.
-                !cluster.agents().values().any(|agent| has(&agent.hostname))
+                let mut agents = cluster.agents().values();
+                !agents.any(|agent| has(&agent.hostname) || has(cluster.name(&agent.id)))
                     && !cluster.tasks().agent_ids().any(has)
             }
             "framework" => {
@@ -171,6 +200,8 @@ impl TaskRow {
             framework: cluster.framework_name(&task.framework_id).clone(),
             name: task.name.clone(),
             app: Arc::from(task.app()),
+            app_id: super::owner::app_id(task, cluster),
+            job: super::owner::job(task, cluster),
             state: task.state,
             reason: explanation.and_then(|status| status.reason.clone()),
             message: explanation
@@ -178,6 +209,7 @@ impl TaskRow {
                 .unwrap_or_default(),
             agent_id: task.agent_id.clone(),
             hostname: cluster.hostname(&task.agent_id).clone(),
+            host_name: cluster.host_name(&task.agent_id).cloned(),
             role: task.role.clone(),
             resources: task.resources,
             ports: task.ports.clone(),
@@ -194,6 +226,27 @@ impl TaskRow {
             row.agent_is_silent = true;
         }
         row
+    }
+
+    /// What to call the task's host: its name, or else the agent's `hostname`.
+    #[must_use]
+    pub fn shown_host(&self) -> &str {
+        self.host_name.as_ref().unwrap_or(&self.hostname)
+    }
+
+    /// The short name of an app's task, or else the task's id.
+    #[must_use]
+    pub fn short_name(&self) -> String {
+        self.short_name_of(&self.task_id)
+    }
+
+    /// Like [`TaskRow::short_name`], for another task of the same application.
+    #[must_use]
+    pub fn short_name_of(&self, task_id: &str) -> String {
+        match self.app_id {
+            Some(_) => crate::log::instance_name(task_id),
+            None => task_id.to_string(),
+        }
     }
 
     /// Whether the task may still run.
@@ -261,7 +314,10 @@ pub fn task(cluster: &Cluster, framework_id: &str, task_id: &str) -> Option<Task
         .of_framework(framework_id)
         .filter(|other| other.id != task.id && other.app() == app)
         .collect();
-    others.sort_unstable_by_key(|other| (std::cmp::Reverse(other.changed_at), &other.id));
+    others.sort_unstable_by_key(|other| {
+        let rank = (other.state.is_live(), other.changed_at);
+        (std::cmp::Reverse(rank), &other.id)
+    });
     let runs = others.into_iter().take(RUNS).map(|other| Run {
         task_id: other.id.clone(),
         state: other.state,

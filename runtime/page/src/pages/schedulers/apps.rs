@@ -1,18 +1,27 @@
 //! The web UI's pages for the list of apps, for the details of one app, and for deployments.
 
-use super::{Links, pretty, selected, sentence, served, when};
+use super::{Links, bounded, selected, sentence, served, when};
 use crate::answer::{Answer, Context, Refusal};
+use crate::graphs::{Graphs, Period};
 use crate::html as h;
+use crate::log::instance_name;
+use crate::model::{Task, TaskState};
 use crate::pages::{Button, Frame};
 use crate::rights::{Object, Verb};
 use crate::schedulers::volumes::{Removal, Volumes, apps_with_alerts, persistent};
 use crate::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted, routing};
+use crate::schedulers::{Connection, FailedDeployment, Failure, Instance, Stop, short_version};
+use crate::text::{ended, shortened};
 use askama::Template;
 use askama::filters::Safe;
 use std::collections::BTreeSet;
+use tepui_usage::{AppUsage, Range};
 
 /// The maximum number of groups that the list offers as filters.
 const GROUPS_MAX: usize = 20;
+
+/// The maximum length of a failure's message, in bytes. The task's page has all of it.
+const CAUSE_MAX: usize = 160;
 
 #[derive(Template)]
 #[template(path = "schedulers/apps.html")]
@@ -33,6 +42,10 @@ struct Page<'a> {
     view: &'a AppDetail,
     buttons: Vec<Button>,
     may_change: bool,
+    /// `None` if the scheduler reports no usage.
+    graphs: Option<Graphs<'a>>,
+    /// The id of the task whose graphs the user has chosen. Empty for the whole app.
+    chosen: &'a str,
 }
 
 #[derive(Template)]
@@ -82,6 +95,23 @@ fn milli(amount: impl h::Plain<f64>) -> i64 {
     (amount.plain().clamp(0.0, 1e12) * 1e3).round() as i64
 }
 
+/// What became of a deployment, as the end of a sentence.
+fn outcome(failed: &FailedDeployment) -> String {
+    match (failed.outcome.as_str(), &failed.reverted_to) {
+        ("cancelled", _) => String::from("was cancelled"),
+        ("superseded", _) => String::from("was superseded"),
+        (_, Some(version)) => format!("failed, and was rolled back to {}", short_version(version)),
+        (_, None) => String::from("failed"),
+    }
+}
+
+fn cause(failure: &Failure) -> String {
+    match shortened(&failure.message, CAUSE_MAX) {
+        message if message.is_empty() => ended(&failure.state),
+        message => ended(&message),
+    }
+}
+
 impl Links<'_> {
     fn of_deployment(&self, one: &Deployment) -> Vec<Button> {
         let button = |label, act, key, name: &str, object: &Object| {
@@ -106,7 +136,7 @@ impl Links<'_> {
         let buttons = [("Recover…", "take-back"), ("Delete…", "delete-volumes")];
         let buttons = buttons.map(|(label, act)| {
             let parameters = [("do", act), ("app", app), ("volumes", ids)];
-            self.button(label, Verb::UpdateApps, &object, &["change"], &parameters)
+            self.button(label, Verb::ManageData, &object, &["change"], &parameters)
         });
         buttons.into()
     }
@@ -133,23 +163,72 @@ impl Page<'_> {
         apps.any(|app| app.why.as_deref() == Some(why))
     }
 
-    /// The URL of the form that kills an instance, or `None` if the caller cannot kill it.
-    fn kill(&self, task_id: &str) -> Option<Safe<String>> {
-        let framework_id = self.view.scheduler.framework_id.clone();
-        let name = format!("{framework_id}/{task_id}");
+    fn task(&self, task_id: &str) -> Option<&Task> {
+        let tasks = self.links.context.cluster.tasks();
+        tasks.get(&self.view.scheduler.framework_id, task_id)
+    }
+
+    fn may(&self, verb: Verb, task_id: &str) -> bool {
         let object = Object::Task {
-            framework_id,
+            framework_id: self.view.scheduler.framework_id.clone(),
             task_id: task_id.to_string(),
         };
-        let may = self.links.context.may(Verb::KillTasks, &object);
-        let address = format!("/ui/act?do=kill&amp;task={}", h::link::encoded(&name));
-        let tasks = self.links.context.cluster.tasks();
-        let known = tasks.get(&self.view.scheduler.framework_id, task_id);
-        if may && known.is_some() {
-            Some(Safe(address))
-        } else {
-            None
+        self.links.context.may(verb, &object)
+    }
+
+    /// The name of a task's host, or else `reported`, which is the scheduler's word for the host.
+    fn host(&self, task_id: &str, reported: &str) -> String {
+        let framework_id = &self.view.scheduler.framework_id;
+        let name = self.frame.host_of_task(framework_id, task_id, reported);
+        name.to_string()
+    }
+
+    fn host_of(&self, instance: &Instance) -> String {
+        // A pod's instance is not a task, but its containers are.
+        match instance.service.containers.first() {
+            Some(container) => self.host(&container.task_id, &instance.host),
+            None => self.host(&instance.id, &instance.host),
         }
+    }
+
+    fn log(&self, task_id: &str) -> Option<Safe<String>> {
+        let parameters = [("app", self.view.app.id.as_str()), ("task", task_id)];
+        let may_read = self.may(Verb::AccessSandboxes, task_id);
+        may_read.then(|| self.links.with(&["log"], &parameters))
+    }
+
+    /// The links beside an instance that the caller may follow, each with its label.
+    fn actions(&self, task_id: &str) -> Vec<(&'static str, Safe<String>)> {
+        let mut actions = Vec::from_iter(self.log(task_id).map(|address| ("Log", address)));
+        let Some(task) = self.task(task_id) else {
+            return actions;
+        };
+        if task.state == TaskState::Running && self.may(Verb::OpenTerminals, task_id) {
+            let address = h::link::to(&["tasks", &task.framework_id, task_id, "terminal"]);
+            actions.push(("Terminal", address));
+        }
+        if self.may(Verb::KillTasks, task_id) {
+            let name = h::link::encoded(&format!("{}/{task_id}", task.framework_id));
+            actions.push(("Kill…", Safe(format!("/ui/act?do=kill&amp;task={name}"))));
+        }
+        actions
+    }
+
+    /// The name of the period that the user has chosen, if any.
+    fn range(&self) -> &'static str {
+        period(self.links.context).map_or("", |period| period.name)
+    }
+
+    /// The URL of this page's graphs for a period and a task. Both may be empty.
+    fn usage(&self, range: &str, task_id: &str) -> Safe<String> {
+        let path = ["apps", self.view.app.id.trim_start_matches('/')];
+        let parameters = [("range", range), ("task", task_id)];
+        let Safe(address) = self.links.with(&path, &parameters);
+        Safe(format!("{address}#usage"))
+    }
+
+    fn yaml(&self) -> Safe<String> {
+        bounded(&schedulers::editor::as_yaml(&self.view.definition))
     }
 
     fn is_current(&self, version: &str) -> bool {
@@ -212,9 +291,36 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
+fn period(context: &Context<'_>) -> Option<Period> {
+    Period::named(context.parameters.get("range"))
+}
+
+/// Reads an app and its usage in one batch of calls, because a request may send only few batches.
+fn app_with_usage(
+    to: &mut Connection<'_>,
+    id: &str,
+    range: Option<Range>,
+) -> Result<(AppDetail, Option<AppUsage>), Stop> {
+    let app = schedulers::app(to, id);
+    let usage = schedulers::usage::usage(to, id, range);
+    match (app, usage) {
+        (Err(Stop::Needs(mut first)), Err(Stop::Needs(second))) => {
+            first.calls.extend(second.calls);
+            Err(Stop::Needs(first))
+        }
+        // The rest of the page is useful without the graphs.
+        (app, Err(Stop::Refused(_))) => Ok((app?, None)),
+        (app, usage) => Ok((app?, usage?)),
+    }
+}
+
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     served(context, Api::Marathon, selected(context), |to| {
-        let mut view = schedulers::app(to, context.name(0))?;
+        let period = period(context);
+        let (mut view, usage) = match context.is_json {
+            true => (schedulers::app(to, context.name(0))?, None),
+            false => app_with_usage(to, context.name(0), period.map(|period| period.range))?,
+        };
         if !context.is_json || context.parameters.get("changes") == "true" {
             schedulers::describe_versions(to, &mut view)?;
             routing::add_urls(to, &mut view)?;
@@ -229,13 +335,11 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
             let parameters = [("do", act), ("app", id), ("instances", instances)];
             links.button(label, Verb::UpdateApps, &object, &["change"], &parameters)
         };
-        let mut buttons = vec![links.button(
-            "Edit…",
-            Verb::UpdateApps,
-            &object,
-            &["define", "app"],
-            &[("app", id)],
-        )];
+        let own = [("app", id)];
+        let mut buttons = vec![
+            links.button("Log", Verb::AccessSandboxes, &object, &["log"], &own),
+            links.button("Edit…", Verb::UpdateApps, &object, &["define", "app"], &own),
+        ];
         if view.app.progress.status == "delayed" {
             buttons.push(change("Retry now…", "reset-delay", ""));
         }
@@ -244,7 +348,12 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
             buttons.push(change("Suspend…", "scale", "0"));
         }
         buttons.push(change("Destroy…", "destroy", ""));
+        let chosen = context.parameters.get("task");
         Ok(context.show(&view, || Page {
+            graphs: usage
+                .as_ref()
+                .map(|usage| Graphs::new(usage, period, chosen)),
+            chosen,
             frame: links.below(Api::Marathon, id),
             links,
             view: &view,

@@ -4,6 +4,7 @@ pub mod apps;
 pub mod change;
 pub mod define;
 pub mod jobs;
+pub mod log;
 
 use super::{Button, Frame};
 use crate::answer::{Answer, Context, Need, Refusal, html};
@@ -156,8 +157,12 @@ fn sentence(text: impl AsRef<str>) -> Safe<String> {
 }
 
 fn pretty(definition: &serde_json::Value) -> Safe<String> {
-    let text = format!("{definition:#}");
-    let shown = start(&text, DEFINITION_MAX);
+    bounded(&format!("{definition:#}"))
+}
+
+/// Escapes a definition, with a higher length limit than other strings.
+fn bounded(text: &str) -> Safe<String> {
+    let shown = start(text, DEFINITION_MAX);
     let sign = if shown.len() < text.len() { "…" } else { "" };
     Safe(format!("{}{sign}", h::whole(shown).0))
 }
