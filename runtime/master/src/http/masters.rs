@@ -39,6 +39,9 @@ pub struct Master {
     pub leads: bool,
     /// Whether the master answered the leader recently.
     pub answers: bool,
+    /// The name of the master's host, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// The cluster's current set of masters, as the HTTP API reports it.
@@ -55,6 +58,9 @@ pub struct Masters {
     /// The numbers of the masters that were removed. `None` from a leader of an earlier release.
     #[serde(default)]
     pub removed: Option<Vec<u32>>,
+    /// Whether `tepui start` sets the leader's `--masters`, so that no operator maintains it.
+    #[serde(default)]
+    pub flag_is_automatic: bool,
 }
 
 /// An operator's request to change the set of masters.
@@ -115,8 +121,10 @@ impl Masters {
             answers: log.answers(master.id),
             id: master.id.0,
             address: master.address,
+            name: None,
         };
         Masters {
+            flag_is_automatic: false,
             epoch: log.membership().epoch(),
             quorum: log.membership().quorum(),
             flag: format!("--masters={}", Masters::list(node)),
@@ -140,12 +148,23 @@ async fn serve(State(master): State<MasterHttp>, caller: Caller, request: Reques
     }
     match *request.method() {
         Method::GET => match master.node.inspect(Masters::of).await {
-            Some(masters) => json(&masters, None),
+            Some(masters) => json(&described(masters, &master), None),
             None => ending(),
         },
         Method::POST => change(&master, &caller, request).await,
         _ => method_not_allowed(request.method(), &["GET", "POST"]),
     }
+}
+
+/// Adds what the node's state does not contain.
+fn described(mut masters: Masters, master: &MasterHttp) -> Masters {
+    let names = master.security.host_names(&master.security.access().hosts);
+    for one in &mut masters.masters {
+        let name = names.by_master.get(one.id.to_string().as_str());
+        one.name = name.map(ToString::to_string);
+    }
+    masters.flag_is_automatic = master.about.flags.contains_key("cluster_settings");
+    masters
 }
 
 /// Returns the replicated state as a file from which a new cluster can be started.

@@ -1,6 +1,6 @@
 //! The conditions that need an operator, each with a function that detects it.
 
-use super::{Condition, Finder, Severity, duplicates};
+use super::{Condition, Finder, Severity, authority, duplicates};
 use crate::html::{self as h, link};
 use crate::model::{
     Agent, AgentState, Amounts, Cluster, FrameworkState, WaitReason, app_of, job_of,
@@ -77,6 +77,18 @@ pub(super) const ALL: &[Condition] = &[
         find: app_fails,
     },
     Condition {
+        id: "ca_expired",
+        severity: Severity::Critical,
+        meaning: "The cluster's CA has expired, so other programs reject the cluster's APIs.",
+        find: authority::expired,
+    },
+    Condition {
+        id: "ca_expires",
+        severity: Severity::Warning,
+        meaning: "The cluster's CA expires within 30 days.",
+        find: authority::expires,
+    },
+    Condition {
         id: "below_guarantee",
         severity: Severity::Warning,
         meaning: "A role has less than its quota guarantees, and its frameworks ask for more.",
@@ -114,11 +126,15 @@ fn path(path: Safe<String>) -> String {
 }
 
 /// Lists the host names of the first few agents. `count` is the total number of agents.
-fn hosts<'a>(agents: impl Iterator<Item = &'a Agent>, count: usize) -> String {
+fn hosts<'a>(
+    cluster: &'a Cluster,
+    agents: impl Iterator<Item = &'a Agent>,
+    count: usize,
+) -> String {
     const NAMED: usize = 3;
     let named: Vec<&str> = agents
         .take(NAMED)
-        .map(|one| start(&one.hostname, 60))
+        .map(|one| start(cluster.name(&one.id), 60))
         .collect();
     match count.saturating_sub(NAMED) {
         0 => named.join(", "),
@@ -139,14 +155,20 @@ fn no_leader(cluster: &Cluster, _: Moment, found: &mut Finder) {
 fn no_spare_master(cluster: &Cluster, _: Moment, found: &mut Finder) {
     let voting = cluster.masters.iter().filter(|master| master.votes);
     let answering = voting.clone().filter(|master| master.answers).count();
-    let silent = voting.count() - answering;
+    let silent = voting.clone().count() - answering;
     // A single-master cluster can never survive a master failure. That is the operator's choice, so
-    // it is not reported.
+    // it is only a note.
     if silent > 0 && cluster.about.leader.is_some() && answering <= cluster.about.quorum as usize {
-        let text = format!(
+        let mut text = format!(
             "{} unresponsive: if one more fails, no leader can be elected",
             counted(silent, "master")
         );
+        let away = voting.filter(|master| !master.answers);
+        let names = away.filter_map(|master| cluster.master_name(master));
+        let names = Vec::from_iter(names.map(|name| start(name, 60)));
+        if !names.is_empty() {
+            text += &format!(" ({})", names.join(", "));
+        }
         found.add(
             silent,
             None,
@@ -198,7 +220,7 @@ fn agents_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
                 text += " in an unknown state";
             }
         }
-        text += &format!(": {}", hosts(away, count));
+        text += &format!(": {}", hosts(cluster, away, count));
         let filter = format!("state:{}", state.names()[0]);
         let command = ["agents", "--state", state.names()[0]];
         found.add(
@@ -419,7 +441,7 @@ fn disk(cluster: &Cluster, _: Moment, found: &mut Finder) {
         let text = format!(
             "{} without disk space for new tasks: {}",
             counted(full, "agent"),
-            hosts(agents, full)
+            hosts(cluster, agents, full)
         );
         let page = path(link::list("agents", "state:disk-full"));
         found.add(

@@ -8,6 +8,7 @@ use crate::text::counted;
 use std::net::SocketAddr;
 
 pub const UNAUTHENTICATED: &str = "unauthenticated";
+pub const SINGLE_MASTER: &str = "single_master";
 pub const APP_HINT: &str = "app_hint";
 pub const TASKS_FAILED: &str = "tasks_failed";
 pub const UNCHECKED: &str = "unchecked";
@@ -23,6 +24,10 @@ pub const NOTES: &[(&str, &str)] = &[
     (
         UNAUTHENTICATED,
         "A master, agent or scheduler listens beyond loopback without authentication.",
+    ),
+    (
+        SINGLE_MASTER,
+        "The cluster has only one master, and that master is not on loopback.",
     ),
     (
         APP_HINT,
@@ -71,9 +76,35 @@ pub fn find(cluster: &Cluster) -> Vec<Fault> {
     });
     unauthenticated(cluster)
         .into_iter()
+        .chain(single_master(cluster))
         .chain(refused)
         .chain(duplicates::unverified(cluster))
         .collect()
+}
+
+fn single_master(cluster: &Cluster) -> Option<Fault> {
+    let [master] = &cluster.masters[..] else {
+        return None;
+    };
+    // A cluster on loopback is a trial on one host, which cannot have more masters.
+    let socket = master.address.parse::<SocketAddr>();
+    if socket.is_ok_and(|own| own.ip().is_loopback()) || &*master.hostname == "localhost" {
+        return None;
+    }
+    let name = cluster.master_name(master).unwrap_or(&master.hostname);
+    let text = format!(
+        "{} is the only master: while it is down, no task starts or is replaced. Run three masters",
+        start(name, 60)
+    );
+    let command: &[&str] = if cluster.about.is_secure {
+        &["token", "create", "--join", "master"]
+    } else {
+        &["masters", "add", "--help"]
+    };
+    Some(Fault {
+        page: link::to(&["masters"]).0,
+        ..Fault::warning(SINGLE_MASTER, &text, command)
+    })
 }
 
 fn unauthenticated(cluster: &Cluster) -> Option<Fault> {
@@ -116,4 +147,21 @@ fn unauthenticated(cluster: &Cluster) -> Option<Fault> {
     );
     let note = Fault::warning(UNAUTHENTICATED, &text, &["masters"]);
     (count > 0).then_some(Fault { count, ..note })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample::{self, Size};
+
+    #[test]
+    fn a_single_master_is_noted_unless_it_is_on_loopback() {
+        let mut cluster = sample::cluster(Size::Well);
+        assert!(single_master(&cluster).is_none());
+        cluster.masters.truncate(1);
+        let note = single_master(&cluster).unwrap();
+        assert!(note.text.contains("is the only master"), "{}", note.text);
+        cluster.masters[0].address = "127.0.0.1:5050".into();
+        assert!(single_master(&cluster).is_none());
+    }
 }

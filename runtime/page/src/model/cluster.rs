@@ -30,6 +30,8 @@ pub struct About {
     pub quorum: u32,
     /// Whether every caller must use TLS and authenticate.
     pub is_secure: bool,
+    /// When the cluster's CA, or a certificate above it, expires. `None` if there is no CA.
+    pub ca_expires: Option<Moment>,
 }
 
 impl About {
@@ -90,6 +92,7 @@ pub struct Cluster {
     /// When the cluster's newest change, the one at position `at`, was received.
     pub as_of: Moment,
     pub masters: Vec<Master>,
+    pub host_names: Arc<super::HostNames>,
     /// Planned and current maintenance, the earliest first.
     pub maintenance: Vec<Window>,
     /// The names under which the masters store the state of each scheduler, such as

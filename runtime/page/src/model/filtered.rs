@@ -33,6 +33,7 @@ impl Cluster {
             at: Arc::clone(&self.at),
             as_of: self.as_of,
             masters: self.masters.clone(),
+            host_names: Arc::clone(&self.host_names),
             maintenance: self.maintenance.clone(),
             releases: self.releases.clone(),
             reserve: self.reserve.filtered(&|id| visible.app(id)),

@@ -306,6 +306,7 @@ fn holds(value: Value<'_>, test: &dyn Fn(&str) -> bool) -> bool {
     match value {
         Value::Nothing | Value::Number(_) | Value::Time(_) => false,
         Value::Text(text) => test(text),
+        Value::Either(first, second) => test(first) || test(second),
         Value::Names(names) => names.iter().any(|name| test(name)),
         Value::Texts(texts) => texts.iter().any(|text| test(text)),
         Value::Pairs(pairs) => pairs.iter().any(|(key, value)| test(key) || test(value)),

@@ -29,6 +29,12 @@ pub struct AgentRow {
     pub tasks: u32,
     /// The agent's release. `None` until the leader has queried it and the agent has responded.
     pub release: Option<Release>,
+    /// The name of the agent's host, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<Arc<str>>,
+    /// The id of the agent's host in a secure cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_id: Option<String>,
 }
 
 /// Everything about one agent.
@@ -84,7 +90,10 @@ impl Row for AgentEntry<'_> {
         let AgentEntry(agent, cluster) = *self;
         let units = |milli: i64| Value::Number(milli as f64 / 1000.0);
         match field {
-            "agent" => Value::Text(&agent.hostname),
+            "agent" => match cluster.host_name(&agent.id) {
+                Some(name) => Value::Either(name, &agent.hostname),
+                None => Value::Text(&agent.hostname),
+            },
             "id" => Value::Text(&agent.id),
             "address" => Value::Text(&agent.address),
             "state" => Value::Names(agent.state.names()),
@@ -125,7 +134,15 @@ impl AgentRow {
             zone: agent.zone.clone(),
             tasks: cluster.tasks().tally_of_agent(&agent.id).live(),
             release: cluster.releases.get(&agent.address).cloned(),
+            name: cluster.host_name(&agent.id).cloned(),
+            host_id: agent.host_id.map(|id| format!("{id:016x}")),
         }
+    }
+
+    /// What to call the agent: the name of its host, or else its `hostname`.
+    #[must_use]
+    pub fn shown(&self) -> &str {
+        self.name.as_ref().unwrap_or(&self.hostname)
     }
 }
 

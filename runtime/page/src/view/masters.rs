@@ -75,6 +75,39 @@ pub struct MasterRow {
     pub behind: u64,
     /// The master's release. `None` until the leader has queried it and the master has responded.
     pub release: Option<Release>,
+    /// The name of the master's host, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<Arc<str>>,
+}
+
+impl MasterRow {
+    /// What to call the master's host: its name, or else the master's `hostname`.
+    #[must_use]
+    pub fn shown(&self) -> &str {
+        self.name.as_ref().unwrap_or(&self.master.hostname)
+    }
+
+    /// The master's state, in the words of all lists.
+    #[must_use]
+    pub fn state(&self) -> &'static str {
+        self.master.state()
+    }
+}
+
+impl Master {
+    /// The master's state, in the words of all lists.
+    #[must_use]
+    pub fn state(&self) -> &'static str {
+        if !self.answers {
+            "does not answer"
+        } else if self.leads {
+            "leads"
+        } else if self.votes {
+            "follows"
+        } else {
+            "joins"
+        }
+    }
 }
 
 #[must_use]
@@ -95,6 +128,7 @@ pub fn masters(cluster: &Cluster) -> Masters {
             .map(|master| MasterRow {
                 behind: newest - master.position,
                 release: cluster.releases.get(&master.address).cloned(),
+                name: cluster.master_name(&master).cloned(),
                 master,
             })
             .collect(),

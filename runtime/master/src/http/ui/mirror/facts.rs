@@ -45,6 +45,8 @@ pub struct Settings {
     pub maintenance: MaintenanceStatus,
     /// The cluster's current set of masters.
     pub masters: Masters,
+    /// The hosts that have joined a secure cluster.
+    pub hosts: crate::security::Hosts,
     /// Each master's position in the log.
     pub positions: Vec<u64>,
     /// The frameworks that have not ended.
@@ -148,6 +150,7 @@ impl Settings {
                 .collect(),
             operator: node.registry().operator().clone(),
             maintenance: leading.maintenance_status(),
+            hosts: Arc::clone(&node.registry().access().hosts),
             positions: positions(node, &masters),
             masters,
             frameworks: leading

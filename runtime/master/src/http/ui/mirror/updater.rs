@@ -167,6 +167,7 @@ impl Updater {
         let id = Arc::from(leader.id.0.to_string());
         model::About {
             is_secure: self.is_secure(),
+            ca_expires: self.master.security.ca_expires(),
             name: Arc::from(about.cluster.as_str()),
             colour: Arc::from(""),
             version: Arc::from(env!("CARGO_PKG_VERSION")),
@@ -452,11 +453,18 @@ impl Updater {
             schedulers,
         } = settled;
         cluster.schedulers = schedulers;
+        let names = self.master.security.host_names(&settings.hosts);
+        if !Arc::ptr_eq(&names, &cluster.host_names) {
+            cluster.host_names = names;
+            self.update.agents += 1;
+            self.update.others += 1;
+        }
         if self.missing.update(settings, cluster) {
             self.update.tasks += 1;
             self.update.others += 1;
         }
         cluster.about.is_secure = self.is_secure();
+        cluster.about.ca_expires = self.master.security.ca_expires();
         self.disks.describe(&mut masters);
         self.update.agents += self.usage.update(cluster);
         let refused = self.mirror.refusals().recent();

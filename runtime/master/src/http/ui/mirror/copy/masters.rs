@@ -35,7 +35,10 @@ pub fn masters(masters: &Masters, positions: &[u64]) -> Vec<model::Master> {
 /// the requests to leave the machines.
 pub fn maintenance(settings: &Settings, cluster: &Cluster) -> Vec<model::Window> {
     let status = &settings.maintenance;
-    let agents = cluster.agents().values().flat_map(|agent| {
+    let agents = cluster.agents().values();
+    // A gone agent must not hide the agent that has taken over its address.
+    let agents = agents.filter(|agent| agent.state != model::AgentState::Gone);
+    let agents = agents.flat_map(|agent| {
         let address = agent.address.rsplit_once(':').map_or("", |(host, _)| host);
         [
             (host_alone(&agent.hostname), &agent.id),
