@@ -71,6 +71,12 @@ pub(super) fn changes(before: &AgentInfo, now: &AgentInfo) -> Vec<Change> {
     changes
 }
 
+/// Whether the host name has changed only because it is the agent's address, which has changed.
+pub(super) fn has_moved(before: &AgentInfo, now: &AgentInfo) -> bool {
+    let is_address = |info: &AgentInfo| info.hostname.trim_matches(['[', ']']) == info.ip;
+    before.ip != now.ip && is_address(before) && is_address(now)
+}
+
 fn of_resources([before, now]: &[Resources; 2], changes: &mut Vec<Change>) {
     let kinds: BTreeSet<_> = before
         .iter()

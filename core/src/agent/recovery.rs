@@ -1,7 +1,7 @@
 //! Recovery after a restart: determines which executors and tasks survived, and when the agent may
 //! register.
 
-use super::compatibility::{changes, former_flags};
+use super::compatibility::{changes, former_flags, has_moved};
 use super::executor_run::{ExecutorRun, ExecutorState};
 use super::node::{AgentNode, Stage, Timer};
 use super::{
@@ -24,8 +24,9 @@ impl AgentNode {
         if rebooted {
             cx.probe(Probe::Rebooted);
         }
-        if let Some(changed) = self.incompatible() {
-            if self.checkpoint.frameworks.is_empty() || rebooted {
+        let is_idle = self.checkpoint.frameworks.is_empty() || rebooted;
+        if let Some(changed) = self.incompatible(is_idle) {
+            if is_idle {
                 // The agent's description has changed incompatibly. But no task can still be
                 // running, so the agent may continue under a new identity.
                 self.retire(cx);
@@ -78,10 +79,17 @@ impl AgentNode {
     }
 
     /// The changes of the agent's description since the last run that are not accepted, if any.
-    fn incompatible(&self) -> Option<Reconfiguration> {
+    /// `is_idle` tells that no task can still be running.
+    fn incompatible(&self, is_idle: bool) -> Option<Reconfiguration> {
         let before: &AgentInfo = self.checkpoint.info.as_ref()?;
         self.checkpoint.agent_id.as_ref()?;
-        let changes = changes(before, &self.info);
+        let mut compared = before.clone();
+        // An agent keeps its identity at a new address. Running tasks prevent that if the address
+        // is also the host name, because schedulers would still route to the previous one.
+        if is_idle && has_moved(before, &self.info) {
+            compared.hostname.clone_from(&self.info.hostname);
+        }
+        let changes = changes(&compared, &self.info);
         let is_additive = changes.iter().all(|change| change.is_addition);
         let is_accepted = match self.config.reconfiguration_policy {
             ReconfigurationPolicy::Equal => changes.is_empty(),

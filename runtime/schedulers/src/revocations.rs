@@ -108,6 +108,7 @@ mod tests {
     fn only_admitted_hosts_that_are_listed_as_revoked_are_removed() {
         let host = |id, revoked| ListedHost {
             id: HostId(id).to_string(),
+            name: None,
             names: Vec::new(),
             master: None,
             authority: 1,

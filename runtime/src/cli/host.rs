@@ -5,14 +5,17 @@
 //! | `node.toml` | the configuration. It is written last, so a host that has it is complete |
 //! | `security/` | the host's identity |
 //! | `masters` | the leader's latest list of masters, which the agent keeps |
+//! | `names.json` | the `--name` and `--names` that were given after the host was set up |
 //! | `master/`, `agent/`, `logs/` | the files of the components |
 
+mod change;
 mod components;
 pub(super) mod config;
 mod first_start;
 mod here;
 mod init;
 mod join;
+mod names;
 mod network;
 mod owners;
 mod running;
@@ -170,8 +173,15 @@ pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
                 file.display()
             ))
         })?;
-    if role == Role::Master && !host.is_member() {
+    let lacks_names = names::pending(&host).is_some();
+    if role == Role::Master && (!host.is_member() || lacks_names) {
         return here::new_master(host);
+    }
+    if role == Role::Agent && host.id.is_none() && lacks_names {
+        process::block_on(1, async {
+            names::follow_briefly(&host).await;
+            Ok(ExitCode::SUCCESS)
+        })?;
     }
     if role == Role::Service && first_start::is_pending(&host) {
         return here::first_service(host);

@@ -157,6 +157,36 @@ fn a_changed_host_is_a_new_agent_only_when_nothing_runs() {
 }
 
 #[test]
+fn an_agent_that_is_named_by_its_address_keeps_its_id_at_a_new_one_unless_tasks_run() {
+    let at = |ip: &str| AgentInfo {
+        hostname: String::from(ip),
+        ip: String::from(ip),
+        ..agent_info()
+    };
+    let (mut bench, peer) = Bench::registered();
+    let (_, container) = bench.running(peer, "t");
+    let mut writes = bench.journal.clone();
+    for write in &mut writes {
+        if let Write::Started { info, .. } = write {
+            *info = at("10.0.0.1").into();
+        }
+    }
+    let recovered = |boot_id: &str| Recovered {
+        writes: writes.clone(),
+        live_containers: alloc::vec![container.clone()],
+        boot_id: String::from(boot_id),
+    };
+    let mut halted = Bench::restart_as(recovered("boot 1"), at("10.0.0.2"));
+    let said = halted.input(Input::Tick);
+    assert!(matches!(&said[..], [Effect::Halt(Fatal::Incompatible(_))]));
+    let mut rebooted = Bench::restart_as(recovered("boot 2"), at("10.0.0.2"));
+    rebooted.input(Input::Tick);
+    let is_retired = |write: &Write| matches!(write, Write::Retired);
+    assert!(rebooted.journal.len() > writes.len());
+    assert!(!rebooted.journal.iter().any(is_retired));
+}
+
+#[test]
 fn a_larger_host_keeps_its_tasks_if_the_operator_allows_it() {
     let (mut bench, peer) = Bench::registered();
     let (_, container) = bench.running(peer, "t");

@@ -54,7 +54,7 @@ pub(super) struct FirstStartFlags {
     #[arg(long)]
     subnet: Option<Subnet>,
     /// Run a load balancer on this host, on the ports 80 and 443. It needs HAProxy.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "no_agent")]
     balancer: bool,
 }
 

@@ -2,7 +2,7 @@
 
 use super::components::Host;
 use super::config::{self, Role, Settings};
-use super::{first_start, running};
+use super::{first_start, names, running};
 use crate::cli::{self, Arguments};
 use clap::FromArgMatches;
 use std::path::Path;
@@ -12,13 +12,15 @@ use tepui_node::cli::{Failure, process, security};
 /// Where HAProxy's configuration is written by default: the `StateDirectory=` of its unit.
 const HAPROXY_OUTPUT: &str = "/var/lib/tepui/haproxy/haproxy.cfg";
 
-/// Runs a master that may not be a member yet, with a thread that asks the leader to add it.
+/// Runs a master that may not be a member yet, or lacks names in its certificate. A thread asks the
+/// leader for both.
 pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
     let settings = host.settings(Role::Master);
     let file = host.directory.join(config::FILE);
     std::thread::spawn(move || {
         process::block_on(1, async {
             running::until_member(&host).await;
+            names::follow(&host).await;
             Ok(ExitCode::SUCCESS)
         })
     });

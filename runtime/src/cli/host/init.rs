@@ -5,7 +5,7 @@ use super::config::{NodeConfig, Role};
 use super::first_start::FirstStartFlags;
 use super::running::{self, post};
 use super::setup::{self, SECURITY, SetupFlags};
-use super::shared;
+use super::{change, shared};
 use crate::cli::supervisor::print;
 use clap::Args;
 use std::net::IpAddr;
@@ -20,7 +20,8 @@ use tepui_security::directory::{self, Directory};
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct Flags {
-    /// The address at which other hosts reach this one. It is required only the first time.
+    /// The address at which other hosts reach this one. It is required only the first time. Later,
+    /// it changes the host's address.
     #[arg(long, env = "TEPUI_IP")]
     ip: Option<IpAddr>,
     #[command(flatten)]
@@ -55,7 +56,14 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             directory.display()
         )));
     }
-    flags.setup.agree(flags.ip, &host.config)?;
+    if stored.is_some() {
+        let given = change::Arguments {
+            ip: flags.ip,
+            ..change::Arguments::default()
+        };
+        change::apply(&host, &flags.setup, &given)?;
+    }
+    let host = Host::open(&directory)?;
     if stored.is_some() && flags.ca_file.is_some() {
         report("--ca_file is ignored: the cluster already has a CA. See 'tepui ca --help'");
     }
@@ -90,7 +98,7 @@ fn create_cluster(flags: &Flags, directory: &Path) -> Result<(), Failure> {
              shows them. To try Tepui on this host alone, use 'tepui local'",
         )
     })?;
-    let mut config = flags.setup.config(ip, &Role::ALL)?;
+    let mut config = flags.setup.config(ip, &flags.setup.roles_of_master())?;
     flags.setup.adopt(shared::of_new_cluster(), &mut config)?;
     let first_start = flags.first_start.choose(ip)?;
     let own = flags
@@ -159,6 +167,7 @@ To add a host, run this on it, within a day:
   tepui join {address} {join}
 
 For a host that is a master too, 'tepui token create --join=master' prints such a line.
+It also turns a host that has joined as an agent into a master.
 
 This link logs in to the web UI, once, within ten minutes. 'tepui login --link' prints another.
 

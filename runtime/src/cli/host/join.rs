@@ -3,7 +3,7 @@
 use super::components::Host;
 use super::config::{NodeConfig, Role};
 use super::setup::{self, SECURITY, SetupFlags};
-use super::{running, units};
+use super::{change, running, units};
 use crate::cli::supervisor::{Component, print};
 use clap::Args;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -11,7 +11,6 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tepui_node::cli::{Failure, process};
-use tepui_node::http::secure::Name;
 use tepui_node::net::address;
 use tepui_security::api::{HostIdentity, Purpose};
 use tepui_security::certificates;
@@ -26,14 +25,14 @@ pub struct Flags {
     /// Any master of the cluster: host[:port]. It is required only the first time.
     address: Option<String>,
     /// The token that 'tepui init' or 'tepui token create' has printed. With a master's token, this
-    /// host runs a master and both schedulers too.
+    /// host runs a master and both schedulers too, even if it has joined as an agent before.
     #[arg(env = "TEPUI_JOIN_TOKEN", hide_env_values = true)]
     token: Option<String>,
     /// A file that contains the token.
     #[arg(long)]
     token_file: Option<PathBuf>,
-    /// The address at which other hosts reach this one [default: the address from which it reaches
-    /// the master].
+    /// The address at which other hosts reach this one. On a host that has joined, it changes the
+    /// address [default: the address from which the host reaches the master].
     #[arg(long, env = "TEPUI_IP")]
     ip: Option<IpAddr>,
     #[command(flatten)]
@@ -94,30 +93,36 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let security = Directory::new(directory.join(SECURITY));
     if let (Some(identity), Some(token)) = (security.identity().map_err(Failure::run)?, &token) {
         fits(&identity, token, &directory).map_err(Failure::usage)?;
-        // Check that the masters still accept this host. A host without a configuration needs no
-        // check here, because it joins below.
-        if stored.is_some() {
-            let masters = Vec::from_iter(master.clone().into_iter().chain(identity.addresses()));
-            wait(directory::confirm(&security, identity, &masters))?;
-        }
     }
     match (stored, master, token) {
-        (Some(stored), ..) => flags.setup.agree(flags.ip, &stored)?,
+        (Some(_), master, token) => {
+            let given = change::Arguments {
+                ip: flags.ip,
+                master: master.as_deref(),
+                token: token.as_ref(),
+            };
+            change::apply(&Host::open(&directory)?, &flags.setup, &given)?;
+        }
         (None, Some(master), Some(token)) => {
             let ip = flags.ip.map_or_else(|| own_address(&master), Ok)?;
             let is_master = token.purpose == Purpose::Master;
             let roles = if is_master {
-                &Role::ALL[..]
+                flags.setup.roles_of_master()
+            } else if flags.setup.no_agent {
+                return Err(Failure::usage(
+                    "--no_agent needs a master's token: run 'tepui token create --join master'",
+                ));
             } else {
-                &[Role::Agent]
+                vec![Role::Agent]
             };
-            let mut config = flags.setup.config(ip, roles)?;
+            let mut config = flags.setup.config(ip, &roles)?;
             let own = config.advertised(roles[0]).unwrap_or_default();
             let masters = [master];
             let names = flags.setup.names(&config);
             wait(directory::join(&security, &masters, &token, &own, &names))?;
             if is_master {
-                copy_settings(flags, &security, &masters[0], &mut config)?;
+                check_is_master(&security)?;
+                copy_settings(&flags.setup, &security, &masters[0], &mut config)?;
             }
             config.write(&directory)?;
         }
@@ -152,9 +157,19 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     )))
 }
 
+/// Fails if an interrupted join has given this host an agent's certificate.
+fn check_is_master(security: &Directory) -> Result<(), Failure> {
+    match security.identity().map_err(Failure::run)? {
+        Some(identity) if identity.signer.is_none() => Err(Failure::usage(
+            "this host has begun to join as an agent: repeat that command, and then this one",
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Gives a new master's host the settings of the cluster that it has joined.
-fn copy_settings(
-    flags: &Flags,
+pub(super) fn copy_settings(
+    setup: &SetupFlags,
     security: &Directory,
     master: &str,
     config: &mut NodeConfig,
@@ -166,13 +181,13 @@ fn copy_settings(
                 "cannot read the cluster's settings from {master}: {why}. Repeat this command"
             ))
         })?;
-        flags.setup.adopt(answer.shared(), config)?;
+        setup.adopt(answer.shared(), config)?;
         Ok(ExitCode::SUCCESS)
     })
 }
 
-fn wait(joining: impl Future<Output = Result<HostIdentity, Refused>>) -> Result<ExitCode, Failure> {
-    process::block_on(1, async {
+pub(super) fn wait<T>(joining: impl Future<Output = Result<T, Refused>>) -> Result<(), Failure> {
+    let waited = process::block_on(1, async {
         let joined = joining.await.map(|_| ExitCode::SUCCESS);
         joined.map_err(|why| {
             let advice = ". Check the address, the firewall and 'tepui masters', and repeat this";
@@ -182,26 +197,22 @@ fn wait(joining: impl Future<Output = Result<HostIdentity, Refused>>) -> Result<
                 why.why.trim_end_matches(['.', '\n'])
             ))
         })
-    })
+    });
+    waited.map(drop)
 }
 
-/// Checks that the host in `directory` has the cluster and the role that `token` grants.
+/// Checks that the host in `directory` belongs to the cluster of `token`.
 fn fits(identity: &HostIdentity, token: &Token, directory: &Path) -> Result<(), String> {
     // The chain includes previous CAs, which old tokens refer to.
     let known = certificates::from_pem(&format!("{}{}", identity.chain, identity.authorities))
         .map_err(|error| error.to_string())?;
     let is_pinned = |one: &Vec<u8>| certificates::pin(one) == Ok(token.pin);
-    let what = match identity.name().map_err(|error| error.to_string())? {
-        _ if !known.iter().any(is_pinned) => {
-            "a host of another cluster, unless the token has a typo"
-        }
-        Name::Agent { .. } if token.purpose == Purpose::Master => {
-            "a host that has joined as an agent"
-        }
-        _ => return Ok(()),
-    };
+    if known.iter().any(is_pinned) {
+        return Ok(());
+    }
     Err(format!(
-        "{} belongs to {what}. When its tasks have ended, {}",
+        "{} belongs to a host of another cluster, unless the token has a typo. When its tasks have \
+         ended, {}",
         directory.display(),
         Host::how_to_join_again(directory)
     ))

@@ -3,7 +3,7 @@
 use super::components::Host;
 use super::config::Role;
 use super::shared::MasterFlags;
-use super::{first_start, network};
+use super::{first_start, names, network};
 use crate::cli::supervisor::{self, READY_PAUSE, StopSignals, Supervisor, WATCH_PAUSE, print};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -44,6 +44,7 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
             first_start::apply(host).await;
         }
         is_ready.set(true);
+        names::follow(host).await;
         report(format_args!(
             "logs are in {}/logs",
             host.directory.display()

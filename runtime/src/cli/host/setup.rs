@@ -1,6 +1,7 @@
 //! What `tepui init` and `tepui join` share: their flags, and the checks before a host is set up.
 
 use super::config::{self, NodeConfig, Role, Settings};
+use super::names::{self, GivenNames};
 use super::shared::Shared;
 use super::{WorkDirFlag, first_start, units};
 use clap::{Args, ValueEnum};
@@ -46,9 +47,15 @@ pub(super) struct SetupFlags {
     /// --set 'agent.resources=cpus:4;mem:8192'. It can be repeated.
     #[arg(long, value_name = "COMPONENT.FLAG=VALUE")]
     set: Vec<String>,
+    /// This host's name in lists and commands [default: its host name].
+    #[arg(long, value_parser = names::parse)]
+    name: Option<String>,
     /// More DNS names and addresses for this host's certificate: name[,name..].
     #[arg(long, value_delimiter = ',')]
     names: Vec<String>,
+    /// Run a master and both schedulers, but no agent, so that no tasks run on this host.
+    #[arg(long)]
+    pub(super) no_agent: bool,
     /// Only set up the host. Start it later with 'tepui start' or, if the package is installed,
     /// with 'systemctl enable --now tepui.target'.
     #[arg(long)]
@@ -112,22 +119,42 @@ impl SetupFlags {
         Ok(given)
     }
 
+    /// The components of a master's host.
+    pub(super) fn roles_of_master(&self) -> Vec<Role> {
+        let mut roles = Role::ALL.to_vec();
+        if self.no_agent {
+            roles.retain(|role| *role != Role::Agent);
+        }
+        roles
+    }
+
     /// The configuration of a new host with these components. Checks that they can listen, so that
     /// a host that cannot start does not use up its token.
     pub(super) fn config(&self, ip: IpAddr, roles: &[Role]) -> Result<NodeConfig, Failure> {
-        if ip.is_unspecified() {
-            return Err(Failure::usage(format!(
-                "other hosts cannot connect to --ip={ip}: choose an address that 'ip address' shows"
-            )));
+        check_own(ip)?;
+        if let Some((role, _)) = self.given()?.keys().find(|(role, _)| !roles.contains(role)) {
+            return Err(Failure::usage(match role {
+                Role::Agent => String::from("--no_agent contradicts the flags for the agent"),
+                _ => format!(
+                    "a host that joins with an agent's token runs no {}: leave its flags out, or \
+                     use a master's token",
+                    role.name()
+                ),
+            }));
         }
-        let components = roles.iter().map(|role| (*role, Settings::new())).collect();
-        let mut config = NodeConfig { ip, components };
-        if let Some(service) = config.components.get_mut(&Role::Service) {
+        let components = self.components(ip, roles)?;
+        Ok(NodeConfig { ip, components })
+    }
+
+    /// The settings of components that are new on this host.
+    fn components(&self, ip: IpAddr, roles: &[Role]) -> Result<BTreeMap<Role, Settings>, Failure> {
+        let mut components = BTreeMap::from_iter(roles.iter().map(|role| (*role, Settings::new())));
+        if let Some(service) = components.get_mut(&Role::Service) {
             // Persistent volumes need a role.
             service.insert("mesos_role".into(), "services".into());
             service.insert("keep_volumes".into(), "7days".into());
         }
-        for (_, scheduler) in config.components.range_mut(Role::Service..) {
+        for (_, scheduler) in components.range_mut(Role::Service..) {
             // With an explicit default user, a principal can omit the user without needing
             // permission to run tasks as root.
             if rustix::process::geteuid().is_root() {
@@ -135,20 +162,45 @@ impl SetupFlags {
             }
         }
         for ((role, key), value) in self.given()? {
-            let settings = config.components.get_mut(&role).ok_or_else(|| {
-                Failure::usage(format!(
-                    "a host that joins with an agent's token runs no {}: leave its flags out, or \
-                     use a master's token",
-                    role.name()
-                ))
-            })?;
-            settings.insert(key, value);
+            if let Some(settings) = components.get_mut(&role) {
+                settings.insert(key, value);
+            }
         }
         // The ports stay open until all are chosen, so that no two components get the same port.
-        let components = config.components.iter_mut();
-        let open = components.map(|(role, settings)| choose_port(ip, *role, settings));
+        let open = components.iter_mut();
+        let open = open.map(|(role, settings)| choose_port(ip, *role, settings));
         open.collect::<Result<Vec<_>, _>>()?;
+        Ok(components)
+    }
+
+    /// The `stored` configuration with a new address and `added` components. Fails if a flag
+    /// differs from what is stored for another component.
+    pub(super) fn changed(
+        &self,
+        stored: &NodeConfig,
+        ip: Option<IpAddr>,
+        added: &[Role],
+    ) -> Result<NodeConfig, Failure> {
+        self.agree(stored, added)?;
+        let mut config = stored.clone();
+        if let Some(ip) = ip.filter(|ip| *ip != stored.ip) {
+            check_own(ip)?;
+            config.ip = ip;
+        }
+        config.components.extend(self.components(config.ip, added)?);
         Ok(config)
+    }
+
+    /// The `stored` names, with those of this command.
+    pub(super) fn given_names(&self, stored: &GivenNames) -> GivenNames {
+        let mut given = stored.clone();
+        given.name = self.name.clone().or(given.name);
+        for name in &self.names {
+            if !given.names.contains(name) {
+                given.names.push(name.clone());
+            }
+        }
+        given
     }
 
     /// Adds the settings of the host's cluster to `config`, except those that `--set` has given.
@@ -165,15 +217,23 @@ impl SetupFlags {
     }
 
     /// Checks that the flags of a repeated command agree with the stored configuration.
-    pub(super) fn agree(&self, ip: Option<IpAddr>, stored: &NodeConfig) -> Result<(), Failure> {
+    fn agree(&self, stored: &NodeConfig, added: &[Role]) -> Result<(), Failure> {
+        if self.no_agent && stored.components.contains_key(&Role::Agent) {
+            return Err(Failure::usage(format!(
+                "--no_agent applies only to a new host, and this one has an agent. To remove the \
+                 agent, drain it, delete [agent] from {}, restart the host, and mark the agent \
+                 gone",
+                self.place.directory()?.join(config::FILE).display(),
+            )));
+        }
         let differs = |((role, key), value): &((Role, String), String)| {
-            stored.components.get(role).and_then(|all| all.get(key)) != Some(value)
+            let own = stored.components.get(role).and_then(|all| all.get(key));
+            !added.contains(role) && own != Some(value)
         };
-        let other = match self.given()?.into_iter().find(differs) {
-            Some(((role, key), _)) => format!("{key} in [{}]", role.name()),
-            None if ip.is_some_and(|ip| ip != stored.ip) => String::from("ip"),
-            None => return Ok(()),
+        let Some(((role, key), _)) = self.given()?.into_iter().find(differs) else {
+            return Ok(());
         };
+        let other = format!("{key} in [{}]", role.name());
         let start = match self.uses_units() {
             true => units::RESTART.into(),
             false => self.place.start_command(),
@@ -185,26 +245,45 @@ impl SetupFlags {
         )))
     }
 
-    /// The addresses and DNS names for the host's certificate.
+    /// The addresses and DNS names for the certificate of a new host. The first DNS name becomes
+    /// the host's name.
     pub(super) fn names(&self, config: &NodeConfig) -> Vec<String> {
-        let mut names = vec![config.ip.to_string()];
-        let of_parts = config
-            .components
-            .values()
-            .flat_map(|all| [all.get("advertise_ip"), all.get("hostname")]);
-        // On a master's host, also include the host name, because people open the web UI under that
-        // name.
         let is_valid = |name: &String| {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
-            name.bytes().all(is_allowed) && config.components.contains_key(&Role::Master)
+            name.bytes().all(is_allowed)
         };
-        let own = address::host_name().filter(is_valid);
-        for name in of_parts.flatten().chain(&self.names).chain(&own) {
-            if !names.contains(name) {
-                names.push(name.clone());
+        // People open the web UI under the host name of a master's host. Other hosts need it only
+        // as their name, which the hosts of a trial on loopback would all share.
+        let needs_host_name = config.components.contains_key(&Role::Master)
+            || (self.name.is_none() && !config.ip.is_loopback());
+        let own = if needs_host_name {
+            address::host_name().filter(is_valid)
+        } else {
+            None
+        };
+        let mut all = vec![config.ip.to_string()];
+        let preferred = self.name.iter().chain(names::advertised(config));
+        for name in preferred.chain(&own).chain(&self.names) {
+            if !all.contains(name) {
+                all.push(name.clone());
             }
         }
-        names
+        all
+    }
+}
+
+/// Checks that other hosts can reach this one at `ip`.
+fn check_own(ip: IpAddr) -> Result<(), Failure> {
+    if ip.is_unspecified() {
+        return Err(Failure::usage(format!(
+            "other hosts cannot connect to --ip={ip}: choose an address that 'ip address' shows"
+        )));
+    }
+    match TcpListener::bind((ip, 0)) {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => Err(Failure::usage(format!(
+            "--ip={ip} is not an address of this host: choose one that 'ip address' shows"
+        ))),
+        _ => Ok(()),
     }
 }
 
@@ -234,11 +313,6 @@ fn choose_port(ip: IpAddr, role: Role, settings: &mut Settings) -> Result<TcpLis
         Ok(listener) if wanted != 0 => {
             settings.insert(key.into(), wanted.to_string());
             return Ok(listener);
-        }
-        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
-            return Err(Failure::usage(format!(
-                "--ip={ip} is not an address of this host: choose one that 'ip address' shows"
-            )));
         }
         Ok(_) => ErrorKind::InvalidInput.into(),
         Err(error) => error,

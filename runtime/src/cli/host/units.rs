@@ -2,7 +2,7 @@
 
 use super::components::Host;
 use super::config::Role;
-use super::{first_start, network, running};
+use super::{first_start, names, network, running};
 use crate::cli::supervisor::READY_PAUSE;
 use std::cell::Cell;
 use std::path::Path;
@@ -69,6 +69,12 @@ pub(super) fn check_stopped(directory: &Path) -> Result<(), Failure> {
         ))),
         false => Ok(()),
     }
+}
+
+/// Stops the units of all components, and waits for that. Tasks keep running.
+pub(super) fn stop() -> Result<(), Failure> {
+    let mut command = Command::new("systemctl");
+    call(command.arg("stop").args(Role::ALL.map(unit))).map(drop)
 }
 
 /// Checks that the systemd units of all components are active. The error contains the systemd
@@ -138,6 +144,7 @@ pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Fa
                  longer",
             )),
         }
+        names::follow(host).await;
         report("systemd runs this host: journalctl -u 'tepui-*' shows the logs");
         network::report_problem(host).await;
         greet().await;

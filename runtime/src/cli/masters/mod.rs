@@ -55,7 +55,7 @@ pub struct ClusterFlags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Command {
-    /// List the masters, their releases, and the --masters to start them with. Waits for a leader.
+    /// List the masters and their releases. Waits for a leader.
     List {
         #[command(flatten)]
         connection: ClusterFlags,
@@ -68,18 +68,19 @@ enum Command {
         #[command(flatten)]
         connection: ClusterFlags,
     },
-    /// Remove masters. Their processes exit automatically; their files are kept.
+    /// Remove masters. Their processes exit automatically; their files are kept. To remove a whole
+    /// host of a secure cluster, use `tepui hosts remove`.
     Remove {
-        /// The numbers of the masters to remove.
+        /// The masters to remove, each as its number, or the name or address of its host.
         #[arg(required = true)]
-        masters: Vec<u32>,
+        masters: Vec<String>,
         #[command(flatten)]
         connection: ClusterFlags,
     },
     /// Replace a master, dead or alive: add a new one, then remove the old one.
     Replace {
-        /// The number of the old master.
-        old: u32,
+        /// The old master: its number, or the name or address of its host.
+        old: String,
         /// The new master, with a number that no master had before: 4=HOST:PORT.
         #[arg(value_parser = member)]
         new: Member,
@@ -168,7 +169,9 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
         } => {
             let mut cluster = Cluster::new(connection, Access::Change).await?;
             let known = cluster.masters().await?;
-            for id in masters {
+            let masters = masters.iter().map(|word| number(&known, word));
+            let masters = masters.collect::<Result<Vec<u32>, Failure>>()?;
+            for id in &masters {
                 require(&known, *id)?;
             }
             let changes = masters.iter().map(|id| change::remove(*id));
@@ -188,6 +191,7 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
         } => {
             let mut cluster = Cluster::new(connection, Access::Change).await?;
             let known = cluster.masters().await?;
+            let old = &number(&known, old)?;
             if has(&known, new.id) && has(&known, *old) {
                 return Err(Failure::usage(format!(
                     "master {} is already a member of this cluster: the new one needs a number \
@@ -214,6 +218,26 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
         Command::Rescue { .. } => unreachable!("this command does not connect to a cluster"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The number of the master that `word` stands for: a number, or a host's name or address.
+fn number(masters: &Masters, word: &str) -> Result<u32, Failure> {
+    if let Ok(id) = word.parse() {
+        return Ok(id);
+    }
+    let mut found = masters.masters.iter().filter(|master| {
+        let (host, _) = master.address.rsplit_once(':').unwrap_or_default();
+        let name = master.name.as_deref().unwrap_or(host);
+        let names = [name, host.trim_matches(['[', ']']), &master.address];
+        names.iter().any(|name| name.eq_ignore_ascii_case(word))
+    });
+    match (found.next(), found.next()) {
+        (Some(only), None) => Ok(only.id),
+        _ => Err(Failure::usage(format!(
+            "no master, or more than one, is called {word}: see 'tepui masters'; nothing was \
+             changed"
+        ))),
+    }
 }
 
 fn has(masters: &Masters, id: u32) -> bool {

@@ -38,13 +38,15 @@ pub(super) async fn show(masters: &Masters, is_json: bool) {
         let release = release(&master.address).map_or_else(String::new, ToString::to_string);
         let id = master.id;
         let address = &master.address;
-        let line = format!("{id:>4}  {address:<24} {state:<8} {release}");
+        let name = tepui_commands::plain(master.name.as_deref().unwrap_or_default());
+        let line = format!("{id:>4}  {address:<24} {state:<8} {release}  {name}");
         say::line(format_args!("{}", line.trim_end()));
     }
-    say::line(format_args!(
-        "{} of {} must run. Start each master with: {}",
-        masters.quorum,
-        masters.masters.len(),
-        masters.flag
-    ));
+    let needed = format!("{} of {} must run.", masters.quorum, masters.masters.len());
+    if masters.flag_is_automatic {
+        say::line(format_args!("{needed}"));
+    } else {
+        let flag = &masters.flag;
+        say::line(format_args!("{needed} Start each master with: {flag}"));
+    }
 }
