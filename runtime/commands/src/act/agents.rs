@@ -27,7 +27,7 @@ const MOVES_TIMEOUT: Duration = Duration::from_secs(600);
 /// Flags of commands that change agents.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Agents {
-    /// The agents, each as a full ID, host name, IP address or host:port.
+    /// The agents, each as its host's name, an IP address, host:port or a full ID.
     #[arg(required = true, value_name = "AGENT")]
     agents: Vec<String>,
     #[command(flatten)]
@@ -255,7 +255,7 @@ fn report(
     now: &AgentRow,
     has_begun: bool,
 ) -> Result<(), Failure> {
-    let host = short(&now.hostname);
+    let host = short(now.shown());
     if matches!(
         now.state,
         AgentState::InUse | AgentState::DiskFull | AgentState::Unlisted

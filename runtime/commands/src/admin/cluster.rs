@@ -1,13 +1,13 @@
-//! `tepui security`, `tepui authority` and `tepui hosts`.
+//! `tepui security` and `tepui authority`.
 
+use super::ca_advice;
 use super::{Changing, facts, get, send, time};
 use crate::contexts::To;
 use crate::credentials::{self, file::save_in};
 use crate::failure::{Failure, code};
 use crate::list::span;
 use crate::session::Session;
-use crate::text::{command, counted};
-use crate::world::Request;
+use crate::text::counted;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::net::IpAddr;
@@ -16,9 +16,7 @@ use std::time::Duration;
 use tepui_core::access::Mode;
 use tepui_node::cli::security::Hidden;
 use tepui_node::net::address;
-use tepui_security::api::{
-    self, Force, Issued, ListedHost, NewAuthority, Purpose, Status, some_of,
-};
+use tepui_security::api::{self, Force, Issued, NewAuthority, Purpose, Status, some_of};
 use tepui_security::directory::{self, Directory};
 use tepui_security::token::Token;
 
@@ -218,8 +216,13 @@ fn describe(status: &Status, session: &Session<'_, '_>) -> String {
         .zip(status.authority_expires)
         .map(|(pin, end)| {
             let number = status.authority;
+            let state = if end.saturating_mul(1_000) < session.now().0 {
+                "expired on"
+            } else {
+                "valid until"
+            };
             let end = time(end, session.now());
-            format!("number {number}, pin {pin}, valid until {end}")
+            format!("number {number}, pin {pin}, {state} {end}")
         });
     let hosts = authority.as_ref().map(|_| status.hosts.to_string());
     let rotation = status.is_rotating.then(|| progress(status));
@@ -281,13 +284,13 @@ impl Authority {
         let how = &self.how;
         match &self.verb {
             None => {
-                let request = Request::new(api::AUTHORITY, None, Some(session.timeout));
-                let pem = std::io::read_to_string(session.open(&request)?)
-                    .map_err(|error| session.broken(&error))?;
+                let pem = ca_advice::current(session)?;
+                ca_advice::warn_without_root(session, &pem);
                 how.asking.show(session, &json!({ "pem": pem }), &pem)
             }
             Some(Rotation::Rotate { own, timeout }) => {
                 let new = own.read()?;
+                ca_advice::warn_before_rotation(session, &new)?;
                 how.confirm(session, "Replace the cluster's CA?".into())?;
                 send(session, api::ROTATE, &new)?;
                 let status = rotated(session, *timeout)?;
@@ -325,50 +328,4 @@ fn rotated(session: &mut Session<'_, '_>, timeout: Duration) -> Result<Status, F
     let text = "the rotation continues: `tepui security` shows its progress. Revoke hosts that \
                 will not return with `tepui hosts revoke`";
     Err(Failure::new(code::TIMEOUT, text))
-}
-
-#[derive(Clone, Debug, Args)]
-#[command(after_help = "Example:\n  tepui hosts revoke 10.0.0.7")]
-pub struct Hosts {
-    #[command(subcommand)]
-    verb: Option<Revocation>,
-    #[command(flatten)]
-    pub(super) how: Changing,
-}
-
-#[derive(Clone, Debug, Subcommand)]
-enum Revocation {
-    /// Permanently revoke a host's certificate and close its connections.
-    Revoke {
-        /// The host's ID, or an address or name that is unique to it.
-        host: String,
-    },
-}
-
-impl Hosts {
-    pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
-        if let Some(Revocation::Revoke { host }) = &self.verb {
-            (self.how).confirm(session, format!("Revoke the host {host} forever?"))?;
-            send(session, api::REVOKE, &api::Id { id: host.clone() })?;
-            let gone = command(&["mark-gone", "AGENT"]);
-            let text = format!(
-                "Revoked {host}. Unless it is marked gone, replace its tasks at once with: {gone}"
-            );
-            return self.how.asking.done(session, &text);
-        }
-        let mut hosts: Vec<ListedHost> = get(session, api::HOSTS)?;
-        hosts.sort_by_key(|host| host.joined);
-        let now = session.now();
-        let titles = ["HOST", "NAMES", "ROLE", "AUTHORITY", "JOINED", "REVOKED"];
-        self.how.asking.list(session, &hosts, titles, |host| {
-            [
-                host.id.clone(),
-                host.names.join(","),
-                (host.master).map_or("agent".into(), |number| format!("master {number}")),
-                host.authority.to_string(),
-                time(host.joined, now),
-                host.revoked.map_or("-".into(), |at| time(at, now)),
-            ]
-        })
-    }
 }

@@ -1,7 +1,9 @@
 //! The commands that administer a secure cluster, over the routes of [`tepui_security::api`].
 
 mod audit;
+mod ca_advice;
 mod cluster;
+mod hosts;
 mod login;
 mod principals;
 mod tokens;
@@ -34,8 +36,8 @@ pub enum Command {
     /// Manage access tokens and join tokens.
     #[command(alias = "tokens")]
     Token(Box<tokens::Flags>),
-    /// List or revoke the hosts that have joined.
-    Hosts(Box<cluster::Hosts>),
+    /// List, remove, replace or revoke the hosts that have joined.
+    Hosts(Box<hosts::Hosts>),
     /// Print or rotate the cluster's CA certificate.
     #[command(visible_alias = "ca")]
     Authority(Box<cluster::Authority>),

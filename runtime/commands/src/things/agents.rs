@@ -7,6 +7,7 @@ use crate::session::{Session, encoded};
 use crate::table::Cell;
 use crate::text::{age, clock, command, cpus, day_clock, mib, resources, toned};
 use clap::Args;
+use tepui_page::model::host_alone;
 use tepui_page::view::{AgentDetail, AgentRow};
 
 /// Flags of `tepui agents`.
@@ -31,7 +32,7 @@ pub struct Flags {
 
 const COLUMNS: &[Column<AgentRow>] = &[
     text("STATE", |agent, _| agent_state(agent.state)),
-    text("AGENT", |agent, _| (&*agent.hostname).into()),
+    text("AGENT", |agent, _| agent.shown().into()),
     wide(text("ID", |agent, _| (&*agent.agent_id).into())),
     number("CPUS", |agent, _| {
         format!("{}/{}", cpus(agent.given.cpus), cpus(agent.total.cpus)).into()
@@ -77,16 +78,17 @@ pub const FINDER: &Finder<AgentRow> = &Finder {
         "id:{}",
     ],
     fields: &["id", "agent"],
-    names: |agent| [&agent.agent_id, &agent.hostname],
+    names: |agent| [&agent.agent_id, agent.shown()],
     beside: |agent, now| {
         let since = age(now.since(agent.since));
         let state = agent.state.names()[0];
-        format!("{}, {state} for {since}", short(&agent.hostname))
+        format!("{}, {state} for {since}", short(agent.shown()))
     },
     whole: &[
         ("id", |agent, id| *agent.agent_id == *id),
         ("agent", |agent, host| {
-            agent.hostname.eq_ignore_ascii_case(host)
+            let names = [agent.shown(), &agent.hostname, host_alone(&agent.hostname)];
+            names.iter().any(|name| name.eq_ignore_ascii_case(host))
         }),
     ],
     live: "-state:gone",
@@ -132,7 +134,7 @@ pub fn show(session: &mut Session<'_, '_>, agent: &AgentRow, is_json: bool) -> R
     let Cell { text: word, tone } = agent_state(row.state);
     let word = toned(&word, tone, session.around.has_colour);
     let since = age(now.since(row.since));
-    let mut facts = Facts::new(format!("{}: {word} for {since}", short(&row.hostname)));
+    let mut facts = Facts::new(format!("{}: {word} for {since}", short(row.shown())));
     facts.add("id", &*row.agent_id);
     facts.add("address", &*detail.address);
     facts.add("release", super::release(row.release.as_ref()).text);

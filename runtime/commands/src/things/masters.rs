@@ -33,9 +33,9 @@ const COLUMNS: &[Column<MasterRow>] = &[
     wide(number("DISK", |row, _| {
         or_dash(row.master.disk_used, |used| percent(used, 1.0))
     })),
-    wide(text("HOST", |row, _| (&*row.master.hostname).into())),
     text("ADDRESS", |row, _| (&*row.master.address).into()),
     text("RELEASE", |row, _| super::release(row.release.as_ref())),
+    text("HOST", |row, _| row.shown().into()),
 ];
 
 const KIND: &Kind<MasterRow> = &Kind {
@@ -47,12 +47,14 @@ const KIND: &Kind<MasterRow> = &Kind {
 
 fn state(row: &MasterRow) -> Cell {
     let master = &row.master;
-    match master {
-        _ if !master.answers => Cell::new("silent", Tone::Bad),
-        _ if master.leads => "leads".into(),
-        _ if master.votes => "votes".into(),
-        _ => Cell::new("joins", Tone::Coming),
-    }
+    let tone = if !master.answers {
+        Tone::Bad
+    } else if master.votes {
+        Tone::Plain
+    } else {
+        Tone::Coming
+    };
+    Cell::new(row.state(), tone)
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {

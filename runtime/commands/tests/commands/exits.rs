@@ -239,7 +239,10 @@ fn without_a_leader_commands_say_who_is_unresponsive() {
         assert!(!has_date, "{words:?}: {output}");
     }
     let ran = leaderless(Size::Small).run(&["masters"]);
-    assert_eq!((ran.code, ran.out.matches("silent").count()), (4, 2));
+    assert_eq!(
+        (ran.code, ran.out.matches("does not answer").count()),
+        (4, 2)
+    );
     assert!(ran.errors.contains(text), "{}", ran.errors);
     let ran = leaderless(Size::Small).run(&["tasks"]);
     assert_eq!(ran.code, 4);

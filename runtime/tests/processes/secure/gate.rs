@@ -37,7 +37,8 @@ const FOR_ANY_NAME: [&str; 7] = [
 ];
 
 /// Routes that agents need. Other tests check what they return to which agent.
-const FOR_AGENTS: [&str; 3] = [
+const FOR_AGENTS: [&str; 4] = [
+    "/security/hosts/update",
     "/security/whois",
     "/security/secrets/fetch",
     "/v2/network/poll",

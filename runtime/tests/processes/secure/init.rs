@@ -22,7 +22,7 @@ fn join_line(cluster: &SecureCluster) -> Vec<String> {
 }
 
 /// Waits until an app has this many running tasks, and returns them.
-fn tasks(cluster: &SecureCluster, host: usize, app: &str, count: usize) -> Vec<Value> {
+pub(super) fn tasks(cluster: &SecureCluster, host: usize, app: &str, count: usize) -> Vec<Value> {
     let operator = cluster.operator();
     let path = format!("/v2/apps{app}/tasks");
     until("the tasks run", || {
@@ -33,7 +33,7 @@ fn tasks(cluster: &SecureCluster, host: usize, app: &str, count: usize) -> Vec<V
     })
 }
 
-fn run_app(cluster: &SecureCluster, app: &Value) {
+pub(super) fn run_app(cluster: &SecureCluster, app: &Value) {
     let file = cluster.path("app.json");
     fs::write(&file, app.to_string()).unwrap();
     cluster.says(&["run", file.to_str().unwrap()]);
@@ -41,7 +41,11 @@ fn run_app(cluster: &SecureCluster, app: &Value) {
 
 /// Runs a command as a host, which must fail, and returns its message.
 #[track_caller]
-fn refusal(cluster: &SecureCluster, host: usize, arguments: &[impl AsRef<str>]) -> String {
+pub(super) fn refusal(
+    cluster: &SecureCluster,
+    host: usize,
+    arguments: &[impl AsRef<str>],
+) -> String {
     let directory = format!("--work_dir={}", cluster.hosts[host].node.work_dir.display());
     let words = arguments
         .iter()
@@ -53,7 +57,7 @@ fn refusal(cluster: &SecureCluster, host: usize, arguments: &[impl AsRef<str>]) 
 }
 
 #[track_caller]
-fn contains(text: &str, part: &str) {
+pub(super) fn contains(text: &str, part: &str) {
     assert!(text.contains(part), "{text}");
 }
 
@@ -374,9 +378,6 @@ fn a_wrong_directory_or_token_is_refused_with_a_fix() {
     contains(&refusal(&cluster, new, &["init"]), "has joined a cluster");
     let moved = refusal(&cluster, new, &["join", "--agent_port=1"]);
     contains(&moved, "a different port in [agent]: change it in");
-    let of_master = cluster.new_token(&json!({ "purpose": "master" }));
-    let promoted = refusal(&cluster, new, &["join", &master, &of_master]);
-    contains(&promoted, "has joined as an agent");
     let strange = refusal(&cluster, new, &["join", &master, &foreign]);
     contains(&strange, "a host of another cluster");
     a_revoked_host_is_refused(&cluster, new, token);

@@ -5,17 +5,23 @@ mod agent;
 mod init;
 mod peers;
 
+mod app_pages;
 mod authority;
+mod ci_token;
 mod clients;
 mod commands;
+mod company_ca;
+mod daily;
 mod first_start;
 mod gate;
+mod hosts;
 mod marked_hosts;
 mod previous_release;
 mod rotation;
 mod secrets;
 mod trust;
 mod views;
+mod web_ui;
 
 /// Reads a file, and unmasks any journal or backup records in it. The mask would hide a secret from
 /// a plain search, but not from an attacker.

@@ -155,6 +155,47 @@ pub fn start_first(
         return Ok(false);
     }
     let end = after(session, timeout);
+    let drained = carry_out_drain(session, &mut services, agents, drain, end)?;
+    done(session, consent, &drained).map(|()| true)
+}
+
+/// What [`move_and_drain`] would do to the tasks of some agents.
+#[derive(Debug)]
+pub struct Outlook {
+    pub effects: Vec<String>,
+    /// Whether some replacements are predicted not to fit.
+    pub lacks_room: bool,
+}
+
+pub fn outlook(session: &mut Session<'_, '_>, agents: &[String]) -> Result<Outlook, Failure> {
+    let mut services = Service::all(session)?;
+    let mut survey = Survey::read(session, &mut services)?;
+    let stuck = stuck(&mut survey, &services, agents);
+    Ok(Outlook {
+        lacks_room: stuck.is_ok_and(|tasks| !tasks.is_empty()),
+        effects: effects(survey, &services, agents).0,
+    })
+}
+
+/// Like [`start_first`], for a caller that has asked for confirmation itself.
+pub fn move_and_drain(
+    session: &mut Session<'_, '_>,
+    agents: &[String],
+    drain: &Act,
+    end: Moment,
+) -> Result<(), Failure> {
+    let mut services = Service::all(session)?;
+    carry_out_drain(session, &mut services, agents, drain, end).map(drop)
+}
+
+/// Returns the master's description of the drain that has begun.
+fn carry_out_drain(
+    session: &mut Session<'_, '_>,
+    services: &mut [Service],
+    agents: &[String],
+    drain: &Act,
+    end: Moment,
+) -> Result<String, Failure> {
     let advice = command(&["reactivate", &agents[0]]);
     let advice = format!(
         "The other tasks keep running. Repeat the command, drain without --start-first, or \
@@ -164,12 +205,12 @@ pub fn start_first(
         agents: agents.to_vec(),
     };
     send::<Done>(session, &deactivate, "", false)?;
-    let moved = move_all(session, &mut services, agents, &|_, _| true, end);
+    let moved = move_all(session, services, agents, &|_, _| true, end);
     moved.map_err(|why| advised(&why, &advice))?;
     // The moves are complete, so the stops are not limited by their timeout.
-    routed::stop(session, &mut services, agents, Moment(u64::MAX));
+    routed::stop(session, services, agents, Moment(u64::MAX));
     let drained: Done = send(session, drain, "", false)?;
-    done(session, consent, &drained.done).map(|()| true)
+    Ok(drained.done)
 }
 
 /// Moves the tasks of the selected apps off the agents, except for apps that cannot move.
