@@ -37,7 +37,19 @@ stop() {
   reload
   invoke stop "$@" || echo "tepui: a unit failed to stop: see 'systemctl --failed'" >&2
   systemctl --quiet --no-reload disable "$@" || true
-  [ "$package" != tepui ] || stop_host_services
+  [ "$package" = tepui ] || return 0
+  stop_host_services
+  tell_about_tasks
+}
+
+# Tasks run outside the units, so that a restart of the agent does not disturb them.
+tell_about_tasks() {
+  [ -d /var/lib/tepui/node/agent ] || return 0
+  cat >&2 <<'END'
+tepui: removing the package does not stop this host's tasks. They keep running until the agent's
+recovery_timeout expires (15 minutes by default), or until you reboot. /var/lib/tepui is kept, with
+all volumes and keys. To take the host out of its cluster, run 'tepui hosts remove NAME' elsewhere.
+END
 }
 
 # The load balancer, the name server and the cluster network outlive their agent, so that its
