@@ -22,6 +22,10 @@ pub const APP: &str = "app:";
 /// The key prefix of the entry that stores the permissions of the callers who last defined or
 /// scaled an app.
 pub const AUTHORS: &str = "authors:";
+/// The key prefix for the record of a complete backup of one instance's volumes.
+pub const BACKUP: &str = "backup:";
+/// The key prefix for the state of the backups of an attached volume.
+pub const BACKUP_SCHEDULE: &str = "backup-schedule:";
 /// The key prefix of the entry for a registered load balancer. The entry's value is empty.
 pub const BALANCER: &str = "balancer:";
 /// Whether a deployment is paused or is a rollback, and which of its apps were promoted.

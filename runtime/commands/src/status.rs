@@ -13,7 +13,7 @@ use crate::things::write_json;
 use clap::Args;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
-use tepui_page::faults::{Fault, Severity, meanings, merge};
+use tepui_page::faults::{BACKUP_PROBLEM, Fault, Severity, meanings, merge};
 use tepui_page::model::{AgentState, TaskState};
 use tepui_page::schedulers::{
     CERTIFICATE_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, NETWORK_PROBLEM, ROUTE_NOT_SERVED,
@@ -187,9 +187,10 @@ pub fn load(view: &Overview) -> String {
 const SENTENCE_MAX: usize = 300;
 
 /// The conditions whose text ends with the fix, which must not be cut off.
-const ENDS_WITH_FIX: [&str; 5] = [
+const ENDS_WITH_FIX: [&str; 6] = [
     DATA_UNAVAILABLE,
     DATA_CONFLICT,
+    BACKUP_PROBLEM,
     NETWORK_PROBLEM,
     ROUTE_NOT_SERVED,
     CERTIFICATE_PROBLEM,

@@ -78,7 +78,8 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         (b"arguments" | b"args" | b"cmd" | b"executor_flags" | b"task_data", _)
         | (b"uris" | b"webui_url" | b"callbacks" | b"body" | b"hints", _)
         | (b"value", b"CommandInfo" | b"Label")
-        | (b"command", b"HealthCheck" | b"Job")
+        | (b"command", b"HealthCheck" | b"Job" | b"BackupPolicy")
+        | (b"text", b"BackupCommand")
         | (b"note", b"Token")
         | (b"email", b"Acme")
         // These error messages may quote an app's or job's definition.

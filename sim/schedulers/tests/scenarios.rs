@@ -241,3 +241,13 @@ fn network_certificates_back_off_and_are_renewed_across_failovers() {
 fn network_orders_of_an_operator_lose_no_data() {
     reach("operator/routing", 4, &["network.address-assigned"]);
 }
+
+#[test]
+fn backups_of_volumes_are_deleted_only_by_order_or_retention() {
+    let probes = [
+        "operator.backup-made",
+        "operator.backup-failed",
+        "operator.backup-deleted",
+    ];
+    reach("operator/backups", 6, &probes);
+}

@@ -2,6 +2,7 @@
 //! the read-only views of its state.
 
 mod adaptive;
+mod backup;
 mod deployment;
 mod error;
 mod hint;
@@ -15,6 +16,10 @@ mod views;
 mod volume;
 
 pub use adaptive::{Control, FailedDeployment, LoadView, Outcome, Phase, RolloutView, Traffic};
+pub use backup::{
+    Availability, Backup, BackupCommand, BackupCopy, BackupJob, BackupLabel, BackupListing,
+    BackupOrigin, BackupRequest, BackupStatus, BackupView, CopyFailure, StoredBackup,
+};
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
 pub use hint::{Hint, OtherApp};

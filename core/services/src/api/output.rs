@@ -1,7 +1,7 @@
 //! The outputs of the app scheduler: events for subscribers, and work that its driver must carry
 //! out, such as health check probes.
 
-use super::{Deletion, Deployment, Probe, Task};
+use super::{Backup, Deletion, DeletionCause, Deployment, Probe, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -102,4 +102,9 @@ pub enum Event {
     RoutesChanged(Option<PathId>),
     /// [`crate::Services::network_update`] has new changes. It is not published to clients.
     NetworkChanged,
+    /// `backup_made_event`, which Marathon does not have: this backup is complete.
+    BackupMade(Arc<Backup>),
+    /// `backup_deleted_event`, which Marathon does not have. If the agent is absent, it deletes the
+    /// data when it returns.
+    BackupDeleted(Arc<Backup>, DeletionCause),
 }

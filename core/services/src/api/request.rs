@@ -109,6 +109,8 @@ pub enum Request {
     StoreMoves,
     /// A request about the cluster network, the load balancers or certificates.
     Routing(super::RoutingRequest),
+    /// A request about backups of volumes.
+    Backups(super::BackupRequest),
 }
 
 /// A change to the desired state. It is applied atomically.
@@ -230,6 +232,8 @@ pub enum Reply {
     Done,
     /// Spare volumes are being created. Contains the key that identifies them.
     Spare(Arc<str>),
+    /// The work for backups whose results have not been reported yet.
+    BackupJobs(Vec<super::BackupJob>),
 }
 
 /// The result of a [`Change`].
@@ -266,6 +270,13 @@ pub enum Affected {
         /// The secrets with the certificates that load balancers will serve for the app. Empty in
         /// the same cases as `outlines`.
         certificates: Vec<String>,
+    },
+    /// The change can lead to the deletion of an app's data.
+    Data {
+        /// The id of the app.
+        id: PathId,
+        /// What the change would do, in words that "of APP" completes.
+        effect: &'static str,
     },
 }
 

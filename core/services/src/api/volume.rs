@@ -168,12 +168,14 @@ impl fmt::Display for DeletionCause {
 }
 
 /// Something about an app's data that an operator must decide or repair.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataWarning {
     /// The id of the app that the warning is about. An app with this id does not necessarily exist.
     pub app: PathId,
     /// Whether an instance is down because of the problem.
     pub is_critical: bool,
+    /// Whether the problem is that backups are not made.
+    pub is_about_backups: bool,
     /// When the problem with the app's data started.
     pub since: Wall,
     /// A description for users, with the host, the time, and the commands that help.

@@ -1,8 +1,8 @@
 //! The definition of an app.
 
 use super::{
-    Autoscale, Backoff, HealthCheck, KillSelection, PathId, Pod, ReadinessCheck, Rollout, Routing,
-    UnreachableStrategy, UpgradeStrategy,
+    Autoscale, Backoff, BackupPolicy, HealthCheck, KillSelection, PathId, Pod, ReadinessCheck,
+    Rollout, Routing, UnreachableStrategy, UpgradeStrategy,
 };
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -131,6 +131,9 @@ pub struct App {
     /// What the app publishes, and who may connect to it.
     #[serde(default)]
     pub routing: Routing,
+    /// The schedule on which the volumes are copied to another host.
+    #[serde(default)]
+    pub backup: Option<BackupPolicy>,
 }
 
 impl App {
@@ -160,6 +163,7 @@ impl App {
                 "publish, allowFrom or timeouts",
                 self.routing != Routing::default(),
             ),
+            ("backup", self.backup.is_some()),
             ("check", self.check.is_some()),
             ("resourceLimits", self.limits != ResourceLimits::default()),
             ("constraints of volumes", !self.disk_constraints.is_empty()),
@@ -227,6 +231,7 @@ impl App {
             has_group_role: false,
             pod: None,
             routing: Routing::default(),
+            backup: None,
         }
     }
 
@@ -255,10 +260,11 @@ impl App {
         container.map_or_else(Vec::new, Container::persistent_volumes)
     }
 
-    /// Whether this app can run on the persistent volumes of `other`: both define the same volumes.
-    /// The sizes of volumes on the root disk are ignored, because those can grow. Validation uses
-    /// this to reject a change of an app's volumes, and the scheduler to decide whether the volumes
-    /// of a removed app can be attached to this one.
+    /// Whether this app can run on the persistent volumes of `other`: it defines the same volumes
+    /// in the same order, and possibly further ones after them. A pod cannot have further ones. The
+    /// sizes of volumes on the root disk are ignored, because those can grow. Validation uses this
+    /// to reject a change of an app's volumes, and the scheduler to decide whether the volumes of a
+    /// removed app can be attached to this one.
     pub(crate) fn can_use_volumes_of(&self, other: &App) -> bool {
         let outline = |app: &App| {
             let mut volumes = app.persistent_volumes();
@@ -266,7 +272,10 @@ impl App {
             growing.for_each(|(_, space)| space.size_mib = 0);
             volumes
         };
-        outline(self) == outline(other)
+        match self.pod {
+            Some(_) => outline(self) == outline(other),
+            None => outline(self).starts_with(&outline(other)),
+        }
     }
 
     /// The maximum number of instances that this definition allows, including autoscaling.
@@ -391,6 +400,7 @@ impl App {
             has_group_role,
             pod,
             routing: _,
+            backup: _,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)

@@ -2,6 +2,7 @@
 
 mod adaptive;
 mod app;
+mod backup;
 mod checks;
 mod path;
 mod pod;
@@ -14,6 +15,7 @@ mod version;
 pub use adaptive::{Autoscale, Rollout};
 pub(crate) use app::LABEL_BYTES_MAX;
 pub use app::{App, SECRET_RESTART_LABEL, SINGLE_INSTANCE_LABEL};
+pub use backup::BackupPolicy;
 pub use checks::{HealthCheck, HealthProtocol, ReadinessCheck};
 pub use path::{PATH_BYTES_MAX, PathError, PathId};
 pub use pod::{Pod, PodContainer, PodMount, PodVolume, PodVolumeSource};

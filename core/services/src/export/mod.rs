@@ -66,6 +66,8 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         keys::MOVES
         | keys::ACME
         | keys::ACME_DIRECTORY
+        | keys::BACKUP
+        | keys::BACKUP_SCHEDULE
         | keys::CERTIFICATE
         | keys::HOST_SERVICES => Some(Owner::NotExported),
         _ if name == RESCUED => Some(Owner::Scheduler),

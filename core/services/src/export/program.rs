@@ -195,6 +195,7 @@ impl App {
             disk_constraints: _,
             has_group_role: _,
             routing: _,
+            backup,
             pod,
         } = self;
         program.take(cmd);
@@ -218,6 +219,8 @@ impl App {
         for check in readiness_checks {
             check.path = "/".into();
         }
+        // A prediction makes no backups, and their command may contain a secret.
+        *backup = None;
         labels.retain(|name, _| LABELS_KEPT.contains(&name.as_str()));
         program
     }

@@ -15,6 +15,7 @@ impl Services {
         parts.insert("the roles".into(), self.roles.lasting_state());
         parts.insert("the hosts".into(), self.shared.hosts.lasting_state());
         parts.insert("the kept volumes".into(), format!("{:?}", self.kept));
+        parts.insert("the backups".into(), self.lasting_backups());
         parts.insert("the ingress".into(), self.ingress.lasting_state());
         parts.insert("the network".into(), format!("{:?}", self.network()));
         for running in self.deployments.iter() {

@@ -23,7 +23,7 @@ mod routing_views;
 mod secrets;
 
 #[cfg(test)]
-pub use data::{trace, trace_records};
+pub use data::{trace, trace_backups, trace_records};
 
 use crate::api::{ActionKind, Answer, Change, Output, Request};
 use crate::catalog::Catalog;

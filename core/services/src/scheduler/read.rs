@@ -224,14 +224,15 @@ impl Services {
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
-        let state = service
-            .data_wait(&self.shared)
+        let state = self
+            .data_wait(id)
             .map(|wait| wait.text)
             .or_else(|| service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
             .or_else(|| self.why_data_conflict(id))
             .or_else(|| self.why_deployment_failed(id))
-            .or_else(|| service.why_scaled(now));
+            .or_else(|| service.why_scaled(now))
+            .or_else(|| self.why_no_backup(id));
         let latest = self.catalog.app(id);
         let warning =
             latest.and_then(|definition| service.secret_warning(definition, &self.shared.secrets));
@@ -280,7 +281,7 @@ impl Services {
         let service = self.services.get(id)?;
         let entry = || service.queue_entry(now, &self.shared, EXAMINED_MAX);
         self.why_waiting_for_step(id)
-            .or_else(|| service.data_wait(&self.shared).map(|wait| wait.text))
+            .or_else(|| self.data_wait(id).map(|wait| wait.text))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
             // Check for a missing secret separately, because a rolling update that must kill a task
             // before it can launch one has no entry in the launch queue.

@@ -88,6 +88,7 @@ impl Services {
             Request::SetAside(key) => self.set_aside(&key, turn)?,
             Request::StoreSettings => self.store_settings(turn),
             Request::Routing(request) => self.handle_routing(request, turn)?,
+            Request::Backups(request) => return self.handle_backups(request, turn),
             Request::StoreMoves => self.store_moves(turn),
             Request::StoreMissingVolumes(keys) => super::export::store_missing(&keys, turn),
             // The simulator dictates the agents of the next launches.

@@ -90,7 +90,12 @@ impl Service {
     ///
     /// The warning tells operators why an app with persistent volumes is stuck, and what to do.
     /// `None` means that the app does not wait for its data.
-    pub fn data_wait(&self, shared: &Shared) -> Option<DataWarning> {
+    /// `restore_advice` names the backup of a volume, if it has one.
+    pub fn data_wait(
+        &self,
+        shared: &Shared,
+        restore_advice: &dyn Fn(&str) -> Option<String>,
+    ) -> Option<DataWarning> {
         // A hold matters only if the app has a task to launch or to replace.
         let is_blocked = self.missing > 0 || self.action() == Some(ActionKind::Restart);
         if let Some(hold) = &self.data_hold
@@ -100,6 +105,7 @@ impl Service {
             return Some(DataWarning {
                 app: self.id.clone(),
                 is_critical: self.missing > 0 && matches!(hold, DataHold::Disputed { .. }),
+                is_about_backups: false,
                 since,
                 text,
             });
@@ -110,11 +116,13 @@ impl Service {
         let mut needed = self.needed_volumes().into_iter();
         needed.find_map(|(key, agent)| {
             let absence = shared.hosts.absence(&agent.id)?;
+            let advice = restore_advice(&key).unwrap_or_else(|| self.recovery_advice(&key));
             Some(DataWarning {
                 app: self.id.clone(),
                 is_critical: true,
+                is_about_backups: false,
                 since: absence.since,
-                text: self.explain_absence(&key, &agent, absence),
+                text: Self::explain_absence(&agent, absence, &advice),
             })
         })
     }
@@ -138,10 +146,10 @@ impl Service {
         needed
     }
 
-    /// Explains that the agent of the volume `key` is absent, and what the user can do.
+    /// Explains that the agent of a volume is absent. `advice` says how to continue without it.
     ///
     /// This is the text of the warning for an app that cannot run without the data on that agent.
-    fn explain_absence(&self, key: &str, agent: &Agent, absence: Absence) -> String {
+    fn explain_absence(agent: &Agent, absence: Absence, advice: &str) -> String {
         let since = Version(absence.since);
         let state = match absence.kind {
             AbsenceKind::Unreachable => format!("has been unreachable since {since}"),
@@ -150,9 +158,8 @@ impl Service {
         };
         format!(
             "Its data is on {}, which {state}. Bring that host back, and the app starts \
-             automatically. {}",
-            agent.hostname,
-            self.recovery_advice(key)
+             automatically. {advice}",
+            agent.hostname
         )
     }
 

@@ -66,6 +66,7 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
         tty: _,
         limits: _,
         routing: _,
+        backup: _,
     } = app;
     Needs {
         cpus: *cpus,

@@ -65,7 +65,7 @@ impl Service {
         let mut explanation = pool.explain(now, &demand, census, &queued.waiting, agents_max);
         let delay_left = self.delay_left(now);
         // Replace the explanation about offers if there is a more specific cause.
-        if let Some(wait) = self.data_wait(shared) {
+        if let Some(wait) = self.data_wait(shared, &|_| None) {
             explanation.sentence = wait.text;
         } else if let Some(why) = self.why_no_secret(shared) {
             explanation.sentence = why;

@@ -2,6 +2,7 @@
 
 mod approval;
 mod autoscale;
+mod backups;
 mod bench;
 mod certificates;
 mod changes;

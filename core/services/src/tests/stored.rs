@@ -24,6 +24,7 @@ fn the_schema_only_grows() {
     tracer.trace::<(u64, BTreeSet<String>)>(keys::MOVES);
     crate::network::trace(&mut tracer);
     crate::ingress::trace(&mut tracer);
+    scheduler::trace_backups(&mut tracer);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();

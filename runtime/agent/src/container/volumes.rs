@@ -2,7 +2,9 @@
 //! Mesos. One difference is that a `MOUNT` disk uses the layout of a `PATH` disk, while Mesos uses
 //! the disk's root as the volume.
 
+pub mod backups;
 mod directories;
+pub mod dump;
 mod ledger;
 mod removal;
 pub mod transfer;
@@ -63,6 +65,12 @@ fn id_of(directory: &Path) -> Cow<'_, str> {
 pub fn app_of(item: &Resource) -> Option<String> {
     let mut labels = item.kind.reservations.last()?.labels.iter();
     let (_, key) = labels.find(|(name, _)| &**name == "instance")?;
+    app_of_key(key)
+}
+
+/// The app of the volumes with this reservation key.
+#[must_use]
+pub fn app_of_key(key: &str) -> Option<String> {
     Some(format!("/{}", key.rsplit_once('.')?.0.replace('_', "/")))
 }
 

@@ -1,6 +1,7 @@
 //! Calls that start, wait for, kill and remove containers, and calls that attach to them.
 
 mod call;
+mod command;
 mod input;
 mod output;
 mod permissions;
@@ -25,6 +26,7 @@ use tepui_node::http::reply::empty;
 use call::{Part, part};
 use output::output;
 
+pub(super) use command::TaskCommand;
 pub(super) use input::attach_input;
 pub(super) use permissions::Sender;
 

@@ -3,8 +3,8 @@
 
 use super::routing::{self, RoutingAlert};
 use super::volumes::{
-    DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING, VolumeAlert,
-    apps_with_alerts,
+    BACKUP_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
+    VolumeAlert, apps_with_alerts,
 };
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
 use super::{counted, instant, jobs};
@@ -243,9 +243,9 @@ impl Rows<App> {
                 Severity::Warning,
                 "with a volume that needs a decision",
             ),
+            (BACKUP_PROBLEM, Severity::Warning, "without a recent backup"),
         ] {
-            let is_critical = severity == Severity::Critical;
-            let warnings = warnings.iter().filter(|one| one.critical == is_critical);
+            let warnings = warnings.iter().filter(|one| one.condition() == id);
             let found = warnings.map(|warning| {
                 let fault = Fault::warning(id, "", &["apps"]);
                 let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &warning.app);

@@ -16,6 +16,7 @@ pub const VOLUME_MISSING: &str = "volume_missing";
 pub const VOLUME_FULL: &str = "volume_full";
 pub const DATA_UNAVAILABLE: &str = "data_unavailable";
 pub const DATA_CONFLICT: &str = "data_conflict";
+pub const BACKUP_PROBLEM: &str = "backup_problem";
 
 /// The volumes of a scheduler.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -91,8 +92,23 @@ pub struct DataWarning {
     pub app: String,
     /// Whether the problem prevents an instance from running.
     pub critical: bool,
+    /// Whether the problem is that backups are not made.
+    #[serde(default)]
+    pub backups: bool,
     pub since: Moment,
     pub text: String,
+}
+
+impl DataWarning {
+    /// The id of the fault that reports this warning.
+    #[must_use]
+    pub const fn condition(&self) -> &'static str {
+        match (self.critical, self.backups) {
+            (true, _) => DATA_UNAVAILABLE,
+            (false, true) => BACKUP_PROBLEM,
+            (false, false) => DATA_CONFLICT,
+        }
+    }
 }
 
 /// A list of apps, with the alerts that the scheduler includes when the list is filtered by status.

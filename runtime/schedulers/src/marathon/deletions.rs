@@ -1,14 +1,20 @@
-//! Writes a line to the log and to the audit log for each volume that the scheduler deletes.
+//! Writes a line to the log and to the audit log for each volume or backup that the scheduler
+//! deletes.
 
 use crate::instance::{Instance, Subscription, Update};
 use tepui_node::access::Audit;
-use tepui_services::{Deletion, Event, Output, Services};
+use tepui_services::{Backup, Deletion, DeletionCause, Event, Output, Services};
 
 /// The queue's capacity. It is large because one step can delete the volumes of all apps.
 const WAITING_MAX: usize = 500_000;
 
 fn subscribe(instance: &Instance<Services>) -> Subscription<Output> {
-    let is_deletion = |output: &Output| matches!(output, Output::Event(_, Event::VolumeDeleted(_)));
+    let is_deletion = |output: &Output| {
+        matches!(
+            output,
+            Output::Event(_, Event::VolumeDeleted(_) | Event::BackupDeleted(..))
+        )
+    };
     instance.subscribe(WAITING_MAX, None, is_deletion)
 }
 
@@ -20,11 +26,13 @@ pub fn audit_deletions(instance: &Instance<Services>, audit: Audit) {
     tokio::spawn(async move {
         loop {
             match updates.next().await {
-                Some(Update::Output(output)) => {
-                    if let Output::Event(_, Event::VolumeDeleted(deletion)) = &*output {
-                        record(&audit, deletion);
+                Some(Update::Output(output)) => match &*output {
+                    Output::Event(_, Event::VolumeDeleted(deletion)) => record(&audit, deletion),
+                    Output::Event(_, Event::BackupDeleted(backup, cause)) => {
+                        record_backup(&audit, backup, *cause);
                     }
-                }
+                    _ => {}
+                },
                 Some(Update::Elected | Update::Deposed) => {}
                 None if instance.statuses().has_changed().is_err() => return,
                 None => updates = subscribe(&instance),
@@ -41,4 +49,17 @@ fn record(audit: &Audit, deletion: &Deletion) {
     let object = format!("volume {key} of {app} on {host}, because {cause}");
     tracing::info!("deletes the {object}");
     audit.record("tepui service", "delete_volume", object);
+}
+
+fn record_backup(audit: &Audit, backup: &Backup, cause: DeletionCause) {
+    let because = match cause {
+        DeletionCause::Expired => String::from("there are as many newer ones as its app keeps"),
+        cause => cause.to_string(),
+    };
+    let object = format!(
+        "backup {} of {} on {}, because {because}",
+        backup.label.id, backup.app, backup.agent.hostname
+    );
+    tracing::info!("deletes the {object}");
+    audit.record("tepui service", "delete_backup", object);
 }

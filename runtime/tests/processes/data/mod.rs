@@ -1,6 +1,7 @@
 //! Tests that no command loses the data in volumes when the hosts and masters of a secure cluster
 //! fail.
 
+mod backups;
 mod lost;
 mod soak;
 

@@ -134,6 +134,7 @@ fn without_program(app: &App) -> App {
         disk_constraints: Vec::new(),
         pod: None,
         routing: Routing::default(),
+        backup: None,
     }
 }
 

@@ -272,6 +272,7 @@ impl App {
             limits: _,
             has_group_role: _,
             routing: _,
+            backup: _,
         } = definition;
         if *instances > INSTANCES_MAX {
             return Err(format!("instances must be at most {INSTANCES_MAX}"));

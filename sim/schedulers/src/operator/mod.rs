@@ -13,11 +13,15 @@
 //! | `versions-spread-by-order` | at each launch while a rolling update is paused or has a canary |
 //! | `nothing-dead-counts-as-running` | between orders |
 //! | `waits-name-their-host` | between orders, for volumes on hosts without power |
+//! | `backups-leave-their-host` | at each copy |
+//! | `backups-are-deleted-by-order` | when an agent deletes a backup: it was wiped or replaced |
+//! | `listed-backups-are-complete` | between orders |
+//! | `restores-use-the-newest-backup` | between orders |
 //! | `a-new-leader-continues` | between orders: the stored state gives the leader's views |
 //!
 //! After all faults are healed, the operator follows the advice of the warnings until all apps are
-//! ready. Each volume with data must then be listed. Finally, the operator removes everything, and
-//! no reservation may remain.
+//! ready. Each volume with data and each backup must then be listed. Finally, the operator removes
+//! everything, and no reservation or backup may remain.
 
 pub mod model;
 mod simulated;

@@ -180,7 +180,19 @@ impl Rules<'_> {
         self.require(
             app.can_use_volumes_of(before),
             "/container/volumes",
-            "Persistent volumes can not be changed!",
+            "Persistent volumes can not be changed! Keep their names, types and order. An app can \
+             get further volumes after its existing ones.",
+        );
+        if !before.is_resident() || !app.is_resident() {
+            return;
+        }
+        // Only space on the root disk is reserved before the old task is stopped.
+        let volumes = app.persistent_volumes();
+        let mut added = volumes.iter().skip(before.persistent_volumes().len());
+        self.require(
+            added.all(|(_, space)| space.disk == DiskKind::Root),
+            "/container/volumes",
+            "A volume that is added beside existing ones must have the type root.",
         );
         self.require(
             app.gpus == before.gpus && same_host_ports(app, before),

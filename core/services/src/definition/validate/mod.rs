@@ -1,6 +1,7 @@
 //! Validates one app. The paths in problems are those of Marathon's JSON.
 
 mod adaptive;
+mod backup;
 mod checks;
 mod container;
 mod launch;
@@ -33,6 +34,19 @@ struct Rules<'a> {
 }
 
 impl App {
+    /// The problems that this app has as a new app of any scheduler. The scheduler checks further
+    /// rules, which depend on its settings and on the other apps.
+    #[must_use]
+    pub fn own_problems(mut self) -> Vec<Problem> {
+        self.normalise();
+        self.has_group_role = true;
+        let config = Config {
+            min_uptime: core::time::Duration::ZERO,
+            ..Config::default()
+        };
+        self.problems(None, &config)
+    }
+
     /// Validates a normalised app, and returns all its problems. `before` is the definition that it
     /// would replace.
     pub(crate) fn problems(&self, before: Option<&App>, config: &Config) -> Vec<Problem> {
@@ -65,6 +79,7 @@ impl App {
         rules.secrets();
         rules.residency(before);
         rules.disk_constraints(before);
+        rules.backup();
         match &self.pod {
             Some(pod) => rules.pod(pod),
             None => rules.health_checks(),

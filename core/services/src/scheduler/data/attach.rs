@@ -113,7 +113,7 @@ impl Services {
     }
 
     /// Returns the keys of the volumes that are attached to an app; none if the app was removed.
-    fn attached_keys(&self, id: &PathId) -> BTreeSet<Arc<str>> {
+    pub(super) fn attached_keys(&self, id: &PathId) -> BTreeSet<Arc<str>> {
         let service = self.catalog.app(id).and(self.services.get(id));
         let attached = service.iter().flat_map(|service| service.reservations());
         attached.map(|(key, _)| Arc::clone(key)).collect()
@@ -272,8 +272,19 @@ impl Services {
                 past,
             }
         } else if let Some(agent) = self.kept.get(key).and_then(|kept| kept.agent.clone())
-            && let Some(kept) = self.remove_kept(key, turn)
+            && let created_with = self.definition_of_unattached(key)
+            && let Some(mut kept) = self.remove_kept(key, turn)
         {
+            // A spare has never had a task. Record which volumes it has, because the app may have
+            // more of them by the time of the launch.
+            if kept.past.sizes.is_empty()
+                && let Ok(created_with) = created_with
+            {
+                for (_, space) in created_with.app.persistent_volumes() {
+                    let size = u32::try_from(space.size_mib).unwrap_or(u32::MAX);
+                    kept.past.sizes.push(Scalar::from_units(size));
+                }
+            }
             Detached {
                 agent,
                 is_confirmed: kept.is_confirmed,

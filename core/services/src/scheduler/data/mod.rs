@@ -15,9 +15,11 @@
 //! | [`reclaim`] | early deletion, if an app needs the disk space |
 //! | [`hosts`] | absent agents, and clones |
 //! | [`rescue`] | records that come from a backup of the masters |
+//! | [`backups`] | copies of volumes on other hosts |
 //! | [`views`] | lists and warnings for users |
 
 mod attach;
+mod backups;
 mod deletion;
 mod hosts;
 mod kept;
@@ -66,6 +68,8 @@ pub(super) struct Records {
     lost: BTreeSet<Arc<str>>,
     /// The apps that may currently be waiting for one of their idle volumes.
     waiting: BTreeSet<PathId>,
+    #[serde(default)]
+    backups: backups::Backups,
 }
 
 #[cfg(test)]
@@ -83,6 +87,13 @@ pub fn trace_records(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<stray::Stray>(STRAY);
     tracer.trace::<reclaim::Authors>(AUTHORS);
     tracer.trace::<rescue::Search>(SEARCH);
+}
+
+/// Like [`trace_records`], for backups.
+#[cfg(test)]
+pub fn trace_backups(tracer: &mut tepui_schema::Tracer) {
+    tracer.trace::<backups::BackupRecord>(crate::keys::BACKUP);
+    tracer.trace::<backups::BackupSchedule>(crate::keys::BACKUP_SCHEDULE);
 }
 
 impl Records {
@@ -108,6 +119,7 @@ impl Records {
             search: rescue::SearchState::restore(now, entries, shared)?,
             lost: lost.map(|(key, _)| Arc::clone(key)).collect(),
             waiting: BTreeSet::new(),
+            backups: backups::Backups::restore(entries)?,
         })
     }
 }
@@ -160,6 +172,7 @@ impl Services {
             writes.put(key(AUTHORS, id), wire::encode(authors));
         }
         self.data.deletions.store_all(writes);
+        self.data.backups.store_all(writes);
         self.store_search(writes);
         self.shared.hosts.store_all(writes);
     }
@@ -271,10 +284,16 @@ impl Services {
     /// [`Service::converge`].
     pub(super) fn update_data_hold(&mut self, id: &PathId) {
         let active = self.services.get(id).and_then(|service| service.active());
+        // A rollback has dropped a volume that no instance has yet. It must not be created while
+        // that rollback waits for its turn.
+        let has_fewer_volumes = |newest: &Arc<crate::Definition>| {
+            let count = newest.app.persistent_volumes().len();
+            active.is_some_and(|active| count < active.app.persistent_volumes().len())
+        };
         // A *resident* app is one with persistent volumes.
         let hold = if !active.is_some_and(|active| active.app.is_resident()) {
             None
-        } else if self.catalog.app(id).is_none() {
+        } else if self.catalog.app(id).is_none_or(has_fewer_volumes) {
             Some(DataHold::Removed)
         } else {
             self.hold_of_volumes(id)

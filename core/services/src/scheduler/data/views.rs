@@ -84,8 +84,8 @@ impl Services {
     #[must_use]
     pub fn data_warnings(&self) -> Vec<DataWarning> {
         let mut warnings = Vec::new();
-        for service in self.services.values() {
-            warnings.extend(service.data_wait(&self.shared));
+        for id in self.services.keys() {
+            warnings.extend(self.data_wait(id));
         }
         let waiting: BTreeSet<PathId> =
             warnings.iter().map(|warning| warning.app.clone()).collect();
@@ -101,8 +101,17 @@ impl Services {
                 warnings.extend(self.conflicts(app));
             }
         }
+        let others = self.backup_warnings();
+        warnings.extend(others.filter(|one| !waiting.contains(&one.app)).cloned());
         warnings.sort_by_key(|warning| !warning.is_critical);
         warnings
+    }
+
+    /// Returns a warning if an app waits for its data.
+    pub(in super::super) fn data_wait(&self, id: &PathId) -> Option<DataWarning> {
+        let restore_advice = |key: &str| self.restore_advice(id, key);
+        let service = self.services.get(id)?;
+        service.data_wait(&self.shared, &restore_advice)
     }
 
     /// Returns the first warning about the volumes of an app, if it has persistent volumes. The
@@ -151,6 +160,7 @@ impl Services {
         let warning = |(since, text)| DataWarning {
             app: app.clone(),
             is_critical: false,
+            is_about_backups: false,
             since,
             text,
         };

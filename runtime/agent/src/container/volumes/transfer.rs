@@ -37,6 +37,7 @@ pub fn is_wiping() -> bool {
 pub struct VolumeLocation {
     /// The volume's directory name in an archive: its container path, escaped into one component.
     name: String,
+    id: String,
     directory: PathBuf,
     disk: PathBuf,
     bytes: u64,
@@ -59,6 +60,7 @@ impl VolumeLocation {
         }
         Some(VolumeLocation {
             name,
+            id: item.kind.volume()?.id.to_string(),
             directory: directory_of(root, item)?,
             disk: disk_root(root, item.kind.disk.as_ref())?,
             bytes: (mebibytes.to_f64() * f64::from(1 << 20)) as u64,
@@ -69,6 +71,17 @@ impl VolumeLocation {
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Whether the volume has this persistence id.
+    #[must_use]
+    pub fn has_id(&self, id: &str) -> bool {
+        self.id == id
+    }
+
+    /// Makes [`save`] archive the files in `directory` under this volume's name.
+    pub fn read_from(&mut self, directory: PathBuf) {
+        self.directory = directory;
     }
 
     /// Whether the volume has no files.
@@ -111,6 +124,9 @@ impl Staged {
         is_trusted: bool,
     ) -> io::Result<Staged> {
         let mut staged = Staged::default();
+        // An id ends with the volume's index in its app's definition.
+        let mut volumes = Vec::from_iter(volumes);
+        volumes.sort_by_key(|volume| (volume.id.len(), volume.id.clone()));
         for volume in volumes {
             let staging_dir = create_numbered(&volume.disk.join(DOOMED))?;
             staged.0.push((staging_dir, volume.clone()));
@@ -138,6 +154,10 @@ impl Staged {
     /// If a volume is not empty, or an I/O operation fails.
     pub fn commit(self) -> io::Result<()> {
         for (staging_dir, volume) in &self.0 {
+            if !staging_dir.join(DATA).try_exists()? {
+                // The app has gained this volume since the archive was made.
+                continue;
+            }
             volume.directory.parent().map_or(Ok(()), create_passable)?;
             // `rename` replaces a directory only if it is empty, so this cannot overwrite any data.
             fs::rename(staging_dir.join(DATA), &volume.directory)?;

@@ -1,11 +1,14 @@
 //! Shared code of the commands that change volumes.
 
+mod backups;
 mod checks;
 mod cleanup;
 mod copy;
 mod decide;
 mod record;
 mod waiter;
+
+pub use backups::Choices;
 
 use super::{Steps, Volume, attached, read, several};
 use crate::act::Consent;

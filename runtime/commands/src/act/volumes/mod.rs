@@ -1,7 +1,10 @@
 //! `tepui volumes`: the persistent volumes of apps.
 
+mod backups;
 mod change;
 mod transfer;
+
+pub use backups::backups_on;
 
 use super::Consent;
 use super::service::{Service, absolute, failed};
@@ -42,14 +45,19 @@ pub struct Flags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
-    /// Back up a volume to a tar file on this host.
+    /// Save a volume to a tar file on this host.
     Save(transfer::Save),
     /// Restore a backup into a new volume for an app. The current volume is kept.
     Restore {
         app: String,
-        /// A tar file written by `tepui volumes save`.
-        file: PathBuf,
-        /// The agent for the new volume [default: the agent of the replaced volume].
+        /// A tar file written by `tepui volumes save` or `save-backup` [default: the app's newest
+        /// backup].
+        file: Option<PathBuf>,
+        /// The backup to restore, from `tepui volumes backups`. It may be one of another app.
+        #[arg(long, value_name = "ID", conflicts_with = "file")]
+        backup: Option<String>,
+        /// The agent for the new volume [default: the agent of the replaced volume. For a backup,
+        /// another one if that is lost].
         #[arg(long, value_name = "AGENT")]
         agent: Option<String>,
         /// The volume to replace, if the app has several.
@@ -93,6 +101,28 @@ enum Verb {
     Wipe {
         /// The volume's full ID.
         id: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// List the backups that other hosts store.
+    Backups(backups::List),
+    /// Back up an app's volumes to another host now. Such a backup is kept until you wipe it.
+    Backup {
+        app: String,
+        /// How long to wait for the backup. It continues after that.
+        #[arg(long, value_name = "TIME", value_parser = span, default_value = "1h")]
+        timeout: Duration,
+    },
+    /// Save a backup to a tar file on this host.
+    SaveBackup(backups::Save),
+    /// Delete a backup.
+    WipeBackup {
+        /// A backup ID, or with --all an app.
+        #[arg(value_name = "ID|APP")]
+        name: String,
+        /// Delete all backups of the app.
+        #[arg(long)]
+        all: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -172,11 +202,17 @@ impl Volume {
 
     /// The agent's name, in a form that commands accept.
     fn place(&self) -> String {
-        match (&self.host, self.agent_port) {
-            (Some(host), Some(5051) | None) => host.clone(),
-            (Some(host), Some(port)) => format!("{host}:{port}"),
-            (None, _) => self.agent_id.clone(),
+        match &self.host {
+            Some(host) => place(host, self.agent_port),
+            None => self.agent_id.clone(),
         }
+    }
+}
+
+fn place(host: &str, port: Option<u16>) -> String {
+    match port {
+        Some(5051) | None => host.to_owned(),
+        Some(port) => format!("{host}:{port}"),
     }
 }
 
@@ -197,8 +233,8 @@ struct Listed {
 }
 
 /// Whether an app matches the app or group on the command line.
-fn is_chosen(app: &str, flags: &Flags) -> bool {
-    let group = absolute(flags.app.as_deref().unwrap_or_default());
+fn is_chosen(app: &str, group: Option<&str>) -> bool {
+    let group = absolute(group.unwrap_or_default());
     format!("{app}/").starts_with(&format!("{}/", group.trim_end_matches('/')))
 }
 
@@ -206,7 +242,10 @@ fn name_deletions(session: &mut Session<'_, '_>, all: &[Deletion], flags: &Flags
     if flags.json {
         return;
     }
-    for one in all.iter().filter(|one| is_chosen(&one.app_id, flags)) {
+    for one in all
+        .iter()
+        .filter(|one| is_chosen(&one.app_id, flags.app.as_deref()))
+    {
         let host = one.host.as_deref().unwrap_or("its host");
         let text = format!("{} is deleted as soon as {host} offers it.", one.id);
         session.hint(format_args!("{}", session.shown(&text)));
@@ -220,11 +259,14 @@ fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Vec<Volu
 /// Lists the app's volumes that remain after its attached volumes were wiped. They may be the only
 /// copy of earlier data, so the user decides whether to delete them.
 pub fn name_others(session: &mut Session<'_, '_>, framework: Option<&str>, app: &str) {
-    let service = Service::named(session, framework);
     // Ignore errors: the app is already destroyed, and schedulers of earlier releases cannot list
     // volumes.
-    let all = service.and_then(|mut service| read(session, &mut service));
+    let Ok(mut service) = Service::named(session, framework) else {
+        return;
+    };
+    let all = read(session, &mut service);
     let app = absolute(app);
+    backups::name_remaining(session, &mut service, &app);
     for one in all.iter().flatten() {
         if one.app_id == app && !one.is_attached() {
             let state = &one.state;
@@ -293,7 +335,23 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         Verb::Save(flags) => transfer::save(at.session, &at.service, &all, flags),
         Verb::Restore {
             app,
-            file,
+            file: None,
+            backup,
+            agent,
+            replace,
+            steps,
+        } => {
+            let choices = change::Choices {
+                backup: backup.as_deref(),
+                agent: agent.as_deref(),
+                replace: replace.as_deref(),
+            };
+            at.restore_backup(&absolute(app), &choices, *steps)
+        }
+        Verb::Restore {
+            app,
+            file: Some(file),
+            backup: _,
             agent,
             replace,
             steps,
@@ -320,6 +378,10 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
             let volume = all.iter().find(|one| one.id == *id);
             at.set_aside(volume.ok_or_else(|| missing(id))?, *consent)
         }
+        Verb::Backups(flags) => backups::list(at.session, &mut at.service, flags),
+        Verb::Backup { app, timeout } => at.back_up(&absolute(app), *timeout),
+        Verb::SaveBackup(flags) => backups::save(at.session, &mut at.service, &all, flags),
+        Verb::WipeBackup { name, all, consent } => at.wipe_backups(name, *all, *consent),
         Verb::Wipe { id, consent } => {
             let volume = all.iter().find(|one| one.id == *id);
             at.wipe(volume.ok_or_else(|| missing(id))?, *consent)
@@ -328,7 +390,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 }
 
 fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> Result<(), Failure> {
-    all.retain(|one| is_chosen(&one.app_id, flags));
+    all.retain(|one| is_chosen(&one.app_id, flags.app.as_deref()));
     all.sort_by(|one, other| one.app_id.cmp(&other.app_id));
     if flags.json {
         return all.iter().try_for_each(|one| {

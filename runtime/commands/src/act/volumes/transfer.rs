@@ -88,16 +88,25 @@ impl Endpoint {
         service: &Service,
         volume: &Volume,
     ) -> Result<Endpoint, Failure> {
-        let masters = session.target.masters.parse().map_err(Failure::usage)?;
-        let agent_id = AgentId::new(&volume.agent_id).map_err(|why| failed(why.to_string()))?;
-        let address = service.runtime.block_on(find_agent(&masters, &agent_id));
-        let unreachable = |why| failed(format!("cannot reach {}: {why}", volume.place()));
         let ids = Vec::from_iter(volume.paths.iter().map(|one| encoded(&one.persistence_id)));
         let role = encoded(&volume.role);
-        Ok(Endpoint {
-            address: address.map_err(unreachable)?,
-            path: format!("/volumes/archive?role={role}&ids={}", ids.join(",")),
-        })
+        let path = format!("/volumes/archive?role={role}&ids={}", ids.join(","));
+        Endpoint::at(session, service, &volume.agent_id, &volume.place(), path)
+    }
+
+    /// An archive at this URL path of an agent. `place` names the agent in messages.
+    pub fn at(
+        session: &Session<'_, '_>,
+        service: &Service,
+        agent_id: &str,
+        place: &str,
+        path: String,
+    ) -> Result<Endpoint, Failure> {
+        let masters = session.target.masters.parse().map_err(Failure::usage)?;
+        let agent_id = AgentId::new(agent_id).map_err(|why| failed(why.to_string()))?;
+        let address = service.runtime.block_on(find_agent(&masters, &agent_id));
+        let address = address.map_err(|why| failed(format!("cannot reach {place}: {why}")))?;
+        Ok(Endpoint { address, path })
     }
 
     fn broken(&self, why: impl Display) -> Failure {
@@ -269,7 +278,6 @@ pub fn save(
     flags: &Save,
 ) -> Result<(), Failure> {
     let volume = one(all, &flags.name)?;
-    let path = &flags.file;
     if volume.task_id.is_some() && !flags.live {
         return Err(failed(format!(
             "a task of {} uses the volume: stop it first with `{}`, or add --live",
@@ -277,20 +285,31 @@ pub fn save(
             command(&["scale", &volume.app_id, "0"])
         )));
     }
+    let mut source = Endpoint::of(session, service, volume)?;
+    source.path += &format!("&live={}", flags.live);
+    save_to_file(session, service, &source, &flags.file, flags.force)
+}
+
+/// Downloads an archive. The file appears only when it is complete.
+pub fn save_to_file(
+    session: &mut Session<'_, '_>,
+    service: &Service,
+    source: &Endpoint,
+    path: &Path,
+    overwrites: bool,
+) -> Result<(), Failure> {
     let unwritable = |error: io::Error| failed(format!("cannot write {}: {error}", path.display()));
     match path.symlink_metadata() {
         // The final rename would replace a device or a link, so refuse those.
         Ok(found) if !found.is_file() => {
             return Err(unwritable(io::Error::other("it is not a regular file")));
         }
-        Ok(_) if !flags.force => {
+        Ok(_) if !overwrites => {
             let text = format!("{} exists: add --force to replace it", path.display());
             return Err(Failure::new(code::REFUSED, text));
         }
         _ => {}
     }
-    let mut source = Endpoint::of(session, service, volume)?;
-    source.path += &format!("&live={}", flags.live);
     let directory = path
         .parent()
         .filter(|directory| *directory != Path::new(""))

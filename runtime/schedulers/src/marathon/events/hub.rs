@@ -18,10 +18,12 @@ use tokio::task::AbortHandle;
 pub const STREAMS_MAX: usize = 256;
 
 pub const VOLUME_DELETED: &str = "volume_deleted_event";
+pub const BACKUP_MADE: &str = "backup_made_event";
+pub const BACKUP_DELETED: &str = "backup_deleted_event";
 pub const ROUTES_CHANGED: &str = "routes_changed_event";
 
 /// The event types that Marathon lacks. They are sent only to streams that request them explicitly.
-const ON_REQUEST: [&str; 2] = [VOLUME_DELETED, ROUTES_CHANGED];
+const ON_REQUEST: [&str; 4] = [VOLUME_DELETED, ROUTES_CHANGED, BACKUP_MADE, BACKUP_DELETED];
 
 /// Selects the events that are sent on one client's event stream.
 #[derive(Clone, Debug, Default)]

@@ -1,9 +1,9 @@
 //! Translates the scheduler's events to Marathon's. marathon-python fails on unknown types, so
 //! Tepui's own types are sent only to streams that request them.
 
-use super::hub::{Hub, PlanFormat, ROUTES_CHANGED, VOLUME_DELETED};
+use super::hub::{BACKUP_DELETED, BACKUP_MADE, Hub, PlanFormat, ROUTES_CHANGED, VOLUME_DELETED};
 use crate::marathon::write::task::condition;
-use crate::marathon::write::{Object, Timestamp, app, deployment, task, volume};
+use crate::marathon::write::{Object, Timestamp, app, backup, deployment, task, volume};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tepui_core::ids::TaskId;
@@ -32,6 +32,7 @@ fn apps_of(event: &Event) -> Vec<&PathId> {
         | Event::DeploymentFailed(plan, _) => plan.apps.iter().map(|app| &app.id).collect(),
         Event::AppTerminated(id) | Event::RoutesChanged(Some(id)) => vec![id],
         Event::VolumeDeleted(deletion) => vec![&deletion.app],
+        Event::BackupMade(backup) | Event::BackupDeleted(backup, _) => vec![&backup.app],
         _ => Vec::new(),
     }
 }
@@ -93,6 +94,11 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
             });
         }
         Event::VolumeDeleted(one) => to.send(VOLUME_DELETED, |json| volume::deletion(json, one)),
+        Event::BackupMade(one) => to.send(BACKUP_MADE, |json| backup::backup(json, one)),
+        Event::BackupDeleted(one, cause) => to.send(BACKUP_DELETED, |json| {
+            backup::backup(json, one);
+            json.put("cause", cause.name());
+        }),
         Event::RoutesChanged(id) => to.send(ROUTES_CHANGED, |json| {
             json.put_some("appId", id.as_ref().map(PathId::as_str));
         }),

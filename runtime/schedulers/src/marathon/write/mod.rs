@@ -5,6 +5,7 @@
 
 pub mod adaptive;
 pub mod alerts;
+pub mod backup;
 pub mod deployment;
 pub mod group;
 pub mod hints;

@@ -37,6 +37,7 @@ pub fn deletion(json: &mut Object<'_>, deletion: &Deletion) {
 pub fn warning(json: &mut Object<'_>, warning: &DataWarning) {
     json.put("app", warning.app.as_str());
     json.put("critical", warning.is_critical);
+    json.put("backups", warning.is_about_backups);
     json.put("since", Timestamp(warning.since));
     json.put("text", &warning.text);
 }

@@ -1,6 +1,8 @@
 //! Randomly generates the simulated operator's next order.
 
-use super::{Build, HostRow, Order, Overview, RoutingOrder, Steering, VolumeRow, Workload};
+use super::{
+    BackupOrder, Build, HostRow, Order, Overview, RoutingOrder, Steering, VolumeRow, Workload,
+};
 use std::collections::BTreeSet;
 use tepui_core::rng::Rng;
 
@@ -39,6 +41,7 @@ pub struct Operator {
     restrictions: Restrictions,
     unmounted: BTreeSet<String>,
     clone: Option<Cloned>,
+    has_backups: bool,
 }
 
 /// A host that was cloned from another host.
@@ -72,6 +75,7 @@ impl Operator {
             restrictions: Restrictions::default(),
             unmounted: BTreeSet::new(),
             clone: None,
+            has_backups: false,
         }
     }
 
@@ -80,6 +84,12 @@ impl Operator {
     pub fn add_routing(&mut self) {
         self.groups.push((4, Operator::change_routing));
         self.groups.push((8, Operator::deploy_routed));
+    }
+
+    /// Adds the orders about backups of volumes, and gives most builds a schedule for them.
+    pub fn add_backups(&mut self) {
+        self.has_backups = true;
+        self.groups.push((3, Operator::change_backups));
     }
 
     /// If a cloned host exists, returns the order that removes the clone by replacing its disk.
@@ -133,6 +143,7 @@ impl Operator {
             volume_size: self.volume_size,
             is_on_network: false,
             routing_seed: None,
+            has_backups: self.has_backups,
         }
     }
 
@@ -175,6 +186,22 @@ impl Operator {
             build.routing_seed = Some(self.rng.next_u64());
         }
         Some(order)
+    }
+
+    fn change_backups(&mut self, overview: &Overview) -> Option<Order> {
+        let order = match self.rng.below(4) {
+            0 => BackupOrder::Wipe(self.pick(&overview.backups)?.clone()),
+            1 => BackupOrder::Make(self.pick(&overview.apps)?.workload),
+            _ => {
+                let workload = self.pick([Workload::Database, Workload::Pair])?;
+                let build = Build {
+                    has_backups: self.rng.chance(3, 4),
+                    ..self.good_build(workload)
+                };
+                return Some(Order::Deploy { build, force: true });
+            }
+        };
+        Some(Order::VolumeBackup(order))
     }
 
     fn change_routing(&mut self, overview: &Overview) -> Option<Order> {

@@ -2,12 +2,14 @@
 //! required effects on data.
 
 mod approvals;
+mod backups;
 mod draw;
 mod ledger;
 #[cfg(test)]
 mod requests;
 
 pub use approvals::Approvals;
+pub use backups::{BACKUPS_KEPT, BackupLedger};
 pub use draw::Operator;
 pub use ledger::{Launch, Ledger};
 
@@ -99,6 +101,8 @@ pub struct Build {
     pub is_on_network: bool,
     /// Draws the app's `publish`, `allowFrom` and `timeouts`. `None` leaves them out.
     pub routing_seed: Option<u64>,
+    /// Whether the app's volumes are backed up on a schedule, if it is an app with volumes.
+    pub has_backups: bool,
 }
 
 /// The state of the cluster as an operator sees it in the output of the commands that list apps,
@@ -113,6 +117,8 @@ pub struct Overview {
     pub volumes: Vec<VolumeRow>,
     /// All hosts, whatever their state is.
     pub hosts: Vec<HostRow>,
+    /// The ids of the listed backups of volumes.
+    pub backups: Vec<String>,
 }
 
 /// An app in an [`Overview`].
@@ -212,6 +218,15 @@ pub enum RoutingOrder {
     RetryOrder,
 }
 
+/// A command about backups of volumes. For the scheduler, their restore is [`Order::Restore`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupOrder {
+    /// Requests a backup of each instance.
+    Make(Workload),
+    /// Deletes the backup with this id.
+    Wipe(String),
+}
+
 /// One command of an operator. Hosts are given by their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
@@ -290,6 +305,7 @@ pub enum Order {
     Unmount(String),
     Mount(String),
     Route(RoutingOrder),
+    VolumeBackup(BackupOrder),
     Teardown,
     Backup,
     /// Restores the masters from the last backup.

@@ -4,6 +4,7 @@
 const LISTED: &str = include_str!("requests.txt");
 const DRIVER: &str = concat!(
     include_str!("../simulated/orders.rs"),
+    include_str!("../simulated/backups.rs"),
     include_str!("../simulated/copy.rs"),
     include_str!("../simulated/routing.rs"),
 );
@@ -25,12 +26,14 @@ fn each_request_is_in_the_model_or_has_a_reason() {
     let masters = include_str!("../../../../../core/src/data/message/operator.rs");
     let services = include_str!("../../../../../core/services/src/api/request.rs");
     let routing = include_str!("../../../../../core/services/src/api/routing.rs");
+    let backups = include_str!("../../../../../core/services/src/api/backup.rs");
     let jobs = include_str!("../../../../../core/jobs/src/api/request.rs");
     let enums = [
         ("MasterRequest", variants(masters, "Request")),
         ("Request", variants(services, "Request")),
         ("Change", variants(services, "Change")),
         ("RoutingRequest", variants(routing, "RoutingRequest")),
+        ("BackupRequest", variants(backups, "BackupRequest")),
         ("JobRequest", variants(jobs, "Request")),
     ];
     let mut listed: Vec<&str> = Vec::new();

@@ -1,13 +1,13 @@
 //! The definitions of the operator's apps.
 
 use crate::network::draw_routing;
-use crate::operator::model::{Build, Workload};
+use crate::operator::model::{BACKUPS_KEPT, Build, Workload};
 use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_services::{
-    App, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume, PodVolumeSource,
-    UnreachableStrategy, UpgradeStrategy,
+    App, BackupPolicy, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume,
+    PodVolumeSource, UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_workload::{Container, ContainerKind, Network, PersistentVolume, Volume, VolumeSource};
 
@@ -62,6 +62,12 @@ pub fn definition(build: &Build) -> App {
             add_volume(&mut app, build);
             make_pod(&mut app);
         }
+    }
+    if build.has_backups && app.is_resident() && app.pod.is_none() {
+        app.backup = Some(BackupPolicy {
+            keep: BACKUPS_KEPT,
+            ..BackupPolicy::every(Duration::from_secs(8))
+        });
     }
     if build.is_on_network {
         app.network = Network::cluster();

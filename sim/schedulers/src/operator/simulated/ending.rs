@@ -4,7 +4,7 @@
 use super::checks::has_processes;
 use super::observe::{has_volume, volume_id};
 use super::{Context, SimulatedOperator};
-use crate::operator::model::{Order, Overview, Steering, VolumeRow, Workload};
+use crate::operator::model::{BackupOrder, Order, Overview, Steering, VolumeRow, Workload};
 use tepui_services::{PathId, Services};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +51,9 @@ impl SimulatedOperator {
                 workload,
                 wipe: false,
             });
+        }
+        if let Some(id) = overview.backups.first() {
+            return Some(Order::VolumeBackup(BackupOrder::Wipe(id.clone())));
         }
         let volume = overview.volumes.iter().find(|one| !one.is_attached)?;
         Some(Order::Wipe(volume.id.clone()))
@@ -139,7 +142,8 @@ impl SimulatedOperator {
         let unlisted = contents.find(|id| {
             overview.volume(id).is_none() && deleting.iter().all(|one| *one.key != ***id)
         });
-        unlisted.map(|id| format!("{id} has data, and is not listed"))
+        let unlisted = unlisted.map(|id| format!("{id} has data, and is not listed"));
+        unlisted.or_else(|| self.backups.as_ref()?.unlisted(leader))
     }
 
     /// Describes anything that is left over after the operator has removed everything.
@@ -155,6 +159,6 @@ impl SimulatedOperator {
                 return Some(format!("{} still reserves for {volume}", host.name));
             }
         }
-        None
+        self.backups.as_ref()?.remaining()
     }
 }

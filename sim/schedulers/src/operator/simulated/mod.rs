@@ -1,6 +1,7 @@
 //! Executes the operator's orders in the simulator.
 
 mod apps;
+mod backups;
 mod checks;
 mod copy;
 mod disks;
@@ -50,6 +51,8 @@ pub(crate) struct Settings {
     agents: usize,
     /// Whether the operator also uses the cluster network, domains and certificates.
     routing: bool,
+    /// Whether the operator also uses backups of volumes.
+    backups: bool,
     #[serde(skip)]
     script: Option<Script>,
 }
@@ -60,6 +63,7 @@ impl Default for Settings {
             every: Duration::from_secs(1),
             agents: 3,
             routing: false,
+            backups: false,
             script: None,
         }
     }
@@ -83,6 +87,8 @@ pub(crate) struct SimulatedOperator {
     hosts: Vec<HostRow>,
     network: NetworkHosts,
     backup: Option<Arc<Entries>>,
+    /// The backups of volumes, if the scenario has them.
+    backups: Option<backups::Backups>,
     /// The pending request. The operator gives one order at a time.
     open: Option<(u64, Option<Order>)>,
     copy: Option<copy::Copy>,
@@ -133,6 +139,9 @@ impl SimulatedOperator {
 
     fn check(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
         self.check_status(cx, leader)?;
+        if let Some(backups) = &self.backups {
+            backups.check(leader)?;
+        }
         let unstored = (cx.leader().zip(cx.leader_now())).and_then(|(one, now)| one.unstored(now));
         unstored.map_or(Ok(()), |found| {
             Err(("operator.a-new-leader-continues", found))
@@ -158,6 +167,9 @@ impl Users for SimulatedOperator {
         if settings.routing {
             operator.add_routing();
         }
+        if settings.backups {
+            operator.add_backups();
+        }
         SimulatedOperator {
             every: settings.every,
             keep_volumes,
@@ -174,6 +186,7 @@ impl Users for SimulatedOperator {
             hosts: (1..=settings.agents).map(host).collect(),
             network: NetworkHosts::default(),
             backup: None,
+            backups: settings.backups.then(backups::Backups::default),
             open: None,
             copy: None,
             new_clone: None,
@@ -223,6 +236,7 @@ impl Users for SimulatedOperator {
         }
         cx.wake_after(LOOK_EVERY, 0);
         self.look_at_hosts(cx);
+        self.poll_backups(cx);
         let verdict = self.check_deletions(cx);
         enforce(cx, verdict);
         if !cx.is_subscribed() {
@@ -263,6 +277,9 @@ impl Users for SimulatedOperator {
         id: u64,
         result: Result<Option<Answer>, Failure>,
     ) {
+        if let Ok(Some(Ok(Reply::BackupJobs(jobs)))) = &result {
+            return self.on_backup_jobs(cx, id, jobs);
+        }
         let Some((_, order)) = self.open.take_if(|(open, _)| *open == id) else {
             return;
         };
@@ -310,6 +327,11 @@ impl Users for SimulatedOperator {
             Output::Event(_, Event::VolumeDeleted(deletion)) => {
                 self.reported.insert(deletion.key.to_string());
             }
+            Output::Event(_, Event::BackupDeleted(backup, _)) => {
+                if let Some(backups) = &mut self.backups {
+                    backups.ledger.report(&backup.label.id);
+                }
+            }
             Output::Event(_, Event::Registered { .. }) => self.informed_since = cx.now(),
             Output::Event(..) => {}
         }
@@ -330,6 +352,13 @@ impl Users for SimulatedOperator {
         let keys = cx.leader().into_iter().flat_map(|one| one.entries().keys());
         let ordered = keys.filter_map(|key| key.strip_prefix("deletion:"));
         self.reported.extend(ordered.map(String::from));
+        if let Some(backups) = &mut self.backups
+            && let Some(leader) = cx.leader().and_then(Rescuable::services)
+        {
+            for view in leader.backups().iter().filter(|one| one.deletion.is_some()) {
+                backups.ledger.report(&view.backup.label.id);
+            }
+        }
     }
 
     fn on_handled(&mut self, cx: &mut Context<'_>) {

@@ -69,6 +69,13 @@ pub(super) fn overview(leader: &Services, hosts: &[HostRow]) -> Overview {
             task: None,
         });
     }
+    let remaining = leader
+        .backups()
+        .into_iter()
+        .filter(|view| view.deletion.is_none());
+    overview.backups = remaining
+        .map(|view| view.backup.label.id.to_string())
+        .collect();
     overview
 }
 

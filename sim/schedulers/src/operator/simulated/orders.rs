@@ -74,6 +74,7 @@ fn request(order: &Order) -> Option<Request> {
         }),
         Order::SetAside(volume) => Request::SetAside(volume.as_str().into()),
         Order::Wipe(volume) => Request::Wipe(volume.as_str().into()),
+        Order::VolumeBackup(order) => super::backups::request(order),
         _ => return None,
     })
 }
@@ -141,6 +142,9 @@ impl SimulatedOperator {
         cx.note(|| format!("{order:?}"));
         self.ledger.allow(&order, overview, cx.now());
         self.approvals.allow(&order, overview);
+        if let Some(backups) = &mut self.backups {
+            backups.allow(&order);
+        }
         self.change_disks(cx, &order);
         if let Some(request) = request(&order) {
             self.send(cx, Some(order), Input::Request(request));

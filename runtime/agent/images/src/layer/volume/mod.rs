@@ -20,6 +20,9 @@ use std::io::{self, Read, Write};
 /// header.
 const CHECKSUM: &[u8] = b"tepui.sha256";
 
+/// Starts the message that a sender appends to an archive that it cannot complete.
+pub const FAILURE_PREFIX: &str = "the archive is incomplete: ";
+
 const BLOCK: usize = 512;
 
 /// The size of an archive's trailer: the [`CHECKSUM`] member with its header, and the two empty
@@ -85,6 +88,32 @@ fn trailer(hasher: Hasher) -> Vec<u8> {
     let mut bytes = [header.as_bytes(), line.as_bytes()].concat();
     bytes.resize(TRAILER, 0);
     bytes
+}
+
+/// Copies an archive without unpacking it, and returns its size if its checksum is right.
+///
+/// # Errors
+/// `InvalidData` if the archive is truncated or damaged. If its sender has appended a zero byte,
+/// [`FAILURE_PREFIX`] and a reason, that reason is the message.
+pub fn copy_verified(source: impl Read, sink: &mut impl Write) -> io::Result<u64> {
+    let mut checking = Checking {
+        source,
+        hasher: Hasher::new(),
+        tail: Vec::new(),
+    };
+    let mut buffered = io::BufReader::with_capacity(256 << 10, &mut checking);
+    let bytes = io::copy(&mut buffered, sink)?;
+    if checking.tail == trailer(checking.hasher) {
+        return Ok(bytes);
+    }
+    let last = checking.tail.rsplit(|byte| *byte == 0).next();
+    let why = match last.map(str::from_utf8) {
+        // A truncated archive may end with the contents of a file, which must not be shown.
+        Some(Ok(reason)) => reason.strip_prefix(FAILURE_PREFIX),
+        _ => None,
+    };
+    let why = why.unwrap_or("the archive is truncated or damaged");
+    Err(io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
 #[cfg(test)]

@@ -174,6 +174,11 @@ fn an_archive_must_have_each_volume_also_if_that_was_never_used() {
         fs::read_dir(root.path().join("one-data")).unwrap().count(),
         0
     );
-    let refusal = unpack(&archive[..], &targets("both"), true).unwrap_err();
+    // The app has gained the second volume since the archive was made.
+    unpack(&archive[..], &targets("gained"), true).unwrap();
+    assert!(!root.path().join("gained-logs").exists());
+    let mut reversed = targets("both");
+    reversed.reverse();
+    let refusal = unpack(&archive[..], &reversed, true).unwrap_err();
     assert!(refusal.to_string().contains("lacks the volume logs"));
 }

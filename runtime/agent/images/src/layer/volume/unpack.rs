@@ -41,8 +41,9 @@ pub struct Target {
 /// if this process runs as root.
 ///
 /// # Errors
-/// If the archive is invalid, truncated, damaged or too large, if it lacks the volume of a target,
-/// or if an I/O operation fails. The caller must then delete what was written.
+/// If the archive is invalid, truncated, damaged or too large, if it lacks the volume of a target
+/// other than the last ones, or if an I/O operation fails. The caller must then delete what was
+/// written.
 pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> io::Result<()> {
     let mut checking = Checking {
         source,
@@ -80,7 +81,10 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
     if checking.tail != trailer(checking.hasher) {
         return Err(refused(format!("{DAMAGED}: its checksum is wrong")));
     }
-    match targets.iter().find(|target| !target.directory.exists()) {
+    // An app may have gained volumes after its existing ones since the archive was made.
+    let last = targets.iter().rposition(|target| target.directory.exists());
+    let mut required = targets.iter().take(last.map_or(1, |last| last + 1));
+    match required.find(|target| !target.directory.exists()) {
         Some(Target { name, .. }) => Err(refused(format!(
             "the archive lacks the volume {name}, so it is of another app"
         ))),

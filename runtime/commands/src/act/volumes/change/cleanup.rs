@@ -2,6 +2,7 @@
 //! spare. However the command exits, its spare volume is either attached or wiped, and the app is
 //! scaled back up. After `kill -9`, the next command for the app does this cleanup.
 
+use super::super::backups::Backups;
 use super::checks::is_absent;
 use super::record::{Progress, Record, Source, Stopped};
 use super::waiter::Waiter;
@@ -149,11 +150,15 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(leftovers)
     }
 
-    /// Whether the file or volume that a spare volume was copied from still exists. If not, the
-    /// spare may be the only copy of the data.
+    /// Whether the file, backup or volume that a spare volume was copied from still exists. If not,
+    /// the spare may be the only copy of the data.
     fn still_exists(&mut self, source: &Source) -> Result<bool, Failure> {
         let id = match source {
             Source::File(path) => return Ok(Path::new(path).is_file()),
+            Source::Backup(id) => {
+                let all = Backups::read(self.session, &mut self.service)?;
+                return Ok(all.by_id(id).is_ok_and(|one| one.state == "available"));
+            }
             Source::Volume(id) => id,
         };
         match self.all.iter().find(|one| one.id == *id) {

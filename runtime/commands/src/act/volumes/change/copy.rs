@@ -20,9 +20,9 @@ use tepui_page::view::AgentRow;
 
 /// A validated request to restore a volume from an archive: the agent to restore to, and the
 /// existing volumes that it replaces.
-struct Restore<'v> {
-    target: AgentRow,
-    replaced: Vec<&'v Volume>,
+pub(super) struct Restore<'v> {
+    pub target: AgentRow,
+    pub replaced: Vec<&'v Volume>,
 }
 
 /// A move that has passed all checks.
@@ -85,7 +85,7 @@ impl<'c> Changer<'c, '_, '_> {
         done(self.session, steps.consent, &text)
     }
 
-    fn check_restore(
+    pub(super) fn check_restore(
         &mut self,
         app: &str,
         agent: Option<&str>,
@@ -250,7 +250,7 @@ impl<'c> Changer<'c, '_, '_> {
 
     /// Creates a spare volume, lets `fill` write to it, and returns its id. Wipes the spare on
     /// failure.
-    fn with_spare(
+    pub(super) fn with_spare(
         &mut self,
         attempt: &mut Attempt,
         agent: &AgentRow,
@@ -274,7 +274,7 @@ impl<'c> Changer<'c, '_, '_> {
         filled.map(|()| id.to_owned())
     }
 
-    fn attach_spare(
+    pub(super) fn attach_spare(
         &mut self,
         attempt: &mut Attempt,
         spare: &str,

@@ -34,6 +34,8 @@ pub enum Source {
     File(String),
     /// The data is copied from the volume with this id.
     Volume(String),
+    /// The data is copied from the backup with this id.
+    Backup(String),
 }
 
 /// Records that an app was scaled down while its volume is copied, and how many instances it had

@@ -1,0 +1,205 @@
+//! Backups of volumes: their records, and the work that the driver does for them.
+//!
+//! The driver calls [`BackupRequest::Poll`] about once a second, carries out the returned
+//! [`BackupJob`]s on the agents, and reports each result. A job is returned again until its result
+//! is reported, so a lost reply loses nothing.
+
+use super::DeletionCause;
+use crate::definition::PathId;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::resources::Role;
+use tepui_core::time::Wall;
+use tepui_workload::Agent;
+
+/// What a backup contains. Its agent stores this beside the data, so that the backup can be found
+/// without the scheduler's records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupLabel {
+    /// A UUID.
+    pub id: Arc<str>,
+    /// The key of the volumes that were copied.
+    pub volume: Arc<str>,
+    /// Orders the backups of one volume, even if a leader's clock was wrong.
+    pub serial: u64,
+    /// When the backup started. It contains everything that was written before.
+    pub taken_at: Wall,
+}
+
+/// How a backup came into the records. Only scheduled backups expire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupOrigin {
+    /// The app's `backup` setting.
+    Scheduled,
+    /// A user requested it.
+    Manual,
+    /// An agent had it, and the records did not, for example after a rescue of the masters.
+    Found,
+}
+
+/// A complete copy of the volumes of one instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// What the backup contains.
+    pub label: BackupLabel,
+    /// The app of the volumes. It may have been destroyed.
+    pub app: PathId,
+    /// The agent that stores the backup.
+    pub agent: Arc<Agent>,
+    /// The size of the archive.
+    pub bytes: u64,
+    /// How the backup came into the records.
+    pub origin: BackupOrigin,
+}
+
+/// Whether a backup can be read now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Availability {
+    /// This leader has not asked the agent yet.
+    Unknown,
+    /// The agent has the backup.
+    Available,
+    /// The agent does not respond.
+    Unreachable,
+    /// The agent responds, but does not have the backup.
+    Missing,
+}
+
+/// A backup, with its current state.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BackupView {
+    /// The record.
+    pub backup: Arc<Backup>,
+    /// Whether it can be read now.
+    pub availability: Availability,
+    /// Set if its deletion was decided, and its agent has not confirmed that yet.
+    pub deletion: Option<DeletionCause>,
+}
+
+/// The state of the backups of one attached volume.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BackupStatus {
+    /// The volume's key.
+    pub volume: Arc<str>,
+    /// The volume's app.
+    pub app: PathId,
+    /// The id of the backup that a restore uses unless the user names another.
+    pub newest: Option<Arc<str>>,
+    /// Whether a user's request for a backup is waiting or running.
+    pub is_requested: bool,
+    /// Why the last attempt failed. `None` after a success.
+    pub failure: Option<String>,
+}
+
+/// A backup as its agent lists it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredBackup {
+    /// What the backup contains.
+    pub label: BackupLabel,
+    /// The size of the archive.
+    pub bytes: u64,
+}
+
+/// The backups of this scheduler on one agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupListing {
+    /// The complete backups.
+    pub backups: Vec<StoredBackup>,
+    /// The space that further backups may use.
+    pub free_bytes: u64,
+}
+
+/// The order to make one backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupCopy {
+    /// What the backup will contain.
+    pub label: BackupLabel,
+    /// The agent that has the volumes.
+    pub source: Arc<Agent>,
+    /// The agent that will store the backup.
+    pub target: Arc<Agent>,
+    /// The role of the volumes.
+    pub role: Role,
+    /// How many volumes the instance has.
+    pub volumes: usize,
+    /// The command that writes a copy of the first volume.
+    pub command: Option<BackupCommand>,
+    /// Whether a task uses the volumes. If not, the copy fails if one starts.
+    pub is_live: bool,
+    /// Whether a user requested the backup.
+    pub is_manual: bool,
+}
+
+/// See [`crate::BackupPolicy::command`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupCommand {
+    /// The task in which the command runs.
+    pub task_id: TaskId,
+    /// The shell command.
+    pub text: String,
+    /// How long it may run.
+    pub timeout: Duration,
+}
+
+/// Work for the driver.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupJob {
+    /// Lists an agent's backups, and reports [`BackupRequest::Listed`] with the same serial.
+    List {
+        /// The agent.
+        agent: Arc<Agent>,
+        /// Identifies this job, so that an outdated listing is ignored.
+        serial: u64,
+    },
+    /// Makes a backup, and reports [`BackupRequest::Copied`].
+    Copy(Arc<BackupCopy>),
+    /// Deletes a backup on its agent, and reports [`BackupRequest::Deleted`].
+    Delete(Arc<Backup>),
+}
+
+/// Why an attempt made no backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyFailure {
+    /// The agent with the volumes failed, or the command did.
+    Source(String),
+    /// The agent that was to store the backup failed. The next attempt prefers another.
+    Target(String),
+}
+
+/// A request about backups.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum BackupRequest {
+    /// Decides what is due. The answer is [`super::Reply::BackupJobs`].
+    Poll,
+    /// The result of [`BackupJob::List`].
+    Listed {
+        /// The agent.
+        agent_id: AgentId,
+        /// The job's serial.
+        serial: u64,
+        /// `None` if the agent did not respond, or cannot store backups.
+        listing: Option<BackupListing>,
+    },
+    /// The result of [`BackupJob::Copy`].
+    Copied {
+        /// The backup's id.
+        id: Arc<str>,
+        /// The size of the archive, which is verified and on disk.
+        result: Result<u64, CopyFailure>,
+    },
+    /// The result of [`BackupJob::Delete`].
+    Deleted {
+        /// The backup's id.
+        id: Arc<str>,
+        /// Whether the agent has confirmed the deletion.
+        is_done: bool,
+    },
+    /// A user requests a backup of each attached volume of this app.
+    Make(PathId),
+    /// A user deletes the backup with this id.
+    Wipe(Arc<str>),
+}

@@ -1,0 +1,233 @@
+//! Backups of volumes on other hosts. They follow the two rules for data:
+//!
+//! 1. A backup is deleted only by a user's order, or by its app's `keep` once that many newer
+//!    backups of the same volume are confirmed. Nothing expires without newer backups, so those of
+//!    a destroyed app or a replaced volume stay.
+//! 2. The scheduler never restores a backup automatically.
+//!
+//! Only complete backups have a record. An attempt exists only in its leader's memory: if it
+//! completes after a change of leader, the next listing of its agent finds the backup.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`stores`] | what the agents have, and where the next backup goes |
+//! | [`schedule`] | when a backup is made, and the results |
+//! | [`retention`] | deletions |
+//! | [`views`] | lists, warnings, and the backup that a restore uses |
+
+mod retention;
+mod schedule;
+mod stores;
+mod views;
+
+use super::{Services, Turn};
+use crate::Writes;
+use crate::api::{
+    Answer, Backup, BackupCopy, BackupJob, BackupRequest, DataWarning, DeletionCause, Reply,
+};
+use crate::definition::PathId;
+use crate::keys::{self, BACKUP, BACKUP_SCHEDULE};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::AgentId;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::{Time, Wall};
+use tepui_core::wire::{self, DecodeError};
+
+/// The maximum number of records. At the limit, attempts fail with a message that says so.
+const BACKUPS_MAX: usize = 100_000;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct BackupRecord {
+    backup: Arc<Backup>,
+    /// Why and when the deletion was decided. The record stays until the agent confirms it.
+    deletion: Option<(DeletionCause, Wall)>,
+}
+
+/// The stored state of the backups of one attached volume.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct BackupSchedule {
+    /// Since when the volume should have had a backup.
+    since: Wall,
+    is_requested: bool,
+    failure: Option<BackupFailure>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct BackupFailure {
+    at: Wall,
+    why: String,
+    /// How many attempts in a row have failed. Zero if there was no host to try.
+    attempts: u32,
+    /// The agent that failed to store the backup.
+    target: Option<AgentId>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Backups {
+    /// By the backup's id.
+    records: BTreeMap<Arc<str>, BackupRecord>,
+    /// The ids in `records`, by the key of their volume.
+    by_volume: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+    /// The ids in `records`, by their agent.
+    by_agent: BTreeMap<AgentId, BTreeSet<Arc<str>>>,
+    /// By the volume's key.
+    schedules: BTreeMap<Arc<str>, BackupSchedule>,
+    /// The attempts in progress, by the backup's id.
+    copies: BTreeMap<Arc<str>, Arc<BackupCopy>>,
+    /// The ids of the backups that the driver is deleting.
+    deleting: BTreeSet<Arc<str>>,
+    /// Since when each volume that is due has had no host for its backup.
+    without_host: BTreeMap<Arc<str>, Time>,
+    stores: stores::Stores,
+    /// The warnings as of the last poll.
+    warnings: BTreeMap<PathId, DataWarning>,
+}
+
+/// The time from `earlier` to `later`. Zero if the clock was set back.
+fn elapsed(earlier: Wall, later: Wall) -> Duration {
+    Duration::from_millis(u64::try_from(later.0.saturating_sub(earlier.0)).unwrap_or(0))
+}
+
+fn unindex<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Arc<str>>>, key: &K, id: &str) {
+    if let Some(ids) = index.get_mut(key) {
+        ids.remove(id);
+        if ids.is_empty() {
+            index.remove(key);
+        }
+    }
+}
+
+impl Backups {
+    pub(super) fn restore(entries: &Entries) -> Result<Backups, DecodeError> {
+        let mut backups = Backups::default();
+        for (_, bytes) in keys::with_prefix(entries, BACKUP) {
+            backups.insert(wire::decode(bytes)?);
+        }
+        for (key, bytes) in keys::with_prefix(entries, BACKUP_SCHEDULE) {
+            backups.schedules.insert(key.into(), wire::decode(bytes)?);
+        }
+        Ok(backups)
+    }
+
+    pub(super) fn store_all(&self, writes: &mut Writes) {
+        for (id, record) in &self.records {
+            writes.put(keys::key(BACKUP, id), wire::encode(record));
+        }
+        for (key, schedule) in &self.schedules {
+            writes.put(keys::key(BACKUP_SCHEDULE, key), wire::encode(schedule));
+        }
+    }
+
+    fn insert(&mut self, record: BackupRecord) {
+        let backup = &record.backup;
+        let id = Arc::clone(&backup.label.id);
+        self.remove(&id);
+        let of_volume = self.by_volume.entry(Arc::clone(&backup.label.volume));
+        of_volume.or_default().insert(Arc::clone(&id));
+        let on_agent = self.by_agent.entry(backup.agent.id.clone());
+        on_agent.or_default().insert(Arc::clone(&id));
+        self.records.insert(id, record);
+    }
+
+    fn remove(&mut self, id: &str) {
+        if let Some(BackupRecord { backup, .. }) = self.records.remove(id) {
+            unindex(&mut self.by_volume, &backup.label.volume, id);
+            unindex(&mut self.by_agent, &backup.agent.id, id);
+        }
+    }
+
+    fn put(&mut self, record: BackupRecord, writes: &mut Writes) {
+        let name = keys::key(BACKUP, &record.backup.label.id);
+        writes.put(name, wire::encode(&record));
+        self.insert(record);
+    }
+
+    fn put_schedule(&mut self, key: &Arc<str>, schedule: BackupSchedule, writes: &mut Writes) {
+        if self.schedules.get(key) != Some(&schedule) {
+            writes.put(keys::key(BACKUP_SCHEDULE, key), wire::encode(&schedule));
+            self.schedules.insert(Arc::clone(key), schedule);
+        }
+    }
+
+    /// The backups of a volume whose deletion has not been decided.
+    fn of_volume(&self, key: &str) -> impl Iterator<Item = &Arc<Backup>> + use<'_> {
+        let ids = self.by_volume.get(key).into_iter().flatten();
+        let records = ids.map(|id| &self.records[id]);
+        let remaining = records.filter(|record| record.deletion.is_none());
+        remaining.map(|record| &record.backup)
+    }
+}
+
+impl Services {
+    /// Whether the driver must send [`BackupRequest::Poll`]. After a rescue of the masters, agents
+    /// may have backups of apps that the records do not contain.
+    #[must_use]
+    pub fn has_backup_work(&self) -> bool {
+        let backups = &self.data.backups;
+        !backups.records.is_empty()
+            || !backups.schedules.is_empty()
+            || !backups.copies.is_empty()
+            || self.data.search.was_rescued()
+            || self.apps_with_backup_policy().next().is_some()
+    }
+
+    fn apps_with_backup_policy(&self) -> impl Iterator<Item = &PathId> {
+        let apps = self.services.keys();
+        apps.filter(|id| self.backup_policy(id).is_some())
+    }
+
+    fn backup_policy(&self, id: &PathId) -> Option<&crate::BackupPolicy> {
+        self.catalog.app(id)?.app.backup.as_ref()
+    }
+
+    pub(in super::super) fn handle_backups(
+        &mut self,
+        request: BackupRequest,
+        turn: &mut Turn<'_>,
+    ) -> Answer {
+        match request {
+            BackupRequest::Poll => return Ok(Reply::BackupJobs(self.poll_backups(turn))),
+            BackupRequest::Listed {
+                agent_id,
+                serial,
+                listing,
+            } => self.on_backups_listed(&agent_id, serial, listing, turn),
+            BackupRequest::Copied { id, result } => self.on_backup_copied(&id, result, turn),
+            BackupRequest::Deleted { id, is_done } => self.on_backup_deleted(&id, is_done, turn),
+            BackupRequest::Make(id) => self.request_backups(&id, turn)?,
+            BackupRequest::Wipe(id) => self.wipe_backup(&id, turn)?,
+        }
+        Ok(Reply::Done)
+    }
+
+    fn poll_backups(&mut self, turn: &mut Turn<'_>) -> Vec<BackupJob> {
+        self.plan_listings(turn.now);
+        self.update_schedules(turn);
+        // During the search after a rescue, it is not known yet which volumes the apps use.
+        if self.shared.is_reconciled && !self.is_searching() {
+            self.start_backups(turn);
+            self.expire_backups(turn);
+        }
+        self.plan_backup_deletions(turn);
+        self.update_backup_warnings(turn.now.wall);
+        let backups = &self.data.backups;
+        let mut jobs = backups.stores.jobs();
+        jobs.extend(backups.copies.values().cloned().map(BackupJob::Copy));
+        for id in &backups.deleting {
+            jobs.push(BackupJob::Delete(Arc::clone(&backups.records[id].backup)));
+        }
+        jobs
+    }
+
+    /// Formats the stored state, as a part of [`Services::lasting_state`].
+    pub(in super::super) fn lasting_backups(&self) -> String {
+        let backups = &self.data.backups;
+        format!("{:?} {:?}", backups.records, backups.schedules)
+    }
+}

@@ -1,0 +1,328 @@
+//! Decides when a backup is made, and records the results.
+
+use super::super::volume_error;
+use super::{BACKUPS_MAX, BackupFailure, BackupRecord, BackupSchedule, Services, Turn, elapsed};
+use crate::api::{
+    Availability, Backup, BackupCommand, BackupCopy, BackupLabel, BackupOrigin, CopyFailure, Error,
+    Event,
+};
+use crate::definition::{BackupPolicy, PathId};
+use crate::keys::{self, BACKUP_SCHEDULE};
+use alloc::format;
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::{AgentId, UpdateId};
+use tepui_core::time::{Wall, doubled};
+
+/// The maximum number of attempts in progress. An agent is the source of at most one.
+const COPIES_MAX: usize = 16;
+/// The maximum number of backups of one volume that users may request.
+const MANUAL_MAX: usize = 100;
+/// The wait after the first failed attempt. It doubles, up to the period or [`RETRY_MAX`].
+const RETRY_FIRST: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(1800);
+/// How long agents have to send an offer and a listing before a backup is said to have no host.
+const HOST_WAIT: Duration = Duration::from_secs(10);
+
+const NO_HOST: &str = "no other host can store it. A backup needs an upgraded agent on another \
+                       host, with free disk space";
+
+impl Services {
+    /// Gives a schedule to each attached volume whose app has a policy, and removes those that are
+    /// no longer needed.
+    pub(super) fn update_schedules(&mut self, turn: &mut Turn<'_>) {
+        let mut added = Vec::new();
+        for id in self.apps_with_backup_policy() {
+            let keys = self.services[id].reservations().map(|(key, _)| key);
+            let new = keys.filter(|key| !self.data.backups.schedules.contains_key(*key));
+            added.extend(new.cloned());
+        }
+        for key in &added {
+            let schedule = BackupSchedule::new(turn.now.wall);
+            self.data.backups.put_schedule(key, schedule, turn.step);
+        }
+        let mut unneeded = Vec::new();
+        for (key, schedule) in &self.data.backups.schedules {
+            let has_policy = self.policy_of_volume(key).is_some();
+            // Without a policy, the schedule of a request stays to report its failure.
+            let is_used = has_policy || schedule.is_requested || schedule.failure.is_some();
+            if !is_used || self.attached_agent(key).is_none() {
+                unneeded.push(Arc::clone(key));
+            }
+        }
+        for key in &unneeded {
+            self.data.backups.schedules.remove(key);
+            self.data.backups.without_host.remove(key);
+            turn.step.delete(keys::key(BACKUP_SCHEDULE, key));
+        }
+    }
+
+    pub(super) fn policy_of_volume(&self, key: &str) -> Option<&BackupPolicy> {
+        self.backup_policy(&PathId::of_volume(key)?)
+    }
+
+    /// Handles [`crate::BackupRequest::Make`].
+    pub(super) fn request_backups(
+        &mut self,
+        id: &PathId,
+        turn: &mut Turn<'_>,
+    ) -> Result<(), Error> {
+        if self.catalog.app(id).is_none() {
+            return Err(Error::NoApp(id.clone()));
+        }
+        let keys = self.attached_keys(id);
+        if keys.is_empty() {
+            return Err(volume_error(format!("{id} has no volume to back up.")));
+        }
+        if self.hold_of_volumes(id).is_some() {
+            let message = format!("It is not decided which data {id} uses: see `tepui why {id}`.");
+            return Err(volume_error(message));
+        }
+        let backups = &mut self.data.backups;
+        for key in &keys {
+            let all = backups.of_volume(key);
+            if all.filter(|one| one.origin == BackupOrigin::Manual).count() >= MANUAL_MAX {
+                let message = format!("{key} has {MANUAL_MAX} manual backups: wipe some.");
+                return Err(volume_error(message));
+            }
+        }
+        for key in &keys {
+            let existing = backups.schedules.get(key).cloned();
+            let mut schedule = existing.unwrap_or_else(|| BackupSchedule::new(turn.now.wall));
+            schedule.is_requested = true;
+            backups.without_host.remove(key);
+            backups.put_schedule(key, schedule, turn.step);
+        }
+        Ok(())
+    }
+
+    /// Starts the backups that are due. The volume with the oldest backup goes first, so that none
+    /// starves while the limits are reached.
+    pub(super) fn start_backups(&mut self, turn: &mut Turn<'_>) {
+        let mut due = Vec::new();
+        for (key, schedule) in &self.data.backups.schedules {
+            if schedule.is_requested || self.is_backup_due(key, schedule, turn.now.wall) {
+                let backups = self.data.backups.of_volume(key);
+                let last = backups.map(|backup| backup.label.taken_at).max();
+                let failed = schedule.failure.as_ref().map(|failure| failure.at);
+                due.push((!schedule.is_requested, last.max(failed), Arc::clone(key)));
+            }
+        }
+        due.sort();
+        for (_, _, key) in &due {
+            if self.data.backups.copies.len() < COPIES_MAX {
+                self.start_backup(key, turn);
+            }
+        }
+    }
+
+    /// Whether the policy asks for a backup of this volume now. A stopped instance gets none,
+    /// because equal copies would only replace the older ones.
+    fn is_backup_due(&self, key: &Arc<str>, schedule: &BackupSchedule, now: Wall) -> bool {
+        let Some(id) = PathId::of_volume(key) else {
+            return false;
+        };
+        let Some(policy) = self.backup_policy(&id) else {
+            return false;
+        };
+        let task = self.services.get(&id).and_then(|one| one.task_on(key));
+        if !task.is_some_and(|task| task.is_ready() && task.kill.is_none()) {
+            return false;
+        }
+        if let Some(failure) = &schedule.failure
+            && failure.attempts > 0
+            && failure.at <= now
+        {
+            let most = policy.every.min(RETRY_MAX);
+            if elapsed(failure.at, now) < doubled(RETRY_FIRST, failure.attempts - 1, most) {
+                return false;
+            }
+        }
+        let backups = &self.data.backups;
+        let period = policy.period_of(now);
+        !backups.of_volume(key).any(|backup| {
+            let is_lost = matches!(
+                backups.stores.availability(backup),
+                Availability::Unreachable | Availability::Missing
+            );
+            // The previous leader's clock may have been slightly ahead.
+            let is_current = (0..=1).contains(&(policy.period_of(backup.label.taken_at) - period));
+            backup.origin == BackupOrigin::Scheduled && is_current && !is_lost
+        })
+    }
+
+    fn start_backup(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
+        let Some(id) = PathId::of_volume(key) else {
+            return;
+        };
+        let Some(definition) = self.catalog.app(&id).cloned() else {
+            return;
+        };
+        let Some(source) = self.attached_agent(key).cloned() else {
+            return;
+        };
+        let backups = &self.data.backups;
+        let is_busy = backups
+            .copies
+            .values()
+            .any(|one| one.source.id == source.id);
+        if is_busy || self.hold_of_volumes(&id).is_some() {
+            return;
+        }
+        let schedule = &backups.schedules[key];
+        let is_manual = schedule.is_requested;
+        if backups.records.len() >= BACKUPS_MAX {
+            let why = format!("the scheduler has {BACKUPS_MAX} backups: wipe some");
+            return self.record_backup_failure(key, is_manual, &why, None, turn);
+        }
+        let avoided = schedule
+            .failure
+            .as_ref()
+            .and_then(|one| one.target.as_ref());
+        let Some(target) = backups.choose_target(key, &source, avoided) else {
+            return self.wait_for_backup_host(key, turn);
+        };
+        let serials = backups.of_volume(key).map(|backup| backup.label.serial);
+        let next = serials.max().unwrap_or(0).saturating_add(1);
+        // The records may lack backups after a rescue, so the serial also follows the clock.
+        let serial = next.max(u64::try_from(turn.now.wall.0).unwrap_or(0));
+        // The volume of a stopped instance is consistent without the command.
+        let mut command = None;
+        if let Some(task) = self.services[&id].task_on(key)
+            && let Some(policy) = &definition.app.backup
+            && let Some(text) = &policy.command
+        {
+            command = Some(BackupCommand {
+                task_id: task.id.clone(),
+                text: text.clone(),
+                timeout: policy.timeout,
+            });
+        }
+        // An instance lacks the volumes that were added to the app until it has restarted.
+        let volumes = match self.services[&id].sizes_of(key).len() {
+            0 => definition.app.persistent_volumes().len(),
+            count => count,
+        };
+        let copy = BackupCopy {
+            label: BackupLabel {
+                id: UpdateId::draw(&mut self.shared.rng).to_string().into(),
+                volume: Arc::clone(key),
+                serial,
+                taken_at: turn.now.wall,
+            },
+            source,
+            target,
+            role: self.role_of(Some(&definition.app)),
+            volumes,
+            command,
+            is_live: self.services[&id].task_on(key).is_some(),
+            is_manual,
+        };
+        let backups = &mut self.data.backups;
+        backups.without_host.remove(key);
+        let id = Arc::clone(&copy.label.id);
+        backups.copies.insert(id, Arc::new(copy));
+    }
+
+    fn wait_for_backup_host(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
+        let backups = &mut self.data.backups;
+        let Some(since) = backups.without_host.get(key) else {
+            backups.without_host.insert(Arc::clone(key), turn.now.mono);
+            // An agent that joined while no offers were needed is not known yet.
+            return self.shared.sweep(turn.now);
+        };
+        let mut schedule = backups.schedules[key].clone();
+        let is_recorded = matches!(&schedule.failure, Some(failure) if failure.attempts == 0);
+        if turn.now.mono < *since + HOST_WAIT || (is_recorded && !schedule.is_requested) {
+            return;
+        }
+        schedule.is_requested = false;
+        schedule.failure = Some(BackupFailure {
+            at: turn.now.wall,
+            why: NO_HOST.into(),
+            attempts: 0,
+            target: None,
+        });
+        backups.put_schedule(key, schedule, turn.step);
+    }
+
+    /// Handles [`crate::BackupRequest::Copied`].
+    pub(super) fn on_backup_copied(
+        &mut self,
+        id: &str,
+        result: Result<u64, CopyFailure>,
+        turn: &mut Turn<'_>,
+    ) {
+        let backups = &mut self.data.backups;
+        let Some(copy) = backups.copies.remove(id) else {
+            return;
+        };
+        let key = &copy.label.volume;
+        let bytes = match result {
+            Ok(bytes) => bytes,
+            Err(failure) => {
+                // The backup may be complete although its confirmation was lost.
+                backups.stores.relist(&copy.target.id);
+                let (why, target) = match failure {
+                    CopyFailure::Source(why) => (why, None),
+                    CopyFailure::Target(why) => (why, Some(copy.target.id.clone())),
+                };
+                return self.record_backup_failure(key, copy.is_manual, &why, target, turn);
+            }
+        };
+        let backup = Arc::new(Backup {
+            label: copy.label.clone(),
+            app: PathId::of_volume(key).expect("the key was checked when the attempt started"),
+            agent: Arc::clone(&copy.target),
+            bytes,
+            origin: match copy.is_manual {
+                true => BackupOrigin::Manual,
+                false => BackupOrigin::Scheduled,
+            },
+        });
+        backups.stores.on_stored(&backup);
+        turn.emit(Event::BackupMade(Arc::clone(&backup)));
+        let deletion = None;
+        backups.put(BackupRecord { backup, deletion }, turn.step);
+        if let Some(mut schedule) = backups.schedules.get(key).cloned() {
+            schedule.failure = None;
+            schedule.is_requested &= !copy.is_manual;
+            backups.put_schedule(key, schedule, turn.step);
+        }
+    }
+
+    fn record_backup_failure(
+        &mut self,
+        key: &Arc<str>,
+        is_manual: bool,
+        why: &str,
+        target: Option<AgentId>,
+        turn: &mut Turn<'_>,
+    ) {
+        let backups = &mut self.data.backups;
+        let Some(mut schedule) = backups.schedules.get(key).cloned() else {
+            return;
+        };
+        let earlier = schedule.failure.map_or(0, |failure| failure.attempts);
+        schedule.failure = Some(BackupFailure {
+            at: turn.now.wall,
+            why: crate::plain_text(why),
+            attempts: earlier.saturating_add(1),
+            target,
+        });
+        schedule.is_requested &= !is_manual;
+        backups.put_schedule(key, schedule, turn.step);
+    }
+}
+
+impl BackupSchedule {
+    fn new(since: Wall) -> BackupSchedule {
+        BackupSchedule {
+            since,
+            is_requested: false,
+            failure: None,
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Lists backups for users, warns about missing ones, and chooses the one that a restore uses.
+
+use super::super::{after, of_app};
+use super::{BackupSchedule, Services, elapsed};
+use crate::api::{Availability, Backup, BackupOrigin, BackupStatus, BackupView, DataWarning};
+use crate::definition::{App, PathId, Version};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::time::Wall;
+
+/// The least time that a backup may take before the previous one counts as too old.
+const LATENESS_MIN: Duration = Duration::from_secs(10);
+/// How many attempts in a row must fail for a warning. The first often meets a starting database.
+const FAILURES_FOR_WARNING: u32 = 3;
+
+impl Services {
+    /// Lists all backups, ordered by volume, the newest first.
+    #[must_use]
+    pub fn backups(&self) -> Vec<BackupView> {
+        let backups = &self.data.backups;
+        let mut views = Vec::new();
+        for ids in backups.by_volume.values() {
+            let mut records = Vec::from_iter(ids.iter().map(|id| &backups.records[id]));
+            records.sort_by_key(|record| rank(&record.backup));
+            views.extend(records.iter().rev().map(|record| BackupView {
+                backup: Arc::clone(&record.backup),
+                availability: backups.stores.availability(&record.backup),
+                deletion: record.deletion.map(|(cause, _)| cause),
+            }));
+        }
+        views
+    }
+
+    /// The backup with this id.
+    #[must_use]
+    pub fn backup(&self, id: &str) -> Option<&Arc<Backup>> {
+        Some(&self.data.backups.records.get(id)?.backup)
+    }
+
+    /// Whether changing an app from `before` to `after` can make its existing backups expire
+    /// sooner, or lets backups of other contents take their place. Removing the setting cannot:
+    /// without it nothing expires.
+    #[must_use]
+    pub fn endangers_backups(&self, before: Option<&App>, after: &App) -> bool {
+        let Some(new) = &after.backup else {
+            return false;
+        };
+        if let Some(old) = before.and_then(|app| app.backup.as_ref())
+            && new.keep >= old.keep
+            && new.every >= old.every
+            && new.command == old.command
+        {
+            return false;
+        }
+        self.attached_keys(&after.id).iter().any(|key| {
+            let mut own = self.data.backups.of_volume(key);
+            own.any(|backup| backup.origin == BackupOrigin::Scheduled)
+        })
+    }
+
+    /// Lists the attached volumes that have or need backups.
+    #[must_use]
+    pub fn backup_statuses(&self) -> Vec<BackupStatus> {
+        let mut statuses = Vec::new();
+        for (id, service) in &self.services {
+            for (key, _) in service.reservations() {
+                let schedule = self.data.backups.schedules.get(key);
+                let newest = self.backup_for_restore(id, key);
+                if schedule.is_none() && newest.is_none() {
+                    continue;
+                }
+                let failure = schedule.and_then(|one| one.failure.as_ref());
+                statuses.push(BackupStatus {
+                    volume: Arc::clone(key),
+                    app: id.clone(),
+                    newest: newest.map(|backup| Arc::clone(&backup.label.id)),
+                    is_requested: schedule.is_some_and(|one| one.is_requested),
+                    failure: failure.map(|failure| failure.why.clone()),
+                });
+            }
+        }
+        statuses
+    }
+
+    /// The newest backup of the data in the attached volume `key`, even if it cannot be read now:
+    /// only a user may choose an older one. A volume without backups of its own continues the data
+    /// of the app's earlier volumes, but with several instances it is not known of which.
+    fn backup_for_restore(&self, id: &PathId, key: &str) -> Option<&Arc<Backup>> {
+        let backups = &self.data.backups;
+        let newest_of = |key: &str| backups.of_volume(key).max_by_key(|backup| rank(backup));
+        if let Some(own) = newest_of(key) {
+            return Some(own);
+        }
+        if self.services.get(id)?.reservations().nth(1).is_some() {
+            return None;
+        }
+        let mut newest: Option<&Arc<Backup>> = None;
+        for (earlier, _) in of_app(&backups.by_volume, id) {
+            let candidates = newest.into_iter().chain(newest_of(earlier));
+            newest = candidates.max_by_key(|backup| backup.label.taken_at);
+        }
+        newest
+    }
+
+    /// The sentence that names the command for an app whose volume `key` is out of reach.
+    pub(in super::super::super) fn restore_advice(&self, id: &PathId, key: &str) -> Option<String> {
+        let backup = self.backup_for_restore(id, key)?;
+        Some(format!(
+            "If the data is lost, `tepui volumes restore {id}` starts the app from its newest \
+             backup, of {} on {}. `tepui volumes set-aside {key}` starts it empty.",
+            Version(backup.label.taken_at),
+            backup.agent.hostname
+        ))
+    }
+
+    /// At most one warning for each app whose backups are not as its definition asks.
+    pub(in super::super) fn backup_warnings(&self) -> impl Iterator<Item = &DataWarning> {
+        let all = self.data.backups.warnings.values();
+        all.filter(|warning| self.backup_policy(&warning.app).is_some())
+    }
+
+    pub(in super::super::super) fn why_no_backup(&self, id: &PathId) -> Option<String> {
+        self.backup_policy(id)?;
+        Some(self.data.backups.warnings.get(id)?.text.clone())
+    }
+
+    pub(super) fn update_backup_warnings(&mut self, now: Wall) {
+        let mut warnings = BTreeMap::new();
+        for (key, schedule) in &self.data.backups.schedules {
+            if let Some(warning) = self.backup_warning(key, schedule, now) {
+                warnings.entry(warning.app.clone()).or_insert(warning);
+            }
+        }
+        self.data.backups.warnings = warnings;
+    }
+
+    fn backup_warning(
+        &self,
+        key: &Arc<str>,
+        schedule: &BackupSchedule,
+        now: Wall,
+    ) -> Option<DataWarning> {
+        let app = PathId::of_volume(key)?;
+        let policy = self.backup_policy(&app)?;
+        // A stopped instance writes nothing, and one that cannot start is reported for that.
+        self.services.get(&app)?.task_on(key)?;
+        let backups = &self.data.backups;
+        let usable = backups.of_volume(key).filter(|backup| {
+            let availability = backups.stores.availability(backup);
+            matches!(
+                availability,
+                Availability::Available | Availability::Unknown
+            )
+        });
+        let last = usable.map(|backup| backup.label.taken_at).max();
+        let reference = last.unwrap_or(schedule.since);
+        // The next backup starts within one period, and has half a period to complete.
+        let limit = policy.every + (policy.every / 2).max(LATENESS_MIN);
+        let is_too_old = elapsed(reference, now) > limit;
+        let since = match &schedule.failure {
+            _ if is_too_old => after(reference, limit),
+            Some(failure) if !(1..FAILURES_FOR_WARNING).contains(&failure.attempts) => failure.at,
+            _ => return None,
+        };
+        let mut text = match last {
+            Some(at) if is_too_old => format!("Its last backup, of {}, is too old.", Version(at)),
+            Some(at) => format!("Its last backup is of {}.", Version(at)),
+            None => String::from("It has no backup that can be restored."),
+        };
+        if let Some(failure) = &schedule.failure {
+            let why = failure.why.trim_end_matches('.');
+            text.push_str(&format!(" The last attempt failed: {why}."));
+        }
+        text.push_str(&format!(" `tepui volumes backup {app}` tries again."));
+        Some(DataWarning {
+            app,
+            is_critical: false,
+            is_about_backups: true,
+            since,
+            text,
+        })
+    }
+}
+
+/// Orders the backups of one volume from the oldest to the newest.
+fn rank(backup: &Backup) -> (u64, Wall) {
+    (backup.label.serial, backup.label.taken_at)
+}

@@ -1,0 +1,277 @@
+//! Tests when backups are made and deleted, and which one a restore uses.
+
+use super::hosts::{DAY, Host, sized};
+use super::*;
+use alloc::collections::BTreeMap;
+use tepui_core::ids::AgentId;
+use tepui_core::scheduler::replicated::RESCUED;
+use tepui_core::wire;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// A cluster whose agents carry out the jobs at once.
+struct Site {
+    host: Host,
+    /// The backups on the disks, each with its host name.
+    files: BTreeMap<Arc<str>, (String, StoredBackup)>,
+    is_failing: bool,
+    attempts: usize,
+}
+
+fn db(keep: u32) -> App {
+    let mut app = sized("/db", 100, 100);
+    app.backup = Some(BackupPolicy {
+        keep,
+        ..BackupPolicy::every(HOUR)
+    });
+    app
+}
+
+impl Site {
+    fn with(others: &[&str]) -> Site {
+        let mut host = Host::with(&db(2));
+        for name in others {
+            host.add(name);
+        }
+        let mut site = Site {
+            host,
+            files: BTreeMap::new(),
+            is_failing: false,
+            attempts: 0,
+        };
+        site.run(8);
+        site
+    }
+
+    fn ask(&mut self, request: BackupRequest) -> Reply {
+        self.host.bench.request(Request::Backups(request)).unwrap()
+    }
+
+    fn responds(&self, agent_id: &AgentId) -> bool {
+        let mut machines = self.host.machines.iter();
+        machines.any(|one| one.agent_id == *agent_id && one.away.is_none())
+    }
+
+    fn run(&mut self, seconds: usize) {
+        for _ in 0..seconds {
+            self.host.run(1);
+            let Reply::BackupJobs(jobs) = self.ask(BackupRequest::Poll) else {
+                panic!("a poll returns jobs");
+            };
+            for job in jobs {
+                let result = self.carry_out(job);
+                self.ask(result);
+            }
+        }
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.host.bench.wait(time);
+        self.run(8);
+    }
+
+    fn carry_out(&mut self, job: BackupJob) -> BackupRequest {
+        match job {
+            BackupJob::List { agent, serial } => {
+                let own = (self.files.values()).filter(|(host, _)| *host == agent.hostname);
+                let listing = BackupListing {
+                    backups: own.map(|(_, stored)| stored.clone()).collect(),
+                    free_bytes: 1000,
+                };
+                BackupRequest::Listed {
+                    agent_id: agent.id.clone(),
+                    serial,
+                    listing: self.responds(&agent.id).then_some(listing),
+                }
+            }
+            BackupJob::Copy(copy) => {
+                self.attempts += 1;
+                let id = Arc::clone(&copy.label.id);
+                let result = if self.is_failing {
+                    Err(CopyFailure::Source("the command exited".into()))
+                } else if self.responds(&copy.target.id) {
+                    let label = copy.label.clone();
+                    let file = (
+                        copy.target.hostname.clone(),
+                        StoredBackup { label, bytes: 9 },
+                    );
+                    self.files.insert(Arc::clone(&id), file);
+                    Ok(9)
+                } else {
+                    Err(CopyFailure::Target("no response".into()))
+                };
+                BackupRequest::Copied { id, result }
+            }
+            BackupJob::Delete(backup) => {
+                let id = Arc::clone(&backup.label.id);
+                let is_done = self.responds(&backup.agent.id);
+                if is_done {
+                    self.files.remove(&id);
+                }
+                BackupRequest::Deleted { id, is_done }
+            }
+        }
+    }
+
+    /// The listed backups, the newest of each volume first.
+    fn listed(&self) -> Vec<Arc<Backup>> {
+        let all = self.host.bench.services.backups().into_iter();
+        let remaining = all.filter(|view| view.deletion.is_none());
+        remaining.map(|view| view.backup).collect()
+    }
+
+    fn warning(&self) -> String {
+        let all = self.host.bench.services.data_warnings();
+        all.first().map(|one| one.text.clone()).unwrap_or_default()
+    }
+}
+
+#[test]
+fn each_period_gets_one_backup_on_another_host_even_with_a_new_leader() {
+    let mut site = Site::with(&["b", "c"]);
+    let first = site.listed();
+    assert_eq!(first.len(), 1);
+    site.host.bench.fail_over();
+    site.host.reconcile();
+    site.run(20);
+    assert_eq!((site.listed(), site.attempts), (first.clone(), 1));
+
+    site.pass(HOUR);
+    let mut hosts = Vec::from_iter(site.files.values().map(|(host, _)| host.as_str()));
+    hosts.sort_unstable();
+    assert_eq!(hosts, ["b", "c"]);
+    site.pass(HOUR);
+    assert_eq!((site.files.len(), site.attempts), (2, 3));
+    assert!(!site.files.contains_key(&first[0].label.id));
+    assert_eq!(site.warning(), "");
+}
+
+#[test]
+fn failed_backups_replace_nothing_and_are_reported() {
+    let mut site = Site::with(&["b"]);
+    site.pass(HOUR);
+    let good = site.listed();
+    site.is_failing = true;
+    for _ in 0..5 {
+        site.pass(HOUR);
+    }
+    assert_eq!((site.listed(), site.files.len()), (good, 2));
+    let warning = site.warning();
+    assert!(warning.contains("is too old") && warning.contains("the command exited"));
+    assert_eq!(site.host.bench.why("/db"), warning);
+    site.is_failing = false;
+    site.pass(HOUR);
+    assert_eq!(site.warning(), "");
+}
+
+#[test]
+fn a_backup_that_cannot_be_read_does_not_count_as_a_newer_one() {
+    let mut site = Site::with(&["b"]);
+    site.pass(HOUR);
+    let both = site.listed();
+    site.files.remove(&both[0].label.id);
+    site.run(15);
+    assert_eq!(site.attempts, 3, "the lost backup is repeated");
+    assert!(site.files.contains_key(&both[1].label.id));
+}
+
+#[test]
+fn a_single_host_is_reported_until_another_joins() {
+    let mut site = Site::with(&[]);
+    site.run(10);
+    assert!(site.warning().contains("no other host can store it"));
+    site.host.add("b");
+    site.run(8);
+    assert_eq!((site.files.len(), site.warning()), (1, String::new()));
+}
+
+#[test]
+fn backups_outlive_their_app_and_a_rescue_until_they_are_wiped() {
+    let mut site = Site::with(&["b"]);
+    let saved = site.host.bench.entries.clone();
+    site.ask(BackupRequest::Make(path("/db")));
+    site.run(3);
+    for _ in 0..3 {
+        site.pass(HOUR);
+    }
+    assert_eq!(site.files.len(), 3, "the manual backup does not expire");
+    let files = site.files.clone();
+
+    site.host.bench.entries = saved;
+    let now = wire::encode(&site.host.bench.now.wall);
+    site.host.bench.entries.insert(RESCUED.into(), now.into());
+    site.host.bench.fail_over();
+    site.host.reconcile();
+    site.run(8);
+    let found = site.listed().into_iter();
+    assert_eq!(
+        found
+            .filter(|one| one.origin == BackupOrigin::Found)
+            .count(),
+        3
+    );
+
+    site.host.change(Change::DeleteApp(path("/db")));
+    site.run(60);
+    site.pass(100 * DAY);
+    assert_eq!(site.files, files);
+    for backup in site.listed() {
+        site.ask(BackupRequest::Wipe(Arc::clone(&backup.label.id)));
+    }
+    site.run(3);
+    assert!(site.files.is_empty() && site.host.bench.services.backups().is_empty());
+}
+
+#[test]
+fn a_lost_host_is_waited_for_and_its_backups_outlive_a_new_volume() {
+    let mut site = Site::with(&["b", "c"]);
+    let key = site.host.used_key();
+    let of_lost = site.listed().remove(0);
+    site.host.lose(0, TaskState::Unreachable);
+    site.pass(DAY);
+    assert_eq!(site.host.ready("/db"), 0);
+    let why = site.host.bench.why("/db");
+    assert!(why.contains("`tepui volumes restore /db` starts"), "{why}");
+
+    site.host.bench.request(Request::SetAside(key)).unwrap();
+    for _ in 0..5 {
+        site.pass(HOUR);
+    }
+    assert_eq!((site.host.ready("/db"), site.files.len()), (1, 3));
+    assert!(site.listed().contains(&of_lost));
+}
+
+#[test]
+fn only_a_change_that_can_push_backups_out_endangers_them() {
+    let site = Site::with(&["b"]);
+    let services = &site.host.bench.services;
+    let endangers = |change: fn(&mut BackupPolicy)| {
+        let mut after = db(2);
+        change(after.backup.as_mut().unwrap());
+        services.endangers_backups(Some(&db(2)), &after)
+    };
+    assert!(endangers(|policy| policy.keep = 1));
+    assert!(endangers(|policy| policy.every = SECOND));
+    assert!(endangers(|policy| policy.command = Some("true".into())));
+    assert!(!endangers(|policy| policy.keep = 3));
+    let without = sized("/db", 100, 100);
+    assert!(!services.endangers_backups(Some(&db(2)), &without));
+    assert!(services.endangers_backups(Some(&without), &db(1)));
+}
+
+#[test]
+fn a_policy_needs_a_volume_a_copy_to_keep_and_room_for_its_command() {
+    let mut host = Host::with(&db(2));
+    let mut refused = |app: &App| {
+        let problems = host.bench.refusal(put(app)).into_iter();
+        Vec::from_iter(problems.map(|problem| problem.path))
+    };
+    let mut web = app("/web", 1);
+    web.backup = db(2).backup;
+    assert_eq!(refused(&web), ["/backup"]);
+    assert_eq!(refused(&db(0)), ["/backup/keep"]);
+    let mut small = db(2);
+    small.disk = tepui_core::resources::Scalar::from_units(10);
+    small.backup.as_mut().unwrap().command = Some("dump".into());
+    assert_eq!(refused(&small), ["/disk"]);
+}

@@ -1,0 +1,244 @@
+//! The backups that this agent stores. `GET /backups` lists them, and `GET /backups/archive?id=ID`
+//! returns one. For a scheduler, `PUT` to that path fetches a new one from another agent, and
+//! `DELETE` deletes one.
+
+use super::super::AgentHttp;
+use super::export::{self, Ticket};
+use super::{
+    CHUNK_BYTES, CHUNKS_MAX, Source, TRANSFERS, archive_response, on_thread, receive, send_failure,
+};
+use crate::container::volumes::app_of_key;
+use crate::container::volumes::backups::{BackupId, BackupStore, Label, Stored};
+use axum::Extension;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::request::Parts;
+use axum::http::{Method, Request, StatusCode};
+use axum::response::Response;
+use axum::routing::{get, post};
+use http_body_util::{BodyExt, Full, Limited};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use std::io::{self, BufReader};
+use std::time::Duration;
+use tepui_core::access::{Action, Object};
+use tepui_core::ids::AgentId;
+use tepui_http::Link;
+use tepui_http::secure::{Expect, connect};
+use tepui_http::server::Routes;
+use tepui_node::access::{Caller, Need};
+use tepui_node::http::ending;
+use tepui_node::http::hangup::Hangup;
+use tepui_node::http::reply::{Answered, Parameters, json, text};
+use tepui_node::net::socket::TcpTimeouts;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+
+const LIST: &str = "/backups";
+const ARCHIVE: &str = "/backups/archive";
+
+/// Limits the threads for listings and deletions, which a hung disk would accumulate.
+static DISK_CALLS: Semaphore = Semaphore::const_new(8);
+/// Limits the backups that are received at a time. It is not shared with the transfers that send,
+/// so that two agents never wait for each other.
+static RECEIVING: Semaphore = Semaphore::const_new(4);
+
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+const REASON_BYTES_MAX: usize = 64 << 10;
+/// The maximum length of a name in a label.
+const NAME_BYTES_MAX: usize = 512;
+
+pub(in super::super) fn routes() -> Routes<AgentHttp> {
+    Routes::new()
+        .route(LIST, get(list))
+        .route(ARCHIVE, get(send).put(fetch).delete(delete))
+        .route(export::EXPORT, post(export::register))
+        .route(export::TRANSFER, post(export::transfer))
+}
+
+/// What the gate requires for these routes. Only schedulers change backups, so that each change has
+/// an event. The handlers also check the permission for the app, or the ticket.
+pub(in super::super) fn need(head: &Parts) -> Option<Need> {
+    match head.uri.path() {
+        LIST => Some(Need::Partly(Action::ViewContainers)),
+        ARCHIVE if head.method == Method::GET => Some(Need::Partly(Action::ManageData)),
+        ARCHIVE | export::EXPORT | export::TRANSFER => Some(Need::Node),
+        _ => None,
+    }
+}
+
+pub(super) async fn read_json<T: DeserializeOwned>(
+    agent: &AgentHttp,
+    body: Body,
+) -> Result<T, Response> {
+    let bytes = agent.bodies.read(body, BODY_TIMEOUT).await?;
+    serde_json::from_slice(&bytes).map_err(|why| text(StatusCode::BAD_REQUEST, why.to_string()))
+}
+
+async fn on_disk<T: Send + 'static>(
+    agent: &AgentHttp,
+    work: impl FnOnce(&BackupStore) -> io::Result<T> + Send + 'static,
+) -> Result<T, Response> {
+    let permit = DISK_CALLS.acquire().await.map_err(|_| ending())?;
+    let store = BackupStore::new(agent.work_dir.root());
+    let done = on_thread(move || {
+        let _permit = permit;
+        work(&store)
+    });
+    let result = done.await.map_err(|_| ending())?;
+    result.map_err(|error| text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+}
+
+#[allow(clippy::result_large_err)]
+fn id_in(asked: &Parameters) -> Result<BackupId, Response> {
+    let id = asked.get("id").and_then(BackupId::parse);
+    id.ok_or_else(|| text(StatusCode::BAD_REQUEST, "name the backup as ?id=ID"))
+}
+
+/// Requires the permission for the data of a backup's app. `done` starts the audit line.
+#[allow(clippy::result_large_err)]
+fn require(caller: &Caller, label: &Label, asked: &Parameters, done: &str) -> Result<(), Response> {
+    match app_of_key(&label.volume) {
+        Some(app) => caller.require(Action::ManageData, &Object::app(&app))?,
+        None => caller.require(Action::Administer, &Object::CLUSTER)?,
+    }
+    let id = asked.get("id").unwrap_or_default();
+    caller.specify(&format!("{done} backup {id} of volume {}", label.volume));
+    Ok(())
+}
+
+async fn find(agent: &AgentHttp, id: &BackupId) -> Result<Option<Stored>, Response> {
+    let id = id.clone();
+    on_disk(agent, move |store| store.get(&id)).await
+}
+
+async fn list(State(agent): State<AgentHttp>, caller: Caller) -> Answered {
+    let (mut backups, free_bytes) = on_disk(&agent, BackupStore::list).await?;
+    backups.retain(|one| match app_of_key(&one.label.volume) {
+        Some(app) => caller.may(Action::ViewContainers, &Object::app(&app)),
+        None => caller.sees_all(),
+    });
+    let agent_id = agent.history.lock().agent_id.clone();
+    let agent_id = agent_id.as_ref().map(AgentId::as_str);
+    let listing = json!({ "agent_id": agent_id, "backups": backups, "free_bytes": free_bytes });
+    Ok(json(&listing, None))
+}
+
+async fn send(
+    State(agent): State<AgentHttp>,
+    Extension(hangup): Extension<Hangup>,
+    caller: Caller,
+    asked: Parameters,
+) -> Answered {
+    let id = id_in(&asked)?;
+    let missing = || text(StatusCode::GONE, "it has no such backup");
+    let stored = find(&agent, &id).await?.ok_or_else(missing)?;
+    require(&caller, &stored.label, &asked, "read")?;
+    let busy = "it transfers too many volumes: try again";
+    let permit = TRANSFERS
+        .try_acquire()
+        .map_err(|_| text(StatusCode::SERVICE_UNAVAILABLE, busy))?;
+    let file = on_disk(&agent, move |store| store.open(&id)).await?;
+    Ok(archive_response(hangup, None, move |mut sink| {
+        let _permit = permit;
+        let file = BufReader::with_capacity(CHUNK_BYTES, file);
+        if let Err(error) = tepui_images::volume::copy_verified(file, &mut sink) {
+            send_failure(&sink, &error);
+        }
+    }))
+}
+
+async fn delete(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Answered {
+    let id = id_in(&asked)?;
+    if let Some(stored) = find(&agent, &id).await? {
+        require(&caller, &stored.label, &asked, "deleted")?;
+        on_disk(&agent, move |store| store.delete(&id)).await?;
+        tracing::info!("deleted backup {} of {}", stored.id, stored.label.volume);
+    }
+    Ok(json(&json!({}), None))
+}
+
+#[derive(Deserialize)]
+struct Order {
+    label: Label,
+    /// The `host:port` of the agent with the volumes.
+    source: String,
+    ticket: String,
+    /// How long that agent may take to respond.
+    wait_seconds: u32,
+}
+
+/// Responds with 502 if the other agent is at fault.
+async fn fetch(
+    State(agent): State<AgentHttp>,
+    caller: Caller,
+    asked: Parameters,
+    body: Body,
+) -> Answered {
+    let id = id_in(&asked)?;
+    let order: Order = read_json(&agent, body).await?;
+    require(&caller, &order.label, &asked, "stored")?;
+    if order.label.scheduler.len().max(order.label.volume.len()) > NAME_BYTES_MAX {
+        return Err(text(StatusCode::BAD_REQUEST, "the label is too long"));
+    }
+    match find(&agent, &id).await? {
+        // The scheduler repeats an order whose result it could not store.
+        Some(stored) if stored.label == order.label => {
+            return Ok(json(&json!({ "bytes": stored.bytes }), None));
+        }
+        Some(_) => return Err(text(StatusCode::CONFLICT, "another backup has this id")),
+        None => {}
+    }
+    let permit = RECEIVING.acquire().await.map_err(|_| ending())?;
+    let archive = redeem(&order).await?;
+    let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
+    let store = BackupStore::new(agent.work_dir.root());
+    let stored = on_thread(move || {
+        let _permit = permit;
+        let rest = Bytes::new();
+        store.receive(&id, &order.label, Source { chunks, rest })
+    });
+    // If the scheduler disconnects, this future is dropped, and the archive is incomplete.
+    receive(archive, sender).await;
+    match stored.await.map_err(|_| ending())? {
+        Ok(bytes) => Ok(json(&json!({ "bytes": bytes }), None)),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            Err(text(StatusCode::BAD_GATEWAY, error.to_string()))
+        }
+        Err(error) => Err(text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
+    }
+}
+
+/// Presents the ticket to the agent with the volumes, and returns the body with their archive.
+async fn redeem(order: &Order) -> Result<Body, Response> {
+    let address = &order.source;
+    let sending = async {
+        let wire = connect(address, &Expect::Agent).await?;
+        // The response starts only after the command. Until then, TCP detects a lost host.
+        let _ = TcpTimeouts::HTTP.apply(wire.tcp());
+        let ticket = order.ticket.clone();
+        let body = Full::new(Bytes::from(serde_json::to_vec(&Ticket { ticket })?));
+        let request = Request::post(export::TRANSFER).body(body);
+        let link = Link::over(wire, address).await?;
+        let sent = link.send(request.map_err(io::Error::other)?).await;
+        sent.map_err(io::Error::other)
+    };
+    let wait = Duration::from_secs(order.wait_seconds.into());
+    let sent = timeout(wait, sending).await;
+    let sent = sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let response = sent.map_err(|error| {
+        let why = format!("it cannot reach {address}: {error}");
+        text(StatusCode::GATEWAY_TIMEOUT, why)
+    })?;
+    if response.status() == StatusCode::OK {
+        return Ok(Body::new(response.into_body()));
+    }
+    let status = response.status();
+    let reason = Limited::new(response.into_body(), REASON_BYTES_MAX).collect();
+    let why = match timeout(BODY_TIMEOUT, reason).await {
+        Ok(Ok(reason)) => String::from_utf8_lossy(&reason.to_bytes()).into_owned(),
+        _ => status.to_string(),
+    };
+    Err(text(StatusCode::BAD_GATEWAY, why))
+}

@@ -1,0 +1,311 @@
+//! The scheduler's list of backups, and the subcommands that only read it.
+
+use super::transfer::{Endpoint, save_to_file};
+use super::{is_chosen, place};
+use crate::act::service::{Service, absolute, failed};
+use crate::failure::Failure;
+use crate::find::short;
+use crate::session::{Session, encoded};
+use crate::table::{Cell, Head, Table};
+use crate::text::{Tone, bytes, command, counted, json_line};
+use clap::Args;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use tepui_page::time::{Moment, span};
+
+/// How many characters of an id the table shows. Commands accept any unique start of an id.
+const SHORT_ID: usize = 8;
+
+/// Flags of `tepui volumes backups`.
+#[derive(Clone, Debug, Args)]
+pub struct List {
+    /// Only list the backups of this app, or of the apps in this group.
+    app: Option<String>,
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Flags of `tepui volumes save-backup`.
+#[derive(Clone, Debug, Args)]
+pub struct Save {
+    /// A backup ID, or an app for its newest backup.
+    #[arg(value_name = "APP|ID")]
+    name: String,
+    file: PathBuf,
+    /// Overwrite the file if it exists.
+    #[arg(short, long)]
+    force: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all(deserialize = "camelCase"))]
+pub struct Backup {
+    pub id: String,
+    pub app_id: String,
+    pub volume_id: String,
+    pub agent_id: String,
+    host: String,
+    agent_port: u16,
+    pub taken_at: Moment,
+    pub bytes: u64,
+    /// `scheduled`, `manual` or `found`.
+    pub origin: String,
+    /// `available`, `unknown`, `unreachable`, `missing` or `deleting`.
+    pub state: String,
+}
+
+/// The state of the backups of one attached volume.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Status {
+    pub id: String,
+    pub app_id: String,
+    pub newest_backup: Option<String>,
+    pub requested: bool,
+    pub failure: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Backups {
+    pub backups: Vec<Backup>,
+    pub volumes: Vec<Status>,
+}
+
+impl Backup {
+    pub fn short_id(&self) -> String {
+        self.id.chars().take(SHORT_ID).collect()
+    }
+
+    pub fn place(&self) -> String {
+        place(&self.host, Some(self.agent_port))
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.state == "deleting"
+    }
+
+    /// When the backup was taken, and how long ago that is.
+    pub fn age(&self, now: Moment) -> String {
+        let age = span(now.since(self.taken_at));
+        format!("{} UTC, {age} old", self.taken_at.near(now))
+    }
+}
+
+impl Backups {
+    pub fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Backups, Failure> {
+        service.get(session, "/v2/backups")
+    }
+
+    pub fn of_app<'b>(&'b self, app: &'b str) -> impl Iterator<Item = &'b Backup> {
+        (self.backups.iter()).filter(move |one| one.app_id == app && !one.is_deleted())
+    }
+
+    /// Resolves a backup's id, or a start of it that has at least as many characters as the table
+    /// shows.
+    pub fn by_id(&self, id: &str) -> Result<&Backup, Failure> {
+        let is_meant = |one: &&Backup| {
+            let is_start = id.len() >= SHORT_ID && one.id.starts_with(id);
+            (one.id == id || is_start) && !one.is_deleted()
+        };
+        let id = short(id);
+        match Vec::from_iter(self.backups.iter().filter(is_meant))[..] {
+            [backup] => Ok(backup),
+            [] => Err(Failure::missing(format!(
+                "there is no backup {id}: `tepui volumes backups` lists them"
+            ))),
+            _ => Err(Failure::missing(format!(
+                "several backups start with {id}: `tepui volumes backups --json` has the full IDs"
+            ))),
+        }
+    }
+
+    /// The backup that the scheduler names as the newest for an attached volume. Without a volume,
+    /// the newest backup of the app.
+    pub fn newest<'b>(&'b self, app: &'b str, volume: Option<&str>) -> Result<&'b Backup, Failure> {
+        let Some(of_app) = self.of_app(app).max_by_key(|one| one.taken_at) else {
+            return Err(Failure::missing(format!(
+                "{} has no backup: `tepui volumes backups` lists those of all apps",
+                short(app)
+            )));
+        };
+        let Some(volume) = volume else {
+            return Ok(of_app);
+        };
+        let status = self.volumes.iter().find(|one| one.id == volume);
+        match status.and_then(|status| status.newest_backup.as_ref()) {
+            Some(id) => self.by_id(id),
+            None => Err(Failure::missing(format!(
+                "the volume {volume} has no backup of its own: choose one of `{}` by its ID",
+                command(&["volumes", "backups", app])
+            ))),
+        }
+    }
+
+    /// Where a backup can be downloaded. If it cannot, the failure names the next older one.
+    pub fn endpoint(
+        &self,
+        session: &Session<'_, '_>,
+        service: &Service,
+        backup: &Backup,
+    ) -> Result<Endpoint, Failure> {
+        let path = format!("/backups/archive?id={}", encoded(&backup.id));
+        let place = backup.place();
+        let why = match &*backup.state {
+            "unreachable" => format!("{place} does not respond"),
+            "missing" => format!("{place} no longer has it"),
+            _ => return Endpoint::at(session, service, &backup.agent_id, &place, path),
+        };
+        let now = session.now();
+        let others = self.backups.iter().filter(|one| {
+            one.volume_id == backup.volume_id && one.state == "available" && one.id != backup.id
+        });
+        let advice = match others.max_by_key(|one| one.taken_at) {
+            Some(other) => format!(
+                "The newest available one is {} ({}): `{}` restores it",
+                other.short_id(),
+                other.age(now),
+                command(&[
+                    "volumes",
+                    "restore",
+                    &other.app_id,
+                    "--backup",
+                    &other.short_id()
+                ])
+            ),
+            None => String::from("Its volume has no other available backup"),
+        };
+        Err(failed(format!(
+            "the backup {} ({}) cannot be read, because {why}. {advice}",
+            backup.short_id(),
+            backup.age(now)
+        )))
+    }
+}
+
+pub fn list(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    flags: &List,
+) -> Result<(), Failure> {
+    let Backups {
+        mut backups,
+        volumes,
+    } = Backups::read(session, service)?;
+    let group = flags.app.as_deref();
+    backups.retain(|one| is_chosen(&one.app_id, group));
+    backups.sort_by(|a, b| (&a.app_id, b.taken_at).cmp(&(&b.app_id, a.taken_at)));
+    if flags.json {
+        return backups.iter().try_for_each(|one| {
+            let json = serde_json::to_string(one).expect("plain data");
+            session.say(format_args!("{}", json_line(&json)))
+        });
+    }
+    if backups.is_empty() {
+        let text = "There are no backups. Add `backup: daily` to an app with a volume.";
+        session.hint(format_args!("{text}"));
+    } else {
+        table(session, &backups)?;
+    }
+    for status in volumes.iter().filter(|one| is_chosen(&one.app_id, group)) {
+        if let Some(why) = &status.failure {
+            let text = format!("The last backup of {} failed: {why}", status.app_id);
+            session.hint(format_args!("{}", session.shown(&text)));
+        }
+    }
+    Ok(())
+}
+
+fn table(session: &mut Session<'_, '_>, backups: &[Backup]) -> Result<(), Failure> {
+    let head = |title| Head {
+        title,
+        is_number: matches!(title, "AGE" | "SIZE"),
+    };
+    let heads = [
+        "APP", "AGE", "STATE", "AGENT", "SIZE", "ORIGIN", "VOLUME", "ID",
+    ]
+    .map(head);
+    let mut table = Table::new(heads.to_vec(), None, session.around.has_colour);
+    let now = session.now();
+    let rows = backups.iter().map(|one| {
+        let tone = match &*one.state {
+            "available" => Tone::Plain,
+            _ => Tone::Quiet,
+        };
+        let volume = one.volume_id.rsplit('.').next().unwrap_or_default();
+        let texts = [
+            one.app_id.clone(),
+            span(now.since(one.taken_at)),
+            one.state.clone(),
+            one.place(),
+            bytes(one.bytes),
+            one.origin.clone(),
+            volume.chars().take(SHORT_ID).collect(),
+            one.short_id(),
+        ];
+        texts.map(|text| Cell::new(text, tone)).to_vec()
+    });
+    Ok(table.write(session.around.out, rows.collect())?)
+}
+
+pub fn save(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    volumes: &[super::Volume],
+    flags: &Save,
+) -> Result<(), Failure> {
+    let all = Backups::read(session, service)?;
+    let app = absolute(&flags.name);
+    let backup = if all.of_app(&app).next().is_none() && !flags.name.starts_with('/') {
+        all.by_id(&flags.name)?
+    } else {
+        match super::attached(volumes, &app)[..] {
+            [] => all.newest(&app, None)?,
+            [volume] => all.newest(&app, Some(&volume.id))?,
+            _ => return Err(super::several(&app, "specify a backup by its ID")),
+        }
+    };
+    let source = all.endpoint(session, service, backup)?;
+    let text = format!("Saving the backup of {}.", backup.age(session.now()));
+    session.hint(format_args!("{text}"));
+    save_to_file(session, service, &source, &flags.file, flags.force)
+}
+
+/// Says that a destroyed app's backups remain.
+pub fn name_remaining(session: &mut Session<'_, '_>, service: &mut Service, app: &str) {
+    let count = Backups::read(session, service).map_or(0, |all| all.of_app(app).count());
+    if count > 0 {
+        let wipe = command(&["volumes", "wipe-backup", app, "--all"]);
+        let count = counted(count, "backups");
+        let text = format!("{app} still has {count}, which `{wipe}` deletes.");
+        session.hint(format_args!("{}", session.shown(&text)));
+    }
+}
+
+/// Describes the backups on an agent, for the preview of its removal. Schedulers that cannot list
+/// backups are skipped.
+pub fn backups_on(session: &mut Session<'_, '_>, agent_id: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for mut service in Service::all(session).unwrap_or_default() {
+        let Ok(all) = Backups::read(session, &mut service) else {
+            continue;
+        };
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for backup in &all.backups {
+            if backup.agent_id == agent_id && !backup.is_deleted() {
+                *counts.entry(&backup.app_id).or_default() += 1;
+            }
+        }
+        for (app, count) in counts {
+            let is_elsewhere = |one: &&Backup| one.agent_id != agent_id && one.state == "available";
+            let rest = match all.of_app(app).filter(is_elsewhere).count() {
+                0 => String::from("NO other host has one"),
+                others => format!("Other hosts have {others}"),
+            };
+            let count = counted(count, "backups");
+            lines.push(format!("It stores {count} of {app}. {rest}."));
+        }
+    }
+    lines
+}

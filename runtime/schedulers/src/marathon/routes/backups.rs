@@ -1,0 +1,56 @@
+//! `/v2/backups`: the backups of volumes. Marathon has no such path.
+
+use super::call::{Answer, Call, aside, existing, json};
+use super::rights::sees;
+use crate::marathon::error::Error;
+use crate::marathon::write;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use std::sync::Arc;
+use tepui_core::access::Action;
+use tepui_formats::marathon::read::Problems;
+use tepui_services::{BackupRequest, Request};
+
+pub async fn list(call: &Call) -> Answer {
+    let all = call.read(|all, _| (all.backups(), all.backup_statuses()));
+    let (mut backups, mut statuses) = all.await?;
+    backups.retain(|view| sees(&call.caller, &view.backup.app));
+    statuses.retain(|status| sees(&call.caller, &status.app));
+    aside((backups.len() + statuses.len()) * 400, move || {
+        json(write::object(|json| {
+            json.objects("backups", &backups, write::backup::view);
+            json.objects("volumes", &statuses, write::backup::status);
+        }))
+    })
+    .await
+}
+
+pub async fn make(call: &Call) -> Answer {
+    call.refuse_dry_run()?;
+    let app = call.body(|body| {
+        let problems = Problems::default();
+        let app = problems.root(body).at("appId").required().string();
+        problems.or(app.unwrap_or_default())
+    });
+    let id = existing("App", &app.await?)?;
+    call.require(Action::UpdateApps, &id)?;
+    call.require_upgraded()?;
+    call.ask(Request::Backups(BackupRequest::Make(id))).await?;
+    Ok((StatusCode::ACCEPTED, json(b"{}".to_vec())).into_response())
+}
+
+pub async fn wipe(call: &Call, id: &str) -> Answer {
+    call.refuse_dry_run()?;
+    let wanted = id.to_owned();
+    let found = call.read(move |all, _| all.backup(&wanted).cloned());
+    let backup = match found.await? {
+        Some(backup) if sees(&call.caller, &backup.app) => backup,
+        _ => return Err(Error::unknown("Backup", tepui_http::excerpt(id))),
+    };
+    call.require(Action::ManageData, &backup.app)?;
+    call.caller
+        .specify(&format!("backup {id} of {}", backup.app));
+    let request = BackupRequest::Wipe(Arc::clone(&backup.label.id));
+    call.ask(Request::Backups(request)).await?;
+    Ok(json(b"{}".to_vec()))
+}
