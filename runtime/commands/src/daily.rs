@@ -16,10 +16,12 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 use tepui_node::cli::Failure;
+use tepui_node::cli::process::UnlessIgnored;
 use tepui_node::http::client;
 use tepui_node::net::find::Masters;
 use tepui_page::time::Moment;
 use tokio::runtime::{Builder, Runtime};
+use tokio::signal::unix::SignalKind;
 use tokio::time::Instant;
 
 /// The timeout for the start of a streaming response.
@@ -27,6 +29,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum number of bytes read from the terminal at once. Pasted text may need several reads.
 const KEYS_MAX: usize = 1024;
+
+/// How long the runtime may take to deliver a signal that has arrived.
+const SIGNAL_DELIVERY: Duration = Duration::from_millis(1);
 
 /// The byte that Ctrl-C sends.
 const INTERRUPT: u8 = 3;
@@ -71,6 +76,8 @@ fn within<T>(
         runtime: Rc::new(runtime),
         raw: None,
         latest: None,
+        signals: Vec::new(),
+        interrupts: 0,
     };
     let out = io::stdout();
     let is_terminal = out.is_terminal();
@@ -112,6 +119,9 @@ struct Outside {
     raw: Option<Raw>,
     /// The last `--master` value, and its masters in the order found by probing.
     latest: Option<(String, Masters)>,
+    /// The signals that are caught, and how many of them have arrived.
+    signals: Vec<UnlessIgnored>,
+    interrupts: usize,
 }
 
 impl World for Outside {
@@ -149,10 +159,14 @@ impl World for Outside {
                     // so it is safe to send the request again.
                     Ok(Ok(answer)) if answer.status().as_u16() == 421 => {
                         failures.push(format!("{address} is refused by the leader"));
+                        continue;
                     }
                     Ok(Ok(answer)) => return Ok(answer),
                     Ok(Err(why)) => failures.push(why),
                     Err(_) => failures.push(format!("{address} does not answer")),
+                }
+                if !request.is_repeatable {
+                    break;
                 }
             }
             Err(Unreachable(failures.join("; ")))
@@ -214,6 +228,24 @@ impl World for Outside {
                 keys
             }
         }
+    }
+
+    fn catch_interrupts(&mut self) {
+        let _entered = self.runtime.enter();
+        // A signal that cannot be caught ends the process, as it did before this call.
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
+        let signals = kinds.into_iter().map(UnlessIgnored::listen);
+        self.signals = signals.filter_map(Result::ok).collect();
+    }
+
+    fn interrupts(&mut self) -> usize {
+        for signal in &mut self.signals {
+            let arrival = async { tokio::time::timeout(SIGNAL_DELIVERY, signal.next()).await };
+            if self.runtime.block_on(arrival).is_ok() {
+                self.interrupts += 1;
+            }
+        }
+        self.interrupts
     }
 
     fn screen(&self) -> Option<Screen> {

@@ -82,12 +82,8 @@ impl From<io::Error> for Failure {
 }
 
 impl From<Unreachable> for Failure {
-    fn from(Unreachable(mut text): Unreachable) -> Failure {
-        if text.starts_with(&format!("cannot query {}:", crate::contexts::HERE)) {
-            text += ". For another cluster, use --master, or first 'tepui login MASTERS'. \
-                     Without a token, add --security_dir on a master's host";
-        }
-        Failure::new(code::NO_MASTER, text)
+    fn from(Unreachable(text): Unreachable) -> Failure {
+        Failure::new(code::NO_MASTER, crate::this_host::explained(text))
     }
 }
 

@@ -27,7 +27,7 @@ const MESSAGE_MAX: usize = 300;
 /// Flags of `tepui ls`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct List {
-    /// A task and a directory in its sandbox, such as cart.17:data.
+    /// A task, an app or a job, and a directory in its sandbox, such as /shop/web:data.
     #[arg(value_name = "TASK[:FOLDER]")]
     place: String,
     /// The framework's name or ID, if several frameworks have a task with this ID [default: the
@@ -44,7 +44,7 @@ pub struct List {
 /// Flags of `tepui cat`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Show {
-    /// A task and a file in its sandbox, such as cart.17:stdout.
+    /// A task, an app or a job, and a file in its sandbox, such as /shop/web:stdout.
     #[arg(value_name = "TASK:FILE")]
     place: String,
     /// The framework's name or ID, if several frameworks have a task with this ID [default: the
@@ -61,7 +61,7 @@ pub struct Show {
 /// Flags of `tepui cp`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Copy {
-    /// A task and a file in its sandbox, such as cart.17:data/result.csv.
+    /// A task, an app or a job, and a file in its sandbox, such as report:data/result.csv.
     #[arg(value_name = "TASK:FILE")]
     place: String,
     /// The destination [default: the same name in the current directory].

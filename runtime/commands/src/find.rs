@@ -80,6 +80,7 @@ pub fn find_among<R: DeserializeOwned>(
         let is_meant = |row: &R| {
             let mut names = (finder.names)(row).into_iter();
             names.any(|other| other.to_lowercase().contains(&wanted))
+                || finder.whole.iter().any(|(_, is_same)| is_same(row, name))
         };
         rows.retain(|row| is_meant(row) && test.is_none_or(|test| test(row)));
         let total = if total > limit { total } else { rows.len() };

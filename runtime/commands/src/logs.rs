@@ -1,26 +1,24 @@
 //! `tepui logs`: the output of a task, or of all instances of an application together.
 
-mod source;
+mod print;
+mod select;
+pub mod source;
 
 use crate::contexts::To;
 use crate::failure::{Failure, code};
 use crate::find::short;
-use crate::list::{ListRequest, first, term};
 use crate::recall;
 use crate::session::Session;
-use crate::text::{Tone, command, plain, plain_line, toned, width};
-use crate::things::schedulers::{task_of_app, task_of_job};
-use crate::things::tasks::{is_of, newest, one, path};
+use crate::text::{age, command, first_line, plain};
+use crate::things::instances::label;
+use crate::things::tasks::path;
 use clap::Args;
-use source::Source;
-use std::collections::HashSet;
+use print::{Printer, Times};
+use select::{meant, previous};
+use source::{Line, Source};
 use std::time::Duration;
 use tepui_page::model::Family;
-use tepui_page::query::LIMIT_MAX;
 use tepui_page::view::{TaskDetail, TaskRow};
-
-/// The maximum number of tasks whose logs are read at once.
-const TASKS_MAX: usize = 64;
 
 /// The interval at which tasks are polled for new output.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -28,21 +26,41 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The number of polls between two searches for new instances of an app.
 const PAUSES: u64 = 5;
 
+/// The maximum length of the reason for a task's end, in columns.
+const REASON_MAX: usize = 300;
+
 /// Flags of `tepui logs`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A task, an app (shows all its instances), or a job (shows its last run).
+    /// A task, an app or a pod (shows all its instances), or a job (shows its last run).
     #[arg(value_name = "TASK")]
     name: String,
     /// Keep printing new output as it is written.
     #[arg(short, long)]
     follow: bool,
-    /// Show standard error instead of standard output.
-    #[arg(long)]
+    /// Show only the instance or run that ended last, for example after a crash.
+    #[arg(short, long, conflicts_with_all = ["follow", "since", "framework"])]
+    previous: bool,
+    /// Show standard output and standard error together, in the order of their times. This is the
+    /// default on a terminal.
+    #[arg(long, group = "stream")]
+    both: bool,
+    /// Show only standard output. This is the default for a pipe or a file.
+    #[arg(long, group = "stream")]
+    stdout: bool,
+    /// Show only standard error.
+    #[arg(long, group = "stream")]
     stderr: bool,
     /// Show this file from the sandbox instead.
-    #[arg(long, value_name = "PATH", conflicts_with = "stderr")]
+    #[arg(long, value_name = "PATH", group = "stream")]
     file: Option<String>,
+    /// Begin each line with the date and time (UTC) at which the task wrote it. A terminal shows
+    /// the time of day by default.
+    #[arg(short, long, conflicts_with = "file")]
+    timestamps: bool,
+    /// Show no times on a terminal.
+    #[arg(long, conflicts_with = "timestamps")]
+    no_timestamps: bool,
     /// The number of lines to show from the end of each task's log. `tepui cat` prints a whole
     /// file.
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
@@ -58,194 +76,123 @@ pub struct Flags {
     pub to: To,
 }
 
-/// Translates the name of an app or job into the master's name for its tasks: the app's application
-/// name, or the task id of the job's last run. Returns `None` for any other name.
-fn scheduled(session: &mut Session<'_, '_>, name: &str) -> Option<String> {
-    let Some(task) = task_of_app(session, name) else {
-        return task_of_job(session, name);
-    };
-    Some(one(session, &task, None).ok()?.app.to_string())
-}
-
-/// The tasks that match a name.
-struct MatchingTasks {
-    tasks: Vec<TaskRow>,
-    /// Whether the name is that of an app, which can have more than [`TASKS_MAX`] tasks.
-    is_app: bool,
-    total: usize,
-}
-
-fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<MatchingTasks, Failure> {
-    if let Some(meant) = named_exactly(session, flags)? {
-        return Ok(meant);
-    }
-    let name = scheduled(session, &flags.name).unwrap_or_else(|| flags.name.clone());
-    let renamed = Flags {
-        name,
-        ..flags.clone()
-    };
-    if renamed.name != flags.name
-        && let Some(meant) = named_exactly(session, &renamed)?
-    {
-        return Ok(meant);
-    }
-    let task = one(session, &renamed.name, flags.framework.as_deref());
-    task.map(only)
-        .or_else(|failure| containers(session, &flags.name).ok_or(failure))
-}
-
-/// Returns the containers of a pod instance. The instance itself is not a task: the container `db`
-/// of `shop.UUID` is the task `shop.UUID_db`.
-fn containers(session: &mut Session<'_, '_>, instance: &str) -> Option<MatchingTasks> {
-    let filter = term("task", ':', instance);
-    let asked = ListRequest::first(&filter, TASKS_MAX);
-    let (mut tasks, _) = first::<TaskRow>(session, "tasks", &asked).ok()?;
-    let prefix = format!("{instance}_");
-    // Keep only the pod's containers. The task id of an app in a group, such as `shop_web.UUID`,
-    // also contains `_`, but has a dot after it.
-    tasks.retain(|task| (task.task_id.strip_prefix(&prefix)).is_some_and(|own| !own.contains('.')));
-    let total = tasks.len();
-    (instance.contains('.') && total > 0).then_some(MatchingTasks {
-        tasks,
-        is_app: false,
-        total,
-    })
-}
-
-fn only(task: TaskRow) -> MatchingTasks {
-    MatchingTasks {
-        tasks: vec![task],
-        is_app: false,
-        total: 1,
-    }
-}
-
-/// The task with this id, or the recent tasks of this application.
-fn named_exactly(
-    session: &mut Session<'_, '_>,
-    flags: &Flags,
-) -> Result<Option<MatchingTasks>, Failure> {
-    let framework = flags.framework.as_deref();
-    let mut read = |filter: String, sort, limit| {
-        let asked = ListRequest {
-            filter: &filter,
-            sort: Some(sort),
-            limit: if framework.is_some() {
-                LIMIT_MAX
-            } else {
-                limit
-            },
-            ..ListRequest::default()
-        };
-        let (mut tasks, mut total) = first::<TaskRow>(session, "tasks", &asked)?;
-        if let Some(framework) = framework {
-            tasks.retain(|task| is_of(task, framework));
-            total = tasks.len();
-            tasks.truncate(limit);
+impl Flags {
+    fn files(&self, is_terminal: bool) -> Vec<&str> {
+        match &self.file {
+            Some(file) => vec![file],
+            None if self.stderr => vec!["stderr"],
+            None if self.both || is_terminal && !self.stdout => vec!["stdout", "stderr"],
+            None => vec!["stdout"],
         }
-        Ok::<_, Failure>((tasks, total))
-    };
-    let (exact, _) = read(term("task", '=', &flags.name), "task", 1)?;
-    if !exact.is_empty() {
-        return Ok(Some(only(one(session, &flags.name, framework)?)));
     }
-    let app = term("app", '=', &flags.name);
-    let since = term("since", ':', &flags.since);
-    // List the most recently stopped tasks first, since they are often why the user reads the logs.
-    let ended = format!("{app} state:over {since}");
-    let (mut tasks, ended) = read(ended, "-changed", TASKS_MAX / 2)?;
-    let (live, running) = read(format!("{app} state:live"), "task", TASKS_MAX - tasks.len())?;
-    tasks.extend(live);
-    let total = ended + running;
-    if tasks.is_empty() {
-        return Ok(None);
+
+    fn printer(&self, is_terminal: bool) -> Printer {
+        let times = if self.timestamps {
+            Times::Full
+        } else if is_terminal && !self.no_timestamps && self.file.is_none() {
+            Times::Short
+        } else {
+            Times::Hidden
+        };
+        Printer::new(times, is_terminal || self.both || self.timestamps)
     }
-    // Each `tepui execute` is a separate framework, so several tasks can have the same id. Show
-    // only the newest.
-    if tasks.len() > 1
-        && let Some(task) = newest(session, &tasks, total)?
-    {
-        return Ok(Some(only(task)));
-    }
-    Ok(Some(MatchingTasks {
-        tasks,
-        is_app: true,
-        total,
-    }))
 }
 
-/// Chooses the prefix of each line when several tasks are shown.
-#[derive(Clone, Copy)]
-struct Names {
-    /// Whether the tasks are on several hosts.
-    has_host: bool,
-    /// Whether the prefix must include the framework, because tasks of different frameworks have
-    /// the same task id.
-    has_framework: bool,
-    wide: usize,
+/// The files of one task that are read.
+struct Log {
+    task: TaskRow,
+    sources: Vec<Source>,
+    /// Whether an error about reading this task was already shown to the user.
+    has_failed: bool,
+    /// Whether the task had ended before its files were read, so that nothing can follow.
+    is_complete: bool,
 }
 
-impl Names {
-    /// Works out how to prefix each log line with the name of its task. Returns `None` if there is
-    /// only one task, whose lines need no prefix.
-    fn of(sources: &[Source]) -> Option<Names> {
-        let [first, rest @ ..] = sources else {
-            return None;
-        };
-        let ids: HashSet<&str> = sources.iter().map(|source| &*source.task.task_id).collect();
-        let mut names = Names {
-            has_host: rest
-                .iter()
-                .any(|source| source.task.hostname != first.task.hostname),
-            has_framework: ids.len() < sources.len(),
-            wide: 0,
-        };
-        let widths = sources
-            .iter()
-            .map(|source| width(&names.name(&source.task)));
-        names.wide = widths.max().unwrap_or(0).min(60);
-        (!rest.is_empty()).then_some(names)
-    }
-
-    fn name(self, task: &TaskRow) -> String {
-        let mut name = plain(&task.task_id).into_owned();
-        let more = [
-            (self.has_framework, &task.framework_id),
-            (self.has_host, &task.hostname),
-        ];
-        for (_, text) in more.into_iter().filter(|(is_shown, _)| *is_shown) {
-            name += &format!(" {}", plain(text));
+impl Log {
+    fn new(task: TaskRow, files: &[&str]) -> Log {
+        let sources = files.iter().map(|file| Source::new(task.clone(), file));
+        Log {
+            sources: sources.collect(),
+            task,
+            has_failed: false,
+            is_complete: false,
         }
-        name
+    }
+
+    fn has_more(&self) -> bool {
+        self.sources.iter().any(|source| source.has_more)
+    }
+
+    /// Reads the last `count` lines. Returns whether the task has written anything.
+    fn read_end(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        printer: &mut Printer,
+        count: usize,
+    ) -> Result<bool, Failure> {
+        let mut lines = Vec::new();
+        for (index, source) in self.sources.iter_mut().enumerate() {
+            match source.end(session, count) {
+                Ok(more) => lines.extend(more),
+                // A task can delete its `stderr`, which must not hide its `stdout`.
+                Err(failure) if index > 0 && failure.code == code::MISSING => {}
+                Err(failure) => return Err(failure),
+            }
+            source.report_missed(session)?;
+        }
+        // Without times, it is unknown which stream has the last lines, so keep those of both.
+        if self.sources.len() > 1 && lines.iter().all(|line| line.time.is_some()) {
+            lines.sort_by_key(|line| line.order);
+            lines.drain(..lines.len().saturating_sub(count));
+        }
+        let has_output = !lines.is_empty() || self.sources.iter().any(Source::has_rest);
+        printer.add(session, &self.task, lines);
+        self.is_complete = has_ended(&self.task);
+        Ok(has_output)
+    }
+
+    /// Reads at most one chunk of each file. Returns whether there was a new line.
+    fn read_new(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        printer: &mut Printer,
+    ) -> Result<bool, Failure> {
+        let mut has_output = false;
+        for source in &mut self.sources {
+            let lines = source.new_lines(session)?;
+            source.report_missed(session)?;
+            has_output |= !lines.is_empty();
+            printer.add(session, &self.task, lines);
+        }
+        Ok(has_output)
+    }
+
+    /// Adds the last lines that have no newline.
+    fn add_rest(&mut self, session: &Session<'_, '_>, printer: &mut Printer) {
+        let rest = self.sources.iter_mut().filter_map(Source::take_rest);
+        printer.add(session, &self.task, rest.collect::<Vec<Line>>());
+    }
+
+    /// Reports once that a file is missing or the agent is unreachable, so that the other tasks are
+    /// still read. Fails if the token was refused or the output was closed, as that lasts.
+    fn complain(&mut self, session: &mut Session<'_, '_>, failure: Failure) -> Result<(), Failure> {
+        if [code::REFUSED, code::UNREAD].contains(&failure.code) {
+            return Err(failure);
+        }
+        if !self.has_failed {
+            self.has_failed = true;
+            session.hint(format_args!("tepui: {}", failure.message));
+        }
+        Ok(())
     }
 }
 
-fn write(
-    session: &mut Session<'_, '_>,
-    source: &mut Source,
-    lines: &[String],
-    names: Option<Names>,
-) -> Result<(), Failure> {
-    if let missed @ 1.. = std::mem::take(&mut source.missed) {
-        session.around.out.flush()?;
-        let id = short(&source.task.task_id);
-        session.hint(format_args!(
-            "tepui: {id}: missed {missed} bytes of output that are no longer kept"
-        ));
-    }
-    for line in lines {
-        let line = plain_line(line);
-        let Some(names) = names else {
-            session.say(format_args!("{line}"))?;
-            continue;
-        };
-        let name = names.name(&source.task);
-        let gap = names.wide.saturating_sub(width(&name));
-        let name = format!("{name}{:gap$} |", "");
-        let name = toned(&name, Tone::Quiet, session.around.has_colour);
-        session.say(format_args!("{name} {line}"))?;
-    }
-    Ok(())
+fn has_ended(task: &TaskRow) -> bool {
+    !task.is_live() && matches!(task.state.family(), Family::Over | Family::Bad)
+}
+
+fn tasks_of(logs: &[Log]) -> Vec<&TaskRow> {
+    logs.iter().map(|log| &log.task).collect()
 }
 
 /// Prints the last `lines` lines of one task's output file `file`.
@@ -255,88 +202,99 @@ pub fn last(
     file: &str,
     lines: usize,
 ) -> Result<(), Failure> {
-    let mut source = Source::new(task.clone(), file);
-    let lines = source.end(session, lines)?;
-    write(session, &mut source, &lines, None)
-}
-
-/// Reports once that a task's file is missing or its agent is unreachable. The other tasks are
-/// still read.
-fn complain(session: &mut Session<'_, '_>, source: &mut Source, failure: &Failure) {
-    if !source.has_failed {
-        source.has_failed = true;
-        session.hint(format_args!("tepui: {}", failure.message));
-    }
+    let mut printer = Printer::new(Times::Hidden, false);
+    Log::new(task.clone(), &[file]).read_end(session, &mut printer, lines)?;
+    printer.flush(session)
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let file = match &flags.file {
-        Some(file) => file,
-        None if flags.stderr => "stderr",
-        None => "stdout",
-    };
-    let mut all = meant(session, flags)?;
+    let is_terminal = session.around.screen.is_some();
+    let files = flags.files(is_terminal);
+    let find = if flags.previous { previous } else { meant };
+    let mut all = find(session, flags)?;
     if all.is_app && recall::instances(session, &all.tasks[0], &flags.since) {
         all = meant(session, flags)?;
     }
-    let tasks = all.tasks;
-    let is_app = all.is_app;
-    let total = all.total;
-    if total > tasks.len() {
-        let shown = tasks.len();
+    if all.total > all.tasks.len() {
+        let shown = all.tasks.len();
         let name = plain(&flags.name).into_owned();
-        session.hint(format_args!("{shown} of {total} tasks of {name}"));
+        session.hint(format_args!("{shown} of {} tasks of {name}", all.total));
     }
-    let mut sources: Vec<Source> = tasks
-        .into_iter()
-        .map(|task| Source::new(task, file))
-        .collect();
-    let mut names = Names::of(&sources);
+    let mut logs = Vec::from_iter(all.tasks.into_iter().map(|task| Log::new(task, &files)));
+    let is_alone = logs.len() == 1;
+    let mut printer = flags.printer(is_terminal);
+    printer.name(session, &tasks_of(&logs));
     let mut has_output = false;
-    for source in &mut sources {
-        match source.end(session, flags.lines) {
-            Ok(lines) => {
-                has_output |= !lines.is_empty() || !source.rest.is_empty();
-                write(session, source, &lines, names)?;
-            }
-            Err(failure) if names.is_none() && !(flags.follow && source.task.is_live()) => {
+    for log in &mut logs {
+        match log.read_end(session, &mut printer, flags.lines) {
+            Ok(has_written) => has_output |= has_written,
+            Err(failure) if is_alone && !(flags.follow && log.task.is_live()) => {
                 return Err(failure);
             }
-            Err(failure) => complain(session, source, &failure),
+            Err(failure) => log.complain(session, failure)?,
         }
-        has_output |= source.has_failed;
+        has_output |= log.has_failed;
+        if !printer.is_merged {
+            printer.flush(session)?;
+        } else if log.is_complete || !flags.follow {
+            log.add_rest(session, &mut printer);
+        }
     }
-    if let ([source], false) = (&*sources, has_output || flags.follow) {
-        let text = nothing_written(source);
+    printer.flush(session)?;
+    if is_alone && !has_output && !flags.follow {
+        let text = nothing_written(&logs[0].task, &files);
         session.hint(format_args!("{text}"));
     }
-    if flags.follow && (is_app || sources.len() > 1) {
-        follow_app(session, flags, &mut sources, file, &mut names)?;
-    } else if let (true, [source]) = (flags.follow, &mut *sources) {
-        follow(session, source)?;
+    if is_terminal || flags.previous {
+        report_last_end(session, &logs, flags.previous);
     }
-    for source in &mut sources {
-        let rest = std::mem::take(&mut source.rest);
-        if !rest.is_empty() {
-            write(session, source, &[rest], names)?;
-        }
+    if flags.follow && (all.is_app || !is_alone) {
+        follow_app(session, flags, &mut logs, &mut printer)?;
+    } else if flags.follow {
+        follow(session, &mut logs[0], &mut printer)?;
     }
-    Ok(())
+    for log in &mut logs {
+        log.add_rest(session, &mut printer);
+    }
+    printer.flush(session)
+}
+
+/// Tells the user which of the tasks failed last, and why. With `includes_stops`, a task that
+/// finished or was killed counts too.
+fn report_last_end(session: &mut Session<'_, '_>, logs: &[Log], includes_stops: bool) {
+    let tasks = logs.iter().map(|log| &log.task);
+    let ended = tasks.filter(|task| includes_stops || task.state.family() == Family::Bad);
+    if let Some(task) = ended.max_by_key(|task| task.changed_at) {
+        report_end(session, task, logs.len() > 1);
+    }
+}
+
+fn report_end(session: &mut Session<'_, '_>, task: &TaskRow, is_among_others: bool) {
+    let id = short(&label(&task.task_id));
+    let ago = age(session.now().since(task.changed_at));
+    let mut text = format!("{id} ended {ago} ago as {}", task.state.names()[0]);
+    if !task.why().is_empty() {
+        text += &format!(": {}", plain(&first_line(task.why(), REASON_MAX)));
+    }
+    if is_among_others {
+        text += &format!("\nFor its log alone: {}", command(&["logs", &id]));
+    }
+    session.hint(format_args!("{text}"));
 }
 
 /// Returns a hint for a task with no output. The cause of a failure is often in another file.
-fn nothing_written(source: &Source) -> String {
-    let task = &source.task;
+fn nothing_written(task: &TaskRow, files: &[&str]) -> String {
     let id = short(&task.task_id);
-    let file = short(&source.file);
+    let file = short(&files.join(" or "));
+    let errors = command(&["logs", &id, "--stderr"]);
     match task.state.family() {
-        Family::Bad if file == "stdout" => {
-            let errors = command(&["logs", &id, "--stderr"]);
-            format!("{id} wrote nothing to stdout: see `{errors}`")
-        }
+        Family::Bad if file == "stdout" => format!("{id} wrote nothing to stdout: see `{errors}`"),
         Family::Bad => {
             let all = command(&["tasks", &id]);
             format!("{id} wrote nothing to {file}: see `{all}`")
+        }
+        _ if task.is_live() && file == "stdout" => {
+            format!("{id} has written nothing to stdout yet: see `{errors}`")
         }
         _ if task.is_live() => format!("{id} has written nothing to {file} yet"),
         _ => format!("{id} wrote nothing to {file}"),
@@ -344,22 +302,27 @@ fn nothing_written(source: &Source) -> String {
 }
 
 /// Writes the new output of one task until it has ended.
-fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Failure> {
-    let task = path(&source.task);
+fn follow(
+    session: &mut Session<'_, '_>,
+    log: &mut Log,
+    printer: &mut Printer,
+) -> Result<(), Failure> {
+    let task = path(&log.task);
     for pauses in 1_u64.. {
-        session.around.out.flush()?;
         // A busy task writes more than one chunk per poll, so only sleep once caught up.
-        if !source.has_more {
+        if !log.has_more() {
             session.around.world.sleep(PAUSE);
         }
-        // Report a read error but continue polling, because the task may not have started yet, or a
-        // new leader may still be recovering.
-        let lines = source.new_lines(session).unwrap_or_else(|failure| {
-            complain(session, source, &failure);
-            Vec::new()
-        });
-        write(session, source, &lines, None)?;
-        if !pauses.is_multiple_of(PAUSES) || !lines.is_empty() {
+        let read = log.read_new(session, printer);
+        printer.flush(session)?;
+        match read {
+            Ok(true) => continue,
+            Ok(false) => {}
+            // Continue polling, because the task may not have started yet, or a new leader may
+            // still be recovering.
+            Err(failure) => log.complain(session, failure)?,
+        }
+        if !pauses.is_multiple_of(PAUSES) {
             continue;
         }
         match session.view::<TaskDetail>(&task) {
@@ -367,11 +330,14 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
             Ok(newest) => {
                 // The task has finished, so read the rest of its output. If it never wrote
                 // anything, this read fails with the reason.
-                source.task = newest.row;
+                for source in &mut log.sources {
+                    source.task = newest.row.clone();
+                }
                 loop {
-                    let lines = source.new_lines(session)?;
-                    write(session, source, &lines, None)?;
-                    if !source.has_more {
+                    let read = log.read_new(session, printer);
+                    printer.flush(session)?;
+                    read?;
+                    if !log.has_more() {
                         return Ok(());
                     }
                 }
@@ -388,40 +354,52 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
 fn follow_app(
     session: &mut Session<'_, '_>,
     flags: &Flags,
-    sources: &mut Vec<Source>,
-    file: &str,
-    names: &mut Option<Names>,
+    logs: &mut Vec<Log>,
+    printer: &mut Printer,
 ) -> Result<(), Failure> {
+    let is_terminal = session.around.screen.is_some();
     for pauses in 1_u64.. {
-        session.around.out.flush()?;
-        if !sources.iter().any(|source| source.has_more) {
+        if !logs.iter().any(Log::has_more) {
             session.around.world.sleep(PAUSE);
         }
-        for source in &mut *sources {
-            match source.new_lines(session) {
-                Ok(lines) => write(session, source, &lines, *names)?,
-                Err(failure) => complain(session, source, &failure),
+        let mut failed = Vec::new();
+        for log in logs.iter_mut().filter(|log| !log.is_complete) {
+            match log.read_new(session, printer) {
+                Ok(_) if has_ended(&log.task) && !log.has_more() => {
+                    log.is_complete = true;
+                    log.add_rest(session, printer);
+                    if is_terminal && log.task.state.family() == Family::Bad {
+                        failed.push(log.task.clone());
+                    }
+                }
+                Ok(_) => {}
+                Err(failure) => log.complain(session, failure)?,
             }
+        }
+        printer.flush(session)?;
+        for task in &failed {
+            report_end(session, task, false);
         }
         if !pauses.is_multiple_of(PAUSES) {
             continue;
         }
-        let Ok(MatchingTasks { tasks, .. }) = meant(session, flags) else {
-            continue;
+        let tasks = match meant(session, flags) {
+            Ok(all) => all.tasks,
+            Err(failure) if failure.code == code::REFUSED => return Err(failure),
+            Err(_) => continue,
         };
-        let is_same = |source: &Source, task: &TaskRow| {
-            source.task.task_id == task.task_id && source.task.framework_id == task.framework_id
+        let is_same = |log: &Log, task: &TaskRow| {
+            log.task.task_id == task.task_id && log.task.framework_id == task.framework_id
         };
         // Drop the instances that are gone, since they produce no more output.
-        sources.retain(|source| tasks.iter().any(|task| is_same(source, task)));
+        logs.retain(|log| tasks.iter().any(|task| is_same(log, task)));
         for task in tasks {
-            if !sources.iter().any(|source| is_same(source, &task)) {
-                sources.push(Source::new(task, file));
+            match logs.iter_mut().find(|log| is_same(log, &task)) {
+                Some(log) => log.task = task,
+                None => logs.push(Log::new(task, &flags.files(is_terminal))),
             }
         }
-        // Keep prefixing each log line with its task's name, even when only one of the app's tasks
-        // is left.
-        *names = Names::of(sources).or(*names);
+        printer.name(session, &tasks_of(logs));
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use crate::find::{nothing, short};
 use crate::list::{ListRequest, first, term};
 use crate::session::{Session, encoded};
 use crate::text::{Tone, clock, command, plain, toned};
+use crate::things::instances::with_short_id;
 use crate::things::write_json;
 use clap::Args;
 use tepui_page::view::{FrameworkRow, RoleRow, Stops, TaskRow, Why, WhyQuestion};
@@ -66,6 +67,12 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
     if count(session, "tasks", "app")? + count(session, "tasks", "task")? > 0 {
         return Ok(WhyQuestion {
             app: name,
+            ..WhyQuestion::default()
+        });
+    }
+    if let Some(task) = with_short_id(session, &name)?.first() {
+        return Ok(WhyQuestion {
+            app: task.task_id.to_string(),
             ..WhyQuestion::default()
         });
     }

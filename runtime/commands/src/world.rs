@@ -16,6 +16,8 @@ pub struct Request<'a> {
     /// The timeout for the whole response, including its body. When it expires, reading the body
     /// fails with [`std::io::ErrorKind::TimedOut`]. `None` for endless streams.
     pub timeout: Option<Duration>,
+    /// Whether the request may be sent to another master if the first one does not answer.
+    pub is_repeatable: bool,
 }
 
 impl<'a> Request<'a> {
@@ -24,6 +26,7 @@ impl<'a> Request<'a> {
             path,
             body,
             timeout,
+            is_repeatable: true,
         }
     }
 }
@@ -77,6 +80,14 @@ pub trait World {
     fn keys(&mut self, time: Duration) -> Vec<u8> {
         self.sleep(time);
         Vec::new()
+    }
+
+    /// Keeps Ctrl-C and SIGTERM from ending the process. [`World::interrupts`] then counts them.
+    fn catch_interrupts(&mut self) {}
+
+    /// How often the process was interrupted since [`World::catch_interrupts`].
+    fn interrupts(&mut self) -> usize {
+        0
     }
 
     /// The size of the terminal now. `None` if it cannot have changed since the command began.

@@ -205,6 +205,7 @@ fn given(need: &Need) -> Given {
                 length,
                 size: length,
                 text,
+                times: Vec::new(),
             }))
         }
         Need::Sandboxes(_) => Given::Recalled(0),

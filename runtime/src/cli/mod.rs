@@ -8,6 +8,7 @@ mod local;
 mod masters;
 #[cfg(all(test, feature = "tools", feature = "zookeeper"))]
 mod reference;
+mod spelling;
 mod supervisor;
 #[cfg(feature = "tools")]
 mod tools;
@@ -135,7 +136,7 @@ pub fn main() -> ExitCode {
         Command::Execute(flags) => execute::run(&flags),
         Command::Exec(flags) => exec::run(&flags),
         Command::Measure(flags) => tepui_measure::cli::run(&flags),
-        Command::Daily(command) => daily::run(&command, Arguments::command),
+        Command::Daily(command) => daily::run(&command, program),
         #[cfg(feature = "tools")]
         Command::Tools(command) => Ok(tools::run(command)),
     };
@@ -157,7 +158,7 @@ fn parse_arguments() -> Arguments {
         report(advice);
         std::process::exit(2);
     }
-    let command = with_variables();
+    let command = spelling::with_dashes(with_variables());
     let command = tepui_render::with_both_spellings(command);
     if help::asks_for_all(&words) {
         // Ignore errors, which only mean that the program reading the output has closed the pipe.
@@ -167,6 +168,11 @@ fn parse_arguments() -> Arguments {
     let matches = help::with_daily_commands(command).get_matches();
     // No error is expected: the matches come from this same command.
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+}
+
+/// The command line as the help shows it.
+fn program() -> clap::Command {
+    spelling::with_dashes(Arguments::command())
 }
 
 /// Builds the command line parser, with flags that can also be read from the `MESOS_`, `MARATHON_`

@@ -5,6 +5,7 @@ use super::disk::small_disk;
 use super::installed::{Builder, Registry};
 use crate::support::framework::{default_executor, little, task};
 use crate::support::needs::{available, is_root};
+use crate::support::secure::SecureCluster;
 use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
@@ -391,4 +392,21 @@ fn only_unused_images_are_pruned() {
         prune(json!([]));
         (count() == 0).then_some(())
     });
+}
+
+#[test]
+fn a_one_off_command_runs_in_an_image_without_its_entry_point() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    let image = image(&registry);
+    let cluster = SecureCluster::start(&[]);
+    until("the scheduler is found", || {
+        cluster.run(&["jobs"]).status.success().then_some(())
+    });
+    for words in [&["cat", "/etc/of-image"][..], &["echo $OF_IMAGE"]] {
+        let run = [&["run", "--image", &image, "--"], words].concat();
+        assert_eq!(cluster.says(&run).trim(), "yes");
+    }
 }

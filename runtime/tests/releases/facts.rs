@@ -102,7 +102,15 @@ pub fn help(command: &str, text: &str, facts: &mut Facts) -> Vec<String> {
     for (head, description) in flags {
         let words = head.split([' ', ',', '[', '=']);
         let value = if head.contains('<') { " VALUE" } else { "" };
-        for name in words.filter(|word| word.starts_with('-')) {
+        // The help shows one of the two spellings that each flag has.
+        let spellings = |name: &str| match name.strip_prefix("--") {
+            Some(long) => [name.to_owned(), format!("--{}", long.replace('-', "_"))],
+            None => [name.to_owned(), name.to_owned()],
+        };
+        for name in words
+            .filter(|word| word.starts_with('-'))
+            .flat_map(spellings)
+        {
             let flag = format!("{command} {name}{value}");
             facts.extend(notes(&description).map(|note| format!("{flag} {note}")));
             facts.insert(flag);

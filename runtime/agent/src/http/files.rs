@@ -27,6 +27,19 @@ pub(super) struct Excerpt {
     pub(super) size: u64,
     /// How many bytes, starting at the requested offset, have been deleted by rotation.
     missed: u64,
+    /// When each line was written, if [`Reading::Timed`] was requested for `stdout` or `stderr`.
+    times: Vec<Option<u64>>,
+}
+
+/// How a client reads `stdout` and `stderr`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reading {
+    /// Deleted output is replaced by a notice.
+    Padded,
+    /// Deleted output is skipped.
+    Exact,
+    /// Like `Exact`, and with the time of each line.
+    Timed,
 }
 
 enum Opened {
@@ -80,10 +93,14 @@ pub async fn read(State(agent): State<AgentHttp>, caller: Caller, asked: Paramet
         Ok((path, portion)) => (path.to_owned(), portion),
         Err(refused) => return refused.into_answer(),
     };
-    let read = match agent
-        .portion(&caller, path, portion, is_exact(&asked))
-        .await
-    {
+    let reading = if asked.get("times") == Some("true") {
+        Reading::Timed
+    } else if is_exact(&asked) {
+        Reading::Exact
+    } else {
+        Reading::Padded
+    };
+    let read = match agent.excerpt(&caller, path, portion, reading).await {
         Ok(read) => read,
         Err(error) => return refusal(&error),
     };
@@ -92,6 +109,9 @@ pub async fn read(State(agent): State<AgentHttp>, caller: Caller, asked: Paramet
     if read.missed > 0 {
         shown["missed"] = read.missed.into();
         shown["size"] = read.size.into();
+    }
+    if !read.times.is_empty() {
+        shown["times"] = read.times.into();
     }
     json(&shown, asked.jsonp())
 }
@@ -246,14 +266,34 @@ impl AgentHttp {
         portion: Portion,
         is_exact: bool,
     ) -> Result<Excerpt, PathError> {
+        let reading = if is_exact {
+            Reading::Exact
+        } else {
+            Reading::Padded
+        };
+        self.excerpt(caller, path, portion, reading).await
+    }
+
+    async fn excerpt(
+        &self,
+        caller: &Caller,
+        path: String,
+        portion: Portion,
+        how: Reading,
+    ) -> Result<Excerpt, PathError> {
         let agent = self.clone();
         let caller = caller.clone();
         let reading = tokio::task::spawn_blocking(move || {
             // The default offset is past the end of any file, so nothing is read.
             let offset = portion.offset.unwrap_or(u64::MAX);
+            let mut times = Vec::new();
             let ((piece, missed), size) = match agent.open(&caller, &path)? {
                 Opened::Output(mut kept) => {
+                    let is_exact = how != Reading::Padded;
                     let read = output::read(&mut kept, offset, portion.length, is_exact)?;
+                    if how == Reading::Timed {
+                        times = kept.times(&read.0);
+                    }
                     (read, kept.size())
                 }
                 Opened::File(file) => {
@@ -265,6 +305,7 @@ impl AgentHttp {
                 piece,
                 size,
                 missed,
+                times,
             })
         });
         let read = reading.await;

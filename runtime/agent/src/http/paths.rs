@@ -3,9 +3,10 @@
 //! As in Mesos, a path is either absolute or starts with `/frameworks`. Only files in an executor's
 //! sandbox can be named, that is `.../frameworks/F/executors/E/runs/C` and everything below it.
 
-use crate::container::output::{Kept, STREAMS};
+use crate::container::output::{Kept, STREAMS, is_times_file};
 use crate::container::plain_directory::{EXECUTORS, PLAIN};
 use crate::container::sandbox::WorkDir;
+use crate::container::volumes::dump::DUMP_DIRECTORY;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, openat2, statat};
 use std::fs::File;
 use std::io;
@@ -136,6 +137,10 @@ impl Located {
         if path.contains('\0') {
             return Err(PathError::Invalid("A path has no NUL character.\n"));
         }
+        // A backup's files need the permission for the app's data, not only for its sandbox.
+        if below.iter().any(|part| part == DUMP_DIRECTORY) {
+            return Err(PathError::NotFound);
+        }
         Ok(Located {
             directory: File::open(work_dir.sandboxes())?.into(),
             below,
@@ -194,6 +199,10 @@ impl Located {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if name == "." || name == ".." {
+                continue;
+            }
+            // Every task with output has these files, which are of no use to its owner.
+            if is_times_file(&name) {
                 continue;
             }
             // Skip entries that were deleted in the meantime.

@@ -282,8 +282,7 @@ impl OwnExecutor {
             } else {
                 let own = self.clone();
                 let gone = Err(String::from(
-                    "it ran, but its container is gone, as can happen after an upgrade from a \
-                     release before 0.2.0",
+                    "it ran, but its container is gone, as happens when its host loses power",
                 ));
                 tokio::spawn(async move { own.follow(&task.info, gone, Duration::ZERO).await });
             }

@@ -14,8 +14,8 @@ use tepui_page::view::OfferRow;
 /// Flags of `tepui kill`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Kill {
-    /// The tasks, each as a full ID or name, or an app with one task. Use FRAMEWORK/TASK if several
-    /// tasks have the same ID.
+    /// The tasks, each as a full or short ID, a name, or an app or a job with one running task. Use
+    /// FRAMEWORK/TASK if several tasks have the same ID.
     #[arg(required = true, value_name = "TASK")]
     tasks: Vec<String>,
     /// Only match tasks of this framework (name or ID).

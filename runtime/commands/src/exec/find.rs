@@ -1,9 +1,11 @@
 //! Finds the task that the user specified, and its container.
 
 use super::super::leader_page;
+use crate::things::instances::{is_of_app, is_of_job, is_short_for, label};
 use serde::Deserialize;
 use tepui_core::ids::AgentId;
 use tepui_mesos::v1::ContainerId;
+use tepui_node::cli::report;
 use tepui_node::net::find::Masters;
 use tepui_page::encoded;
 
@@ -45,6 +47,7 @@ struct Task {
 #[derive(Clone, Debug, Default, Deserialize)]
 struct Status {
     container_status: Option<ContainerStatus>,
+    healthy: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -73,6 +76,11 @@ impl Task {
         LIVING.contains(&self.state.as_str())
     }
 
+    fn is_unhealthy(&self) -> bool {
+        let mut statuses = self.statuses.iter().rev();
+        statuses.find_map(|status| status.healthy) == Some(false)
+    }
+
     fn target(&self) -> Result<Target, String> {
         let Task { id, state, .. } = self;
         let mut containers = self
@@ -91,7 +99,8 @@ impl Task {
     }
 }
 
-/// Queries the leader for the task whose id is or contains `wanted`, or whose app is `wanted`.
+/// Queries the leader for the task whose id is or contains `wanted`, or for one of the tasks of
+/// the app, pod or job `wanted`.
 ///
 /// # Errors
 /// If no task matches, the task has finished, or several tasks match.
@@ -109,7 +118,27 @@ pub(super) async fn find(
         // The list of all tasks may be long, so it is requested only if it is needed.
         tasks = ask(masters, &format!("/tasks?limit=-1{framework}")).await?;
     }
-    choose(&tasks, wanted)?.target()
+    let instances = instances(&tasks, wanted);
+    let Some(task) = instances.first() else {
+        return choose(&tasks, wanted)?.target();
+    };
+    if instances.len() > 1 {
+        let [id, name] = [&label(&task.id), wanted].map(crate::find::short);
+        let count = instances.len();
+        report(format_args!("using {id}, one of {count} tasks of {name}"));
+    }
+    task.target()
+}
+
+/// The active tasks of the app or pod `wanted`, or else of the job. Healthy ones come first.
+fn instances<'a>(tasks: &'a [Task], wanted: &str) -> Vec<&'a Task> {
+    let living = || tasks.iter().filter(|task| task.is_living());
+    let mut found = Vec::from_iter(living().filter(|task| is_of_app(&task.id, wanted)));
+    if found.is_empty() {
+        found.extend(living().filter(|task| is_of_job(&task.id, wanted)));
+    }
+    found.sort_by_key(|task| (task.state != "TASK_RUNNING", task.is_unhealthy(), &task.id));
+    found
 }
 
 async fn ask(masters: &Masters, path: &str) -> Result<Vec<Task>, String> {
@@ -129,15 +158,15 @@ fn choose<'a>(tasks: &'a [Task], wanted: &str) -> Result<&'a Task, String> {
     if found.is_empty() {
         found = tasks
             .iter()
-            .filter(|task| task.id.contains(wanted))
+            .filter(|task| task.id.contains(wanted) || is_short_for(wanted, &task.id))
             .collect();
     }
     let is_app = found.is_empty() && wanted.contains('/');
     if is_app {
         // The tasks of `/shop/web` have ids such as `shop_web.UUID`.
         let flat = wanted.trim_matches('/').replace('/', "_");
-        let is_of_app = |task: &&Task| task.id.rsplit_once('.').is_some_and(|(app, _)| app == flat);
-        found = tasks.iter().filter(is_of_app).collect();
+        let is_own = |task: &&Task| task.id.rsplit_once('.').is_some_and(|(app, _)| app == flat);
+        found = tasks.iter().filter(is_own).collect();
     }
     let (living, ended): (Vec<&Task>, Vec<&Task>) =
         found.into_iter().partition(|task| task.is_living());
@@ -196,6 +225,29 @@ mod tests {
         assert_eq!(chosen("db").unwrap(), "db.1 of F1");
         assert_eq!(chosen("/shop/cart").unwrap(), "shop_cart.a of F1");
         assert!(chosen("/cart").unwrap_err().contains("`tepui apps`"));
+    }
+
+    #[test]
+    fn a_running_and_healthy_instance_of_an_app_comes_first() {
+        let task = |app: &str, digit: char, state: &str, healthy| Task {
+            id: format!("{app}.{digit}0000000-0000-4000-8000-000000000000"),
+            state: state.to_owned(),
+            statuses: vec![Status {
+                container_status: None,
+                healthy,
+            }],
+            ..Task::default()
+        };
+        let tasks = [
+            task("shop_api", '1', "TASK_STAGING", None),
+            task("shop_api", '2', "TASK_RUNNING", Some(false)),
+            task("shop_api", '3', "TASK_RUNNING", Some(true)),
+            task("shop_api", '4', "TASK_FAILED", None),
+            task("old_shop_api", '0', "TASK_RUNNING", None),
+        ];
+        let found = instances(&tasks, "/shop/api");
+        let labels = Vec::from_iter(found.iter().map(|task| label(&task.id)));
+        assert_eq!(labels, ["30000000", "20000000", "10000000"]);
     }
 
     #[test]

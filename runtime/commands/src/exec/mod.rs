@@ -3,7 +3,6 @@
 //! It uses the public APIs only: the leader's list of tasks, and the operator API of the task's
 //! agent.
 
-mod agent;
 mod find;
 mod input;
 pub(crate) mod signals;
@@ -12,25 +11,20 @@ pub(super) mod terminal;
 use super::agents::find_agent;
 use super::execute::variable;
 use super::output::show;
-use crate::{Access, Reach, answering};
-use agent::Agent;
+use crate::{Access, Reach, answering, this_host};
 use clap::Args;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use signals::EndSignals;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 use std::time::Duration;
 use tepui_core::ids::UpdateId;
-use tepui_mesos::media::Codec;
-use tepui_mesos::recordio::Decoder;
-use tepui_mesos::v1::agent::ProcessIo;
 use tepui_mesos::v1::agent::call::LaunchNestedContainerSession;
 use tepui_mesos::v1::agent::process_io::data;
 use tepui_mesos::v1::{
     CommandInfo, ContainerId, ContainerInfo, Environment, TtyInfo, container_info, environment,
 };
 use tepui_node::cli::{Failure, process};
+use tepui_node::http::session::{Agent, Output};
 use tepui_node::net::find::Masters;
 use tepui_node::node::fresh_rng;
 use terminal::Raw;
@@ -43,15 +37,9 @@ const FAILED: u8 = 125;
 /// The exit code that shells report for a command that wrote to a closed pipe.
 const PIPE_CLOSED: u8 = 141;
 
-/// How long the agent may send nothing. It sends heartbeats every 30 s.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
-
 /// How long to keep reading output after the input connection breaks, which normally means that the
 /// program exited.
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
-
-/// The maximum size of one output record.
-const RECORD_BYTES_MAX: usize = 64 << 20;
 
 /// A shell script that changes directory and then executes its remaining arguments.
 const IN_DIRECTORY: &str = "cd -- \"$0\" && exec \"$@\"";
@@ -59,7 +47,8 @@ const IN_DIRECTORY: &str = "cd -- \"$0\" && exec \"$@\"";
 /// Flags of `tepui exec`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
-    /// A task ID, a unique part of a running task's ID, or an app with one task.
+    /// A task's ID or a unique part of it, or an app, a pod or a job. Of several instances, a
+    /// healthy one is used.
     task: String,
     /// The program and its arguments.
     #[arg(required = true, trailing_var_arg = true)]
@@ -99,9 +88,9 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     process::block_on(2, serve(flags, &masters))
 }
 
-fn failed(message: String) -> Failure {
+fn failed(error: impl std::fmt::Display) -> Failure {
     Failure {
-        message,
+        message: error.to_string(),
         code: FAILED,
     }
 }
@@ -112,18 +101,22 @@ async fn serve(flags: &Flags, masters: &Masters) -> Result<ExitCode, Failure> {
     let starting = async {
         let masters = answering::ordered(masters).await;
         let target = find::find(&masters, &flags.task, flags.framework.as_deref()).await?;
-        let agent = Agent(find_agent(&masters, &target.agent_id).await?);
+        let agent = Agent {
+            address: find_agent(&masters, &target.agent_id).await?,
+            caller: None,
+        };
         let rng = fresh_rng("exec").map_err(|error| error.to_string());
         let container_id = ContainerId {
             value: Some(UpdateId::draw(&mut rng?).to_string()),
             parent: Some(Box::new(target.container_id)),
         };
         let session = flags.session(&container_id, has_terminal);
-        let output = agent.launch(session).await?;
-        Ok((agent, container_id, output))
+        let output = agent.launch(session).await;
+        let output = output.map_err(|error| error.to_string())?;
+        Ok::<_, String>((agent, container_id, output))
     };
     let (agent, container_id, output) = tokio::select! {
-        started = starting => started.map_err(failed)?,
+        started = starting => started.map_err(|why| failed(this_host::explained(why)))?,
         // Exiting is enough to stop the program: the agent kills it when its client disconnects.
         signal = signals.next() => return Ok(exit_code(signal)),
     };
@@ -199,7 +192,7 @@ enum Shown {
 async fn follow(
     agent: &Agent,
     container_id: &ContainerId,
-    output: Incoming,
+    output: Output,
     has_terminal: bool,
     mut signals: EndSignals,
 ) -> Result<Shown, Failure> {
@@ -235,27 +228,9 @@ async fn follow(
 }
 
 /// Copies the program's output to this process's stdout and stderr, until the stream ends.
-async fn copy(mut output: Incoming) -> Result<(), Failure> {
-    let lost =
-        |error: &dyn std::fmt::Display| failed(format!("the rest of the output is lost: {error}"));
-    let mut decoder = Decoder::new(RECORD_BYTES_MAX);
-    loop {
-        let frame = timeout(SILENCE_MAX, output.frame()).await;
-        let frame = frame.map_err(|_| lost(&"the agent stopped responding"))?;
-        let Some(frame) = frame else {
-            return Ok(());
-        };
-        let frame = frame.map_err(|error| lost(&error))?;
-        let Ok(piece) = frame.into_data() else {
-            continue;
-        };
-        for record in decoder.decode(&piece).map_err(|error| lost(&error))? {
-            let message: ProcessIo = Codec::Protobuf
-                .decode(&record)
-                .map_err(|error| lost(&error))?;
-            let Some(data) = message.data else {
-                continue;
-            };
+async fn copy(mut output: Output) -> Result<(), Failure> {
+    while let Some(pieces) = output.read().await.map_err(failed)? {
+        for data in pieces {
             let name = match data.r#type {
                 Some(data::Type::Stderr) => "stderr",
                 _ => "stdout",
@@ -269,6 +244,7 @@ async fn copy(mut output: Incoming) -> Result<(), Failure> {
             })?;
         }
     }
+    Ok(())
 }
 
 /// Converts a `waitpid` status, or a bare signal number, to the exit code that a shell would

@@ -2,11 +2,13 @@
 
 pub mod agents;
 pub mod frameworks;
+pub mod instances;
 pub mod masters;
 pub mod offers;
 pub mod roles;
 pub mod schedulers;
 pub mod tasks;
+mod usage;
 
 use crate::failure::Failure;
 use crate::find::{Finder, Lookup, find, nothing};

@@ -1,5 +1,6 @@
 //! `tepui apps` and `tepui jobs`: what the schedulers of services and jobs report.
 
+use super::tasks::shown_id;
 use super::{Facts, write_json};
 use crate::attention;
 use crate::contexts::To;
@@ -12,6 +13,7 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tepui_page::schedulers::{
     App, AppDetail, Autoscale, Job, JobDetail, Rollout, Rows, Run, TROUBLED_JOBS, instant,
+    short_version,
 };
 use tepui_page::time::Moment;
 
@@ -139,7 +141,13 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
         let path = asked.of.path(asked.list, asked.name);
         match session.get(&format!("{path}&changes=true")) {
             Ok(body) if asked.json => return write_json(session, &body),
-            Ok(body) => return facts(session, &session.parsed(&body)?).write(session),
+            Ok(body) => {
+                let mut facts = facts(session, &session.parsed(&body)?);
+                if asked.list == "apps" {
+                    super::usage::add(session, asked.of, asked.name, &mut facts);
+                }
+                return facts.write(session);
+            }
             Err(failure) if failure.code == code::MISSING => missing = Some(failure),
             Err(failure) => return Err(failure),
         }
@@ -195,17 +203,32 @@ fn name_others(session: &mut Session<'_, '_>, asked: &Selection<'_>, others: &[(
 }
 
 /// Finds an app or job by name, trying the default scheduler first.
-fn find<D: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str, name: &str) -> Option<D> {
+fn search<D: DeserializeOwned>(
+    session: &mut Session<'_, '_>,
+    list: &str,
+    name: &str,
+) -> Result<D, Failure> {
     let mut of = Scheduler::default();
-    match session.view(&of.path(list, name)) {
-        Err(failure) if failure.code == code::MISSING => {}
-        result => return result.ok(),
-    }
-    let first: Rows<IgnoredAny> = session.view(&format!("{list}?limit=1")).ok()?;
-    first.scheduler.others.into_iter().find_map(|(id, _)| {
+    let missing = match session.view(&of.path(list, name)) {
+        Err(failure) if failure.code == code::MISSING => failure,
+        result => return result,
+    };
+    let first = session.view::<Rows<IgnoredAny>>(&format!("{list}?limit=1"));
+    let others = first.map(|first| first.scheduler.others);
+    let found = others.unwrap_or_default().into_iter().find_map(|(id, _)| {
         of.framework = Some(id);
         session.view(&of.path(list, name)).ok()
-    })
+    });
+    found.ok_or(missing)
+}
+
+fn find<D: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str, name: &str) -> Option<D> {
+    search(session, list, name).ok()
+}
+
+/// Finds an app or a pod in any scheduler.
+pub fn find_app(session: &mut Session<'_, '_>, id: &str) -> Result<AppDetail, Failure> {
+    search(session, "apps", id)
 }
 
 /// Returns the id of one of this app's tasks.
@@ -333,7 +356,8 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
             .map(|one| format!("{} {}", one.name, one.status()))
             .collect::<Vec<_>>()
             .join(", ");
-        joined(&[&one.id, &one.status(), place, &containers, one.note()])
+        let id = shown_id(session, &one.id);
+        joined(&[&id, &one.status(), place, &containers, one.note()])
     });
     facts.add("instances", lines(instances));
     if view.instance_count > SHOWN {
@@ -358,11 +382,12 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
     if let Some(last) = &view.last_failure {
         let at = day_clock(last.at, now);
         facts.add("last failure", joined(&[&at, &last.host, &last.message]));
-        facts.add("", command(&["logs", "--stderr", &last.task_id]));
+        let id = shown_id(session, &last.task_id);
+        facts.add("", command(&["logs", "--stderr", &id]));
     }
     let versions = view
         .history()
-        .map(|(version, changes)| joined(&[version, &changes]));
+        .map(|(version, changes)| joined(&[version, &changes, &short_version(version)]));
     facts.add("versions", lines(versions));
     facts
 }

@@ -1,9 +1,10 @@
+use super::instances::{Workload, abbreviated, with_short_id};
 use super::{Facts, asks_for_one, named, words, write_json};
 use crate::contexts::To;
 use crate::failure::{Failure, code};
 use crate::find::{Finder, Lookup, exact, find, find_among, nothing, only_similar, several, short};
 use crate::list::{
-    Column, Kind, ListRequest, Listing, Terms, first, list, number, term, text, wide,
+    Column, Format, Kind, ListRequest, Listing, Terms, first, list, number, term, text, wide,
 };
 use crate::recall;
 use crate::session::{Session, encoded};
@@ -16,8 +17,8 @@ use tepui_page::view::{FrameworkRow, TaskDetail, TaskRow};
 /// Flags of `tepui tasks`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A task to show in detail, an app, or search terms: a full or partial name, ID, host or port,
-    /// or a filter such as cpus>4.
+    /// A task to show in detail, an app, a pod or a job, or search terms: a full or partial name,
+    /// ID, host or port, or a filter such as cpus>4.
     #[arg(value_name = "TASK")]
     words: Vec<String>,
     /// Only list tasks in these states, separated by commas, such as failed, running, live or bad.
@@ -68,6 +69,23 @@ pub const KIND: &Kind<TaskRow> = &Kind {
     things: "tasks",
     columns: COLUMNS,
     name: |task| &task.task_id,
+};
+
+/// Like [`COLUMNS`], with short ids and the names of hosts.
+const SHORT_COLUMNS: &[Column<TaskRow>] = &{
+    let mut columns = [COLUMNS[0]; COLUMNS.len()];
+    columns.copy_from_slice(COLUMNS);
+    columns[1] = text("TASK", |task, _| abbreviated(&task.task_id).into());
+    columns[3] = text("AGENT", |task, _| task.shown_host().into());
+    columns
+};
+
+/// The list for a terminal.
+const SHORT_KIND: &Kind<TaskRow> = &Kind {
+    path: KIND.path,
+    things: KIND.things,
+    columns: SHORT_COLUMNS,
+    name: KIND.name,
 };
 
 pub const FINDER: &Finder<TaskRow> = &Finder {
@@ -139,6 +157,17 @@ impl Flags {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    let is_table = flags.listing.output.format() == Format::Table;
+    let kind = if is_table && session.around.screen.is_some() {
+        SHORT_KIND
+    } else {
+        KIND
+    };
+    if let [word] = &flags.words[..]
+        && let Some(filter) = filter_for(session, word)?
+    {
+        return list(session, kind, &flags.listing, &flags.terms(&[filter]));
+    }
     let words = words(session, FINDER, &flags.words)?;
     let terms = flags.terms(&words);
     // Any argument besides the name means that the user wants a list.
@@ -157,7 +186,19 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
             return show(session, &task, flags.listing.output.is_json());
         }
     }
-    list(session, KIND, &flags.listing, &terms)
+    list(session, kind, &flags.listing, &terms)
+}
+
+/// The filter for the id of an app or a pod, or for the short id of a pod's container. Other names
+/// are parts of task ids, which a search finds.
+fn filter_for(session: &mut Session<'_, '_>, word: &str) -> Result<Option<String>, Failure> {
+    if word.contains('/') {
+        return Ok(Workload::find(session, word)?.map(|workload| workload.filter));
+    }
+    Ok(match &with_short_id(session, word)?[..] {
+        [task] if !task.task_id.contains(word) => Some(term("task", '=', &task.task_id)),
+        _ => None,
+    })
 }
 
 /// Whether a task belongs to the framework that a user names: by its name, its id, or the last part
@@ -169,7 +210,8 @@ pub fn is_of(task: &TaskRow, framework: &str) -> bool {
 }
 
 /// Resolves a task name for a read-only command. If several tasks have the same id, picks the
-/// newest, unless `--framework` or `FRAMEWORK/TASK` selects one.
+/// newest, unless `--framework` or `FRAMEWORK/TASK` selects one. For an app, a pod or a job, picks
+/// one of its tasks.
 pub fn one(
     session: &mut Session<'_, '_>,
     name: &str,
@@ -191,6 +233,18 @@ pub fn one(
         Lookup::One(task) => is_whole(task),
         Lookup::Several(tasks, _) => tasks.iter().any(is_whole),
     };
+    let is_id = |task: &TaskRow| *task.task_id == *name;
+    let is_task = match &found {
+        Lookup::Nothing => false,
+        Lookup::One(_) => is_sure,
+        Lookup::Several(tasks, _) => tasks.iter().any(is_id),
+    };
+    if !is_task
+        && framework.is_none()
+        && let Some(task) = by_other_name(session, name)?
+    {
+        return Ok(task);
+    }
     if !is_sure && recall::tasks(session, name) {
         found = search(session)?;
     }
@@ -217,8 +271,43 @@ pub fn one(
     Err(ambiguous(session, name, &rows, total))
 }
 
-/// Finds the one running task that a command should change. `name` is the task's full id, its name,
-/// or its app. As in [`one`], `framework` selects among tasks that have the same id.
+/// The task with the short id `name`, or one of the tasks of the app, pod or job `name`.
+fn by_other_name(session: &mut Session<'_, '_>, name: &str) -> Result<Option<TaskRow>, Failure> {
+    if let Ok([task]) = <[TaskRow; 1]>::try_from(with_short_id(session, name)?) {
+        return Ok(Some(task));
+    }
+    match Workload::find(session, name)? {
+        Some(workload) => workload.choose(session),
+        None => Ok(None),
+    }
+}
+
+/// Like [`by_other_name`], but never chooses.
+///
+/// # Errors
+/// If `name` stands for several tasks, or only for tasks that have ended.
+fn exactly_by_other_name(
+    session: &mut Session<'_, '_>,
+    name: &str,
+) -> Result<Option<TaskRow>, Failure> {
+    // Tasks that have ended count too, so that repeating a command cannot kill another task.
+    let mut tasks = with_short_id(session, name)?;
+    if tasks.is_empty() {
+        let Some(workload) = Workload::find(session, name)? else {
+            return Ok(None);
+        };
+        tasks = workload.tasks(session, "state:live")?;
+    }
+    match &tasks[..] {
+        [task] if task.is_live() => Ok(tasks.pop()),
+        [] | [_] => Err(Failure::missing(format!("{} {}", short(name), FINDER.over))),
+        _ => Err(ambiguous(session, name, &tasks, tasks.len())),
+    }
+}
+
+/// Finds the one running task that a command should change. `name` is the task's full or short id,
+/// its name, or its app or job. As in [`one`], `framework` selects among tasks that have the same
+/// id.
 pub fn exactly_one(
     session: &mut Session<'_, '_>,
     name: &str,
@@ -240,7 +329,14 @@ pub fn exactly_one(
             exact(session, FINDER, name, Some(&test))?
         }
     };
+    if matches!(found, Lookup::Nothing)
+        && framework.is_none()
+        && let Some(task) = exactly_by_other_name(session, name)?
+    {
+        return Ok(task);
+    }
     match (found, framework, name.split_once('/')) {
+        (Lookup::Nothing, None, Some(("", _))) => Err(nothing("task of an app", "apps", name)),
         (Lookup::One(task), ..) => Ok(task),
         (Lookup::Several(rows, total), ..) => Err(ambiguous(session, name, &rows, total)),
         (Lookup::Nothing, None, Some((framework, task))) => {
@@ -289,6 +385,14 @@ pub fn newest(
         ));
     }
     Ok(newest)
+}
+
+/// A task's id as it is printed: short on a terminal, and whole for scripts.
+pub fn shown_id(session: &Session<'_, '_>, task_id: &str) -> String {
+    match session.around.screen {
+        Some(_) => abbreviated(task_id),
+        None => task_id.to_owned(),
+    }
 }
 
 /// The API path of a task's details.
@@ -345,17 +449,17 @@ pub fn show(session: &mut Session<'_, '_>, task: &TaskRow, is_json: bool) -> Res
         .iter()
         .map(|(key, value)| format!("{key}={value}"));
     facts.add("labels", labels.collect::<Vec<_>>().join(", "));
-    let runs = detail
-        .runs
-        .iter()
-        .take(4)
-        .map(|run| format!("{} {}", short(&run.task_id), run.state.names()[0]));
+    let runs = detail.runs.iter().take(4).map(|run| {
+        let id = short(&shown_id(session, &run.task_id));
+        format!("{id} {}", run.state.names()[0])
+    });
     facts.add("others", runs.collect::<Vec<_>>().join(", "));
     let flags: &[&str] = match row.state.family() {
         Family::Bad => &["--stderr"],
         _ => &[],
     };
-    let logs = tepui_page::view::arguments("logs", &row.task_id, flags);
+    let id = shown_id(session, &row.task_id);
+    let logs = tepui_page::view::arguments("logs", &id, flags);
     facts.add("output", command(&logs));
     // The row has only the message's first line, so take the full message from the statuses. Mesos
     // appends statistics to some messages, which must not push the rest off the screen.

@@ -3,6 +3,7 @@
 mod changes;
 mod exits;
 mod forms;
+mod instances;
 mod names;
 mod program;
 mod rollouts;

@@ -61,6 +61,9 @@ enum Verb {
 /// Something that happens to the cluster while a command waits.
 pub type Change = fn(&mut Cluster);
 
+/// The lines of a task's file, each with how many seconds ago it was written.
+pub type TimedLines = fn(task: &str, file: &str) -> Vec<(u64, &'static str)>;
+
 pub struct Fake {
     pub cluster: Cluster,
     pub now: Moment,
@@ -80,8 +83,10 @@ pub struct Fake {
     pub dead: &'static [&'static str],
     /// After how many requests the masters stop responding, and for how many requests.
     pub silent_after: Option<(usize, usize)>,
-    /// The content of the output file that the fake cluster returns for every task.
+    /// The content of every file of every task. Only `stderr` is empty.
     pub output: String,
+    /// Replaces `output` by files that differ, and have times.
+    pub timed: Option<TimedLines>,
     /// Whether the fake tasks have files in their sandboxes.
     pub has_files: bool,
     /// A hook that runs whenever a command sleeps. It receives the number of the sleep.
@@ -110,12 +115,31 @@ impl Fake {
             dead: &[],
             silent_after: None,
             output: OUTPUT.to_string(),
+            timed: None,
             has_files: true,
             on_sleep: None,
             sleeps: 0,
             scheduler: sample::reply,
             keys: None,
         }
+    }
+
+    fn part(&self, file: &tepui_page::Place, part: Part) -> Text {
+        let Some(timed) = self.timed else {
+            let text = if file.path == "stderr" {
+                ""
+            } else {
+                &self.output
+            };
+            return part_of(text, part);
+        };
+        let lines = timed(&file.executor_id, &file.path);
+        let mut text = part_of(&String::from_iter(lines.iter().map(|line| line.1)), part);
+        if !text.text.is_empty() {
+            let time = |(ago, _): &(u64, &str)| Some(Moment(sample::NOW.0 - ago * 1000));
+            text.times = lines.iter().map(time).collect();
+        }
+        text
     }
 
     fn done(&mut self, need: Need) -> Result<Given, Reply> {
@@ -137,6 +161,9 @@ impl Fake {
             Need::Sandboxes(sought) => Given::Recalled(sample::recall(&mut self.cluster, &sought)),
             Need::Why(question) => Given::Why(Ok(why(&question))),
             Need::Room(question) => panic!("{question:?}"),
+            Need::Outputs(_) | Need::Terminal(_) | Need::Requests(_) => {
+                panic!("no command needs {need:?}")
+            }
             Need::Fit(_) => Given::Fit(Err("not in this test".to_string())),
             Need::Directory(_) | Need::Part { .. } if !self.has_files => {
                 let text = || "There is no such file.".to_string();
@@ -146,7 +173,7 @@ impl Fake {
                 }
             }
             Need::Directory(_) => Given::Directory(Ok(entries())),
-            Need::Part { part, .. } => Given::Part(Ok(part_of(&self.output, part))),
+            Need::Part { file, part } => Given::Part(Ok(self.part(&file, part))),
             Need::Download(_) => return Err(reply(200, self.output.clone().into_bytes())),
             Need::Stream { .. } => {
                 if let Some(change) = self.changes.pop_front() {
@@ -194,6 +221,7 @@ fn part_of(file: &str, part: Part) -> Text {
         length: end - offset,
         size,
         text,
+        times: Vec::new(),
     }
 }
 

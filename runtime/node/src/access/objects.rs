@@ -142,6 +142,8 @@ impl<'a> Owner<'a> {
         let may_view = |object: &Object<'_>| rights.allows(Action::ViewFrameworks, object);
         self.has_principal_prefix("service/") && has(Action::ViewApps, &rights.apps)
             || self.has_principal_prefix("cron/") && has(Action::ViewJobs, &rights.jobs)
+            // The scheduler of jobs also runs the one-off commands of apps.
+            || self.has_principal_prefix("cron/") && has(Action::UpdateApps, &rights.apps)
             || self.objects(roles).iter().any(may_view)
     }
 }

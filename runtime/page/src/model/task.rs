@@ -273,6 +273,18 @@ fn flat_pod_of(task_id: &str) -> Option<&str> {
     flat_app_of(instance)
 }
 
+/// The short form of the id of an app's or a pod's task: the first 8 characters of its UUID. Any
+/// other id is returned whole.
+#[must_use]
+pub fn short_id(task_id: &str) -> &str {
+    const SHORT_BYTES: usize = 8;
+    let Some(flat) = flat_app_of(task_id).or(flat_pod_of(task_id)) else {
+        return task_id;
+    };
+    let uuid = &task_id[flat.len() + 1..];
+    uuid.get(..SHORT_BYTES).unwrap_or(task_id)
+}
+
 /// Extracts the app or pod from a task id: `shop_web.UUID` gives `/shop/web`.
 pub fn app_of(task_id: &str) -> Option<String> {
     let flat = flat_app_of(task_id).or(flat_pod_of(task_id))?;

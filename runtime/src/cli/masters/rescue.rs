@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use std::fs;
-use std::io::Write as _;
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
@@ -22,6 +22,9 @@ use tepui_node::driver::Clock;
 use tepui_node::node::fresh_rng;
 use tepui_render::say;
 use tokio::sync::Notify;
+
+/// The size limit of a saved registry that comes from a pipe or a device, which may have no end.
+const STREAM_BYTES_MAX: u64 = 256 << 20;
 
 // Takes the error by value, so that this function can be passed to `map_err`.
 #[allow(clippy::needless_pass_by_value)]
@@ -84,7 +87,7 @@ pub(super) fn save_from_disk(file: &Path, work_dir: &Path) -> Result<ExitCode, F
 pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode, Failure> {
     let recovered = match from.is_dir() {
         true => read_work_dir(from)?,
-        false => from_snapshot(read_saved(replaced::read(from).map_err(disk)?, from)?),
+        false => from_snapshot(read_saved(read_file(from)?, from)?),
     };
     let mut rescued = registry_of(recovered)?;
     let used = fs::read_dir(to).is_ok_and(|mut entries| entries.next().is_some());
@@ -193,6 +196,24 @@ fn from_snapshot(snapshot: Snapshot) -> Recovered {
     Recovered {
         snapshot: Some(snapshot),
         ..Recovered::default()
+    }
+}
+
+fn read_file(path: &Path) -> Result<Content, Failure> {
+    if path.is_file() {
+        return replaced::read(path).map_err(disk);
+    }
+    let shown = path.display();
+    let mut bytes = Vec::new();
+    let opened = fs::File::open(path);
+    match opened.and_then(|file| file.take(STREAM_BYTES_MAX + 1).read_to_end(&mut bytes)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Content::Missing),
+        Err(error) => Err(Failure::run(format!("cannot read {shown}: {error}"))),
+        Ok(length) if length as u64 > STREAM_BYTES_MAX => Err(Failure::usage(format!(
+            "{shown} is over the limit of {} MiB for a pipe or a device: use a regular file",
+            STREAM_BYTES_MAX >> 20
+        ))),
+        Ok(_) => Ok(replaced::content(&bytes, path)),
     }
 }
 

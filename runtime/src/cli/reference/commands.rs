@@ -2,8 +2,8 @@
 //! definitions.
 
 use super::{check_page, description, paragraph};
-use crate::cli::{Arguments, help, tools};
-use clap::{Arg, Command, CommandFactory};
+use crate::cli::{help, tools};
+use clap::{Arg, Command};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -27,7 +27,7 @@ for addresses, output formats and exit codes.
 /// `plan` are replaced by their real parsers.
 fn program() -> Command {
     let parsers = tools::parsers();
-    let program = Arguments::command().mut_subcommands(|listed| {
+    let program = crate::cli::program().mut_subcommands(|listed| {
         match parsers
             .iter()
             .find(|parser| parser.get_name() == listed.get_name())

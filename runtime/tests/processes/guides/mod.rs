@@ -132,7 +132,7 @@ fn commands_and_flags_in_the_guides_exist() {
         for flag in words.iter().filter(is_flag) {
             let end = flag.find(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c));
             let flag = &flag[..end.unwrap_or(flag.len())];
-            if !help.contains(flag) {
+            if !help.contains(flag) && !help.contains(&flag.replace('_', "-")) {
                 problems.push(format!("{line}: there is no flag {flag}"));
             }
         }

@@ -15,7 +15,15 @@ use tepui_node::net::find::Masters;
 use tepui_recorder::format::{self, Header, Next, PAYLOAD_BYTES_MAX, read_frame};
 use tepui_recorder::http::{ROUTE, piece};
 use tepui_recorder::{Listed, list};
-use tepui_scenario::units::parse_duration;
+use tepui_scenario::units::{InvalidDuration, parse_duration};
+
+/// Accepts the durations of other commands, such as `20m`, and those of scenarios.
+fn since(text: &str) -> Result<Duration, InvalidDuration> {
+    match tepui_commands::parse_span(text) {
+        Some(millis) => Ok(Duration::from_millis(millis)),
+        None => parse_duration(text),
+    }
+}
 
 #[derive(Debug, Args)]
 #[command(after_help = "Exit status: 0 all is gathered, 1 something is missing, 2 bad flags.")]
@@ -24,7 +32,7 @@ pub struct Flags {
     file: PathBuf,
     /// How far to go back, such as 20m or 8h. The file may begin earlier, because only whole
     /// segments are copied.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = since)]
     since: Duration,
     /// Also gather from this agent. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
@@ -287,4 +295,12 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         .iter()
         .for_each(|why| say(&format!("Missing: {why}")));
     Ok(u8::from(!problems.is_empty()).into())
+}
+
+#[test]
+fn since_accepts_both_kinds_of_durations() {
+    for text in ["20m", "20min", "19min60s"] {
+        assert_eq!(since(text), Ok(Duration::from_secs(1200)), "{text}");
+    }
+    assert!(since("soon").is_err());
 }

@@ -6,7 +6,9 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use tepui_plan::PlanError;
-use tepui_plan::input::files::{ListText, PAGE_BYTES_MAX, TEXT_BYTES_MAX, decode, read_bytes};
+use tepui_plan::input::files::{
+    ListText, PAGE_BYTES_MAX, TEXT_BYTES_MAX, decode, limit_for, read_bytes,
+};
 
 /// How many bytes at the start of a document are examined to detect which tool printed it.
 const HEAD_BYTES: usize = 64 << 10;
@@ -48,7 +50,7 @@ fn limit(path: &Path) -> u64 {
 /// Reads a file or a pipe. If it is JSON, the indentation is removed, because that makes up two
 /// thirds of kubectl's output. Line breaks are kept, so that errors can name the right line.
 fn read_unindented(path: &Path) -> Result<Vec<u8>, PlanError> {
-    let most = limit(path);
+    let most = limit_for(path, limit(path));
     let is_worth_it = |length| (UNINDENTED_FROM_BYTES..=most).contains(&length);
     if path
         .metadata()

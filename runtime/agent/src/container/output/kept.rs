@@ -4,16 +4,22 @@
 //! has read the current file, and repeats the read if they differ. Old files never change.
 
 use super::index::{Index, Stream, old_name};
+use super::times::ERROR_MAX;
 use rustix::fs::OFlags;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::time::Duration;
 
 /// How many times a read is retried while a rotation is in progress. A rotation takes much longer
 /// than a read.
 const TRIES_MAX: usize = 1_000;
+
+/// How often, and for how long each time, a reader waits for the time of the newest output.
+const MARK_WAITS: usize = 50;
+const MARK_WAIT: Duration = Duration::from_millis(10);
 
 /// A snapshot of the output of one stream that has not been deleted by rotation yet.
 #[derive(Debug)]
@@ -104,6 +110,33 @@ impl Kept {
             }
         }
         Err(too_fast())
+    }
+
+    /// The time at which each line of `piece` began, in milliseconds since 1970. A partial line at
+    /// either end counts as a line. Blocks briefly if the last line was written just now.
+    #[must_use]
+    pub fn times(&self, piece: &Piece) -> Vec<Option<u64>> {
+        let mut starts = Vec::new();
+        let mut offset = piece.offset;
+        for line in piece.bytes.split_inclusive(|byte| *byte == b'\n') {
+            starts.push(offset);
+            offset += line.len() as u64;
+        }
+        if let Some(last) = starts.last() {
+            for _ in 0..MARK_WAITS {
+                if self.stream().is_marked(*last) || !self.is_fresh() {
+                    break;
+                }
+                std::thread::sleep(MARK_WAIT);
+            }
+        }
+        self.stream().times(&starts)
+    }
+
+    /// Whether the last write is so recent that the watchdog may still record its time.
+    fn is_fresh(&self) -> bool {
+        let written = self.current.metadata().and_then(|found| found.modified());
+        written.is_ok_and(|written| written.elapsed().is_ok_and(|age| age < ERROR_MAX))
     }
 
     fn stream(&self) -> Stream<'_> {

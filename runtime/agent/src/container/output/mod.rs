@@ -1,4 +1,4 @@
-//! Rotation of the files `stdout` and `stderr` of containers.
+//! Rotation and timestamps of the files `stdout` and `stderr` of containers.
 //!
 //! A container's own supervisor appends to these files, so its output does not depend on the agent.
 //! The watchdog copies the start of a long file to `stdout.1`, and then has the kernel cut exactly
@@ -10,12 +10,14 @@
 //! - `limits` tells how much is kept, and `registry` for which containers.
 //! - `watch` finds the files that are too long, and `rotate` shortens one.
 //! - `index` stores where each offset is, and `kept` reads by it.
+//! - `times` stores when each offset was written.
 
 mod index;
 mod kept;
 mod limits;
 mod registry;
 mod rotate;
+mod times;
 mod watch;
 
 pub use kept::{Kept, Piece};
@@ -29,6 +31,14 @@ pub(super) use watch::watch;
 
 /// The names of a container's output files, which are rotated.
 pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
+
+/// Whether a file in a sandbox holds the times of one of the [`STREAMS`].
+#[must_use]
+pub fn is_times_file(name: &str) -> bool {
+    STREAMS
+        .iter()
+        .any(|stream| name == times::times_name(stream))
+}
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! The sandboxes whose output is rotated. The agent adds them, and the watchdog removes them.
+//! The sandboxes whose output is watched. The agent adds them, and the watchdog removes them.
 //!
 //! Each has a file in the `output` directory of the [`RunDir`], named after the sandbox's device
 //! and inode. Containers started by a release without rotation have no entry, and keep all output.
@@ -6,6 +6,7 @@
 use super::STREAMS;
 use super::index::old_name;
 use super::limits::Limit;
+use super::times::{self, times_name};
 use crate::container::directory::enter_directory;
 use crate::container::launch::Containers;
 use crate::container::record;
@@ -82,6 +83,9 @@ impl Registry {
         let Some(place) = STREAMS.iter().position(is_of) else {
             return 0;
         };
+        if name == times_name(STREAMS[place]) {
+            return times::FILE_BYTES_MAX;
+        }
         let entry = self
             .path(directory)
             .ok()
@@ -133,8 +137,9 @@ impl Containers {
         limits
     }
 
-    /// Registers the container `id` for output rotation. Call this once the container has its file
-    /// in the [`RunDir`]. `inside` is a path to its `sandbox` that tasks cannot redirect.
+    /// Registers the container `id` for the rotation and the timestamps of its output. Call this
+    /// once the container has its file in the [`RunDir`]. `inside` is a path to its `sandbox` that
+    /// tasks cannot redirect.
     pub(in crate::container) fn rotate_output(
         &self,
         id: &str,
@@ -143,9 +148,6 @@ impl Containers {
         inside: &Path,
         limits: [Limit; 2],
     ) {
-        if limits.iter().all(|limit| limit.file_bytes == 0) {
-            return;
-        }
         let entry = Entry {
             id: id.to_owned(),
             outermost: name.first().map_or(id, String::as_str).to_owned(),

@@ -1,4 +1,4 @@
-//! The watchdog's thread that finds files which are too long.
+//! The watchdog's thread that records when output is written, and finds files which are too long.
 //!
 //! inotify reports the first write to a file after each check, so an idle container costs nothing,
 //! and a fast writer is noticed at once. Events are only hints: without them, files are polled.
@@ -59,6 +59,8 @@ struct Watcher {
     events: Option<OwnedFd>,
     /// The watched sandboxes, by the paths of their registry entries.
     sandboxes: BTreeMap<PathBuf, (Entry, Vec<Watched>)>,
+    /// When the previous round of checks began.
+    checked_at: SystemTime,
 }
 
 /// The rotation state of a container's `stdout` or `stderr`.
@@ -78,6 +80,10 @@ struct Watched {
     /// The inotify watch descriptor that reports the next write to the output file.
     watch: Option<i32>,
     has_failed: bool,
+    /// When the container was registered. `None` after the first check.
+    registered_at: Option<SystemTime>,
+    /// The length of the file when its time was last recorded.
+    marked: u64,
 }
 
 /// Rotates the output of all registered containers, for as long as this process lives.
@@ -98,6 +104,7 @@ pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Res
         registry,
         events,
         sandboxes: BTreeMap::new(),
+        checked_at: SystemTime::now(),
     };
     let mut swept = None::<Instant>;
     let mut written = BTreeSet::new();
@@ -161,15 +168,15 @@ impl Watcher {
         };
         // Track the entry's output files from scratch, even if this path was loaded before. A
         // rewritten entry belongs to a new container, even if its contents are the same.
-        let streams = STREAMS
-            .into_iter()
-            .zip(entry.limits)
-            .filter(|(_, limit)| limit.file_bytes > 0);
+        let streams = STREAMS.into_iter().zip(entry.limits);
+        let registered_at = fs::metadata(&path).and_then(|found| found.modified());
+        let registered_at = registered_at.unwrap_or(SystemTime::UNIX_EPOCH);
         let files = streams
             .map(|(name, limit)| Watched {
                 name,
                 path: entry.sandbox.join(name),
                 limit,
+                registered_at: Some(registered_at),
                 ..Watched::default()
             })
             .collect();
@@ -212,6 +219,7 @@ impl Watcher {
     /// Returns how many files were checked.
     fn check(&mut self, is_due: impl Fn(i32) -> bool) -> u32 {
         let mut checked = 0;
+        let previous_round = std::mem::replace(&mut self.checked_at, SystemTime::now());
         for (entry, files) in self.sandboxes.values_mut() {
             for file in files
                 .iter_mut()
@@ -227,10 +235,19 @@ impl Watcher {
                 let flags = flags | WatchFlags::MOVE_SELF | WatchFlags::ATTRIB;
                 let add = |events| inotify::add_watch(events, &file.path, flags).ok();
                 file.watch = self.events.as_ref().and_then(add);
+                // An earlier write would have been reported for the previous round.
+                let since = file.registered_at.take().unwrap_or(previous_round);
                 let Ok(found) = fs::symlink_metadata(&file.path) else {
                     continue;
                 };
                 let length = found.len();
+                // Record the time first, because a rotation changes the file's modification time.
+                if length != file.marked {
+                    file.mark(entry, length, since, &self.work_dir);
+                }
+                if file.limit.file_bytes == 0 {
+                    continue;
+                }
                 let is_same = file.identity == Some(identity(&found));
                 match &mut file.fine {
                     Some(fine) if is_same && fine.contains(&length) => *fine = length..=*fine.end(),
@@ -254,7 +271,22 @@ impl Watched {
         }
     }
 
+    /// Records the time of the output that was written after `since`.
+    fn mark(&mut self, entry: &Entry, length: u64, since: SystemTime, work_dir: &WorkDir) {
+        self.marked = length;
+        if let Ok(directory) = work_dir.enter(&entry.sandbox) {
+            let stream = Stream {
+                directory: &directory,
+                name: self.name,
+            };
+            // If the disk is full, the output itself is dropped too.
+            let _ = stream.mark(since);
+        }
+    }
+
     fn rotate(&mut self, entry: &Entry, length: u64, work_dir: &WorkDir, run_dir: &RunDir) {
+        // The file may be shortened, and then grow to the same length again.
+        self.marked = 0;
         let may_shorten = |inode| all_append(run_dir, &entry.id, inode);
         let directory = work_dir.enter(&entry.sandbox);
         let rotated = directory.and_then(|directory| self.rotate_in(&directory, may_shorten));

@@ -1,5 +1,7 @@
 //! Commands that change apps and jobs.
 
+mod file;
+mod once;
 pub mod run;
 mod unserved;
 mod wait;
@@ -30,6 +32,9 @@ pub struct Common {
     /// For a dry run, the definitions that precede this one in its file.
     #[arg(skip)]
     earlier: Vec<serde_json::Value>,
+    /// Whether the unknown keys of the definition were reported already.
+    #[arg(skip)]
+    has_warned: bool,
 }
 
 /// Flags of commands that start a deployment.
@@ -85,9 +90,9 @@ pub struct Scale {
 /// Flags of `tepui rollback`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Rollback {
-    /// The version to roll back to, as listed by `tepui apps ID`. By default, rolls back the
-    /// deployment in progress, or else deploys the last different version. Versions that never
-    /// became ready are skipped.
+    /// The version to roll back to, by its time or its short name in `tepui apps ID`. By default,
+    /// rolls back the deployment in progress, or else deploys the last different version. Versions
+    /// that never became ready are skipped.
     #[arg(long = "to", value_name = "VERSION")]
     earlier: Option<String>,
     #[command(flatten)]
@@ -328,6 +333,7 @@ fn make(
         of,
         source,
         earlier,
+        has_warned,
     }: &Common,
     force: bool,
 ) -> Result<Option<Done>, Failure> {
@@ -352,7 +358,10 @@ fn make(
     if force && !planned.preview.rehearse.is_empty() {
         planned.preview.rehearse.push("--force".into());
     }
-    for warning in planned.warning.iter().chain(&planned.hints) {
+    // A master of another release may know other keys, so show its warning if that differs.
+    let is_repeated = *has_warned && planned.warning == change.ignored_keys();
+    let warning = if is_repeated { &None } else { &planned.warning };
+    for warning in warning.iter().chain(&planned.hints) {
         session.hint(format_args!("{}", session.shown(warning)));
     }
     let preview = &planned.preview;

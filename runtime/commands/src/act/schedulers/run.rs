@@ -1,5 +1,7 @@
 //! `tepui run`: deploys definitions from a file, runs an existing job, or runs a single command.
 
+use super::file::File;
+use super::once::{self, OnceFlags};
 use super::{Common, DeployFlags, Waiting, deploy, make, report, send, unserved, wait};
 use crate::failure::{Failure, code};
 use crate::files;
@@ -10,13 +12,7 @@ use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use tepui_core::access::covers;
-use tepui_http::secure;
-use tepui_page::schedulers::{Change, Done, Planned, read_yaml};
-use tepui_security::api::{self, Whoami};
-
-/// The maximum size of a definition. Masters reject larger requests.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+use tepui_page::schedulers::{Change, Done, Planned, Run};
 
 /// The maximum number of bytes shown of a run's standard error.
 const ERROR_BYTES_MAX: u64 = 1 << 20;
@@ -28,27 +24,20 @@ pub struct Flags {
     /// A JSON or YAML file that defines apps, pods, groups or jobs, or - for standard input.
     /// Definitions are deployed in order, and replace existing ones.
     file: Option<PathBuf>,
+    /// Refuse a file that has an unknown key, instead of warning about it.
+    #[arg(long, requires = "file", conflicts_with = "job")]
+    strict: bool,
     /// Run this job now, show its output, and return its exit code.
     #[arg(long, value_name = "NAME")]
     job: Option<String>,
-    /// Run this command once as a job, show its output, and return its exit code.
-    #[arg(last = true, value_name = "COMMAND", conflicts_with = "no_wait")]
-    words: Vec<String>,
-    /// CPUs for the command.
-    #[arg(long, default_value_t = 0.1, conflicts_with_all = ["file", "job"])]
-    cpus: f64,
-    /// Memory for the command, in MiB.
-    #[arg(long, default_value_t = 128.0, conflicts_with_all = ["file", "job"])]
-    mem: f64,
+    #[command(flatten)]
+    pub(super) once: OnceFlags,
     /// The user that runs the command, or the apps and jobs in the file [default: the user in the
     /// file, or else the scheduler's --mesos_user].
     #[arg(long, value_name = "NAME", conflicts_with = "job")]
-    user: Option<String>,
-    /// Run the command on the cluster network, as a member of this group, such as /shop.
-    #[arg(long = "network_group", value_name = "GROUP", conflicts_with_all = ["file", "job"])]
-    network_group: Option<String>,
+    pub(super) user: Option<String>,
     #[command(flatten)]
-    deploying: DeployFlags,
+    pub(super) deploying: DeployFlags,
     #[command(flatten)]
     pub common: Common,
 }
@@ -57,18 +46,31 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     match (&flags.file, &flags.job) {
         (Some(file), _) => run_file(session, file, flags),
         (None, Some(job)) => run_job(session, job, &flags.common, flags.deploying.waiting),
-        (None, None) => once(session, flags),
+        (None, None) => once::run(session, flags),
     }
 }
 
+fn run_file(session: &mut Session<'_, '_>, path: &Path, flags: &Flags) -> Result<(), Failure> {
+    let file = File::read(path)?;
+    file.check(session, &flags.common.of, flags.strict)?;
+    let deployed = deploy_file(session, &file, path, flags);
+    if !flags.common.consent.dry_run {
+        file.remind(session);
+    }
+    deployed
+}
+
 /// Deploys the definitions in a file, stopping at the first that fails.
-fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result<(), Failure> {
-    let changes: Vec<Change> = read(file)?
-        .into_iter()
-        .map(|one| with_user(one, flags))
-        .collect();
+fn deploy_file(
+    session: &mut Session<'_, '_>,
+    file: &File,
+    path: &Path,
+    flags: &Flags,
+) -> Result<(), Failure> {
+    let changes: Vec<Change> = file.changes().map(|one| with_user(one, flags)).collect();
     let mut common = Common {
-        source: (file != "-").then(|| file.display().to_string()),
+        source: (path != "-").then(|| path.display().to_string()),
+        has_warned: true,
         ..flags.common.clone()
     };
     // A mistake in a later definition must not leave half of the file deployed.
@@ -130,105 +132,6 @@ fn set_user_of_apps(group: &mut Value, user: &str) {
     }
 }
 
-/// Reads the definitions in a file. Returns at least one change.
-fn read(file: &Path) -> Result<Vec<Change>, Failure> {
-    let invalid = |why: String| Failure::usage(format!("cannot read {}: {why}", file.display()));
-    let mut bytes = Vec::new();
-    let opened = match std::fs::File::open(file) {
-        Err(_) if file == "-" => Ok(Box::new(std::io::stdin()) as Box<dyn Read>),
-        opened => opened.map(|file| Box::new(file) as Box<dyn Read>),
-    };
-    let read = opened.and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
-    if read.map_err(|error| invalid(error.to_string()))? as u64 == FILE_BYTES_MAX {
-        return Err(invalid(
-            "it is 1 MiB or larger; post it to the scheduler's API instead".into(),
-        ));
-    }
-    let documents = tepui_node::json_file::parse_or(&bytes, read_yaml)
-        .map_err(|error| invalid(error.to_string()))?;
-    let definitions = documents.into_iter().flat_map(|document| match document {
-        Value::Array(several) => several,
-        one => vec![one],
-    });
-    let changes: Vec<_> = definitions.map(Change::of_definition).collect();
-    let rule = "an app, a pod or a group needs an \"id\", a job a \"name\"";
-    match changes.iter().position(Option::is_none) {
-        None if !changes.is_empty() => Ok(changes.into_iter().flatten().collect()),
-        Some(index) if changes.len() > 1 => {
-            Err(invalid(format!("definition {}: {rule}", index + 1)))
-        }
-        _ => Err(invalid(rule.into())),
-    }
-}
-
-/// Generates a name for a one-off job, with a prefix that the caller is permitted to use.
-fn new_name(session: &mut Session<'_, '_>) -> Result<String, Failure> {
-    let job = format!("run-{}-{}", session.now().0, std::process::id());
-    if !secure::is_on() {
-        return Ok(job);
-    }
-    let Whoami { name, rights, .. } = session.call(api::WHOAMI, None::<&()>)?;
-    if rights.is_admin() || rights.jobs.iter().any(|pattern| covers(pattern, &job)) {
-        return Ok(job);
-    }
-    let start = rights
-        .jobs
-        .iter()
-        .find_map(|pattern| pattern.strip_suffix('%'));
-    start.map(|start| format!("{start}{job}")).ok_or_else(|| {
-        let text = format!(
-            "{name} may not create a job with a new name, which this command needs. An \
-             administrator can add '{name}-%' to the list in `tepui principal set {name} --jobs`"
-        );
-        Failure::new(code::REFUSED, session.shown(&text))
-    })
-}
-
-/// Runs a command as a temporary job, and removes the job afterwards.
-fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let quoted = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
-    let command = match &flags.words[..] {
-        // A single argument is a shell command line, as with ssh.
-        [line] => line.clone(),
-        words => words.iter().map(quoted).collect::<Vec<_>>().join(" "),
-    };
-    let job = new_name(session)?;
-    let mut definition = json!({
-        "name": job, "command": command, "manual": true, "retries": 0,
-        "cpus": flags.cpus, "mem": flags.mem, "description": "Started by tepui run",
-    });
-    if let Some(group) = &flags.network_group {
-        definition["networkGroup"] = json!(group);
-    }
-    let create = with_user(Change::PutJob { definition }, flags);
-    let of = &flags.common.of;
-    let consent = flags.common.consent;
-    if consent.dry_run {
-        return make(session, &create, &flags.common, false).map(drop);
-    }
-    if session.target.is_protected {
-        let planned = send(session, &create, of, json!({ "dry_run": true }))?;
-        crate::act::agree(session, &planned, consent)?;
-    }
-    send::<Done>(session, &create, of, json!({}))?;
-    let start = Change::RunJob { job: job.clone() };
-    let ended = send(session, &start, of, json!({})).and_then(|done: Done| {
-        session.hint(format_args!("{}", session.shown(&done.done)));
-        follow(session, &job, &done, &flags.common, flags.deploying.waiting)
-    });
-    // After --timeout, do not delete the job: the flag's help promises that the run continues.
-    if ended
-        .as_ref()
-        .is_err_and(|failure| failure.code == code::TIMEOUT && !failure.message.is_empty())
-    {
-        return ended;
-    }
-    if let Err(failure) = send::<Done>(session, &Change::DeleteJob { job }, of, json!({})) {
-        session.hint(format_args!("The job was not removed: {}", failure.message));
-    }
-    ended
-}
-
 fn run_job(
     session: &mut Session<'_, '_>,
     job: &str,
@@ -251,7 +154,7 @@ fn follow(
     common: &Common,
     waiting: Waiting,
 ) -> Result<(), Failure> {
-    let (run, framework) = wait::run(session, &common.of, job, done, waiting)?;
+    let (run, framework) = wait::run(session, &common.of, job, done, waiting, &mut |_, _, _| {})?;
     let last = run.attempts.last();
     if common.consent.json {
         report(session, common.consent, &run, "")?;
@@ -263,6 +166,12 @@ fn follow(
             Ok(()) => {}
         }
     }
+    result_of(session, &run)
+}
+
+/// Fails with the exit code of a run that has not succeeded.
+pub(super) fn result_of(session: &Session<'_, '_>, run: &Run) -> Result<(), Failure> {
+    let last = run.attempts.last();
     let exit = last.and_then(|last| u8::try_from(last.exit?).ok());
     match exit.filter(|exit| *exit != 0) {
         _ if run.status == "succeeded" => Ok(()),

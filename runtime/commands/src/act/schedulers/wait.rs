@@ -76,6 +76,10 @@ impl Watch {
             let text = "--timeout expired; the scheduler continues with the change";
             return Err(Failure::new(code::TIMEOUT, text));
         }
+        // The first interrupt only stops a one-off command, whose end is still awaited.
+        if session.around.world.interrupts() > 1 {
+            return Err(Failure::new(code::INTERRUPTED, ""));
+        }
         session.around.world.sleep(PAUSE);
         Ok(())
     }
@@ -279,6 +283,21 @@ fn outcome(
     Ok(Failure::new(code, session.shown(&text)))
 }
 
+/// Returns the id of any run of a job, active or finished.
+pub fn any_run(
+    session: &mut Session<'_, '_>,
+    of: &Scheduler,
+    job: &str,
+) -> Result<Option<serde_json::Value>, Failure> {
+    let watch = Watch::new(session.now(), Waiting::default());
+    let view: JobDetail = watch.read(session, &of.path("jobs", job))?;
+    let mut runs = view.runs.into_iter().chain(view.history);
+    Ok(runs.next().map(|run| run.id))
+}
+
+/// Is called at each poll with the active run, and the framework id of its scheduler.
+pub type OnPoll<'a> = &'a mut dyn FnMut(&mut Session<'_, '_>, &Run, &str);
+
 /// Waits for a run to finish. Returns it with the framework id of its scheduler.
 pub fn run(
     session: &mut Session<'_, '_>,
@@ -286,6 +305,7 @@ pub fn run(
     job: &str,
     done: &Done,
     waiting: Waiting,
+    on_poll: OnPoll<'_>,
 ) -> Result<(Run, String), Failure> {
     let mut watch = Watch::new(session.now(), waiting);
     loop {
@@ -303,6 +323,7 @@ pub fn run(
             _ => watch.progress.clone(),
         };
         watch.show(session, progress, view.row.obstacle());
+        on_poll(session, run, &view.scheduler.framework_id);
         watch.pause(session)?;
     }
 }

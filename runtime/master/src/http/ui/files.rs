@@ -44,6 +44,9 @@ struct Read {
     offset: u64,
     /// The file's size. Set only if the output at the requested offset is no longer stored.
     size: Option<u64>,
+    /// When each line was written, in milliseconds since 1970. Only for `stdout` and `stderr`.
+    #[serde(default)]
+    times: Vec<Option<u64>>,
 }
 
 /// Returns the agent's address, and the path of `place` on that agent.
@@ -157,10 +160,15 @@ pub(crate) async fn read(
         Part::From { offset, length } => (offset.min(size), length),
     };
     let length = length.min(READ_BYTES_MAX).min(size - offset);
+    let mut times = Vec::new();
     let (text, offset, size) = match length {
         0 => (String::new(), offset, size),
         _ => {
-            let read = read(format!("&offset={offset}&length={length}&exact=true")).await?;
+            let more = format!("&offset={offset}&length={length}&exact=true&times=true");
+            let read = read(more).await?;
+            // The agent omits a character that is cut off, which may have begun the last line.
+            let lines = read.data.split_inclusive('\n').count();
+            times.extend(read.times.iter().take(lines).map(|time| time.map(Moment)));
             (read.data, read.offset, read.size.unwrap_or(size))
         }
     };
@@ -175,6 +183,7 @@ pub(crate) async fn read(
         length: if is_exact { text.len() as u64 } else { length },
         size,
         text,
+        times,
     })
 }
 

@@ -34,7 +34,7 @@ pub struct Flags {
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:4400")]
     to_cron: String,
     /// Show what would be created or refused, and change nothing.
-    #[arg(long, alias = "dry-run")]
+    #[arg(long = "dry-run", alias = "dry_run")]
     dry_run: bool,
     /// Create apps with 0 instances and jobs disabled, so that nothing runs twice.
     #[arg(long)]

@@ -28,7 +28,7 @@ pub(super) struct AgentOrders {
     input: Source,
     /// The orders of agents to compare.
     #[arg(
-        long = "agent_order",
+        long = "agent-order",
         value_name = "ORDER,..",
         value_delimiter = ',',
         default_value = "random,bestfit,fgd"

@@ -21,5 +21,5 @@ pub use order::{read_arrivals, read_order};
 pub use running::on_machines;
 pub use table::UNCALCULATED;
 pub use text::{
-    ListText, PAGE_BYTES_MAX, TEXT_BYTES_MAX, check_count, decode, read_bytes, read_text,
+    ListText, PAGE_BYTES_MAX, TEXT_BYTES_MAX, check_count, decode, limit_for, read_bytes, read_text,
 };

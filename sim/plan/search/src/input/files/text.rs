@@ -4,6 +4,7 @@ use crate::InvalidValue;
 use crate::PlanError;
 use std::fs::File;
 use std::io::Read;
+use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
 /// The maximum size of a list file or YAML file, in bytes.
@@ -12,6 +13,9 @@ pub const TEXT_BYTES_MAX: u64 = 512 << 20;
 /// The maximum size of a file with a saved response from a master's HTTP endpoint. The limit can be
 /// high because most of such a file is skipped instead of being loaded into memory.
 pub const PAGE_BYTES_MAX: u64 = 4 << 30;
+
+/// The maximum size of the input from a terminal, or from a device such as `/dev/zero`.
+const DEVICE_BYTES_MAX: u64 = 16 << 20;
 
 /// The maximum number of lines in a list file, and of machines or tasks in any input.
 pub const ITEMS_MAX: usize = 10_000_000;
@@ -44,11 +48,22 @@ pub(super) fn too_large(name: &str, most: u64) -> PlanError {
     PlanError::Mismatch(format!("{name}: {limit}: plan with a part of it"))
 }
 
+/// Lowers the size limit `most` if `path` is a device, which may have no end.
+#[must_use]
+pub fn limit_for(path: &Path, most: u64) -> u64 {
+    let kind = path.metadata().map(|found| found.file_type());
+    if kind.is_ok_and(|kind| kind.is_char_device() || kind.is_block_device()) {
+        return most.min(DEVICE_BYTES_MAX);
+    }
+    most
+}
+
 /// Reads a file of at most `most` bytes.
 ///
 /// # Errors
 /// If the file cannot be read, or is larger.
 pub fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, PlanError> {
+    let most = limit_for(path, most);
     let failed = |source| PlanError::file(path, source);
     let file = File::open(path).map_err(failed)?;
     let length = file.metadata().map_err(failed)?.len();

@@ -1,0 +1,161 @@
+//! `tepui run -- COMMAND`: runs a command as a temporary job, at most once.
+
+mod job;
+mod stream;
+
+use super::run::{Flags, result_of};
+use super::{make, report, send, wait};
+use crate::execute::variable;
+use crate::failure::{Failure, code};
+use crate::session::{API, Session};
+use crate::things::schedulers::Scheduler;
+use crate::world::Request;
+use clap::Args;
+use serde_json::json;
+use stream::Streams;
+use tepui_page::schedulers::{Change, Done, Run};
+
+/// Exit codes above this one stand for a signal.
+const SIGNAL_BASE: u8 = 128;
+
+/// The flags of `tepui run` that describe a one-off command.
+#[derive(Clone, Debug, Default, Args)]
+pub struct OnceFlags {
+    /// Run this command at most once, show its output, and return its exit code. Ctrl-C stops it.
+    #[arg(last = true, value_name = "COMMAND", conflicts_with = "no_wait")]
+    words: Vec<String>,
+    /// Give the command this app's image, variables, secrets, user, resources and network.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["file", "job"])]
+    app: Option<String>,
+    /// Run the command in this image, such as postgres:17. It replaces the image of --app.
+    #[arg(long, conflicts_with_all = ["file", "job"])]
+    image: Option<String>,
+    /// An environment variable for the command. May be repeated.
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
+    #[arg(conflicts_with_all = ["file", "job"])]
+    env: Vec<(String, String)>,
+    /// CPUs for the command, if not those of --app [default: 0.1].
+    #[arg(long, conflicts_with_all = ["file", "job"])]
+    cpus: Option<f64>,
+    /// Memory for the command in MiB, if not that of --app [default: 128].
+    #[arg(long, conflicts_with_all = ["file", "job"])]
+    mem: Option<f64>,
+    /// Run the command on the cluster network, as a member of this group, such as /shop.
+    #[arg(long = "network_group", value_name = "GROUP", conflicts_with_all = ["file", "job"])]
+    network_group: Option<String>,
+}
+
+pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    let definition = job::definition(session, &flags.once, flags.user.as_deref())?;
+    let create = Change::PutJob { definition };
+    let job = create.name().to_owned();
+    let of = &flags.common.of;
+    let consent = flags.common.consent;
+    if consent.dry_run {
+        return make(session, &create, &flags.common, false).map(drop);
+    }
+    if session.target.is_protected {
+        let planned = send(session, &create, of, json!({ "dry_run": true }))?;
+        crate::act::agree(session, &planned, consent)?;
+    }
+    session.around.world.catch_interrupts();
+    send::<Done>(session, &create, of, json!({}))?;
+    let ended = match start(session, of, &job)? {
+        Ok(done) => follow(session, flags, &job, &done)?,
+        Err(failure) => Err(failure),
+    };
+    if let Err(failure) = send::<Done>(session, &Change::DeleteJob { job }, of, json!({})) {
+        session.hint(format_args!("The job was not removed: {}", failure.message));
+    }
+    ended
+}
+
+/// The outer error means that the command may still run, so its job must not be deleted. The inner
+/// result is that of a command that has ended, or has never started.
+type Outcome<T> = Result<Result<T, Failure>, Failure>;
+
+fn start(session: &mut Session<'_, '_>, of: &Scheduler, job: &str) -> Outcome<Done> {
+    if session.around.world.interrupts() > 0 {
+        return Ok(Err(Failure::new(code::INTERRUPTED, "nothing was started")));
+    }
+    let mut body = json!(Change::RunJob { job: job.into() });
+    body["framework"] = json!(of.framework.as_deref().unwrap_or_default());
+    let path = format!("{API}change");
+    let body = body.to_string();
+    let request = Request {
+        // A master that does not answer may still have started the run.
+        is_repeatable: false,
+        ..Request::new(&path, Some(&body), Some(session.timeout))
+    };
+    let answer = session.open(&request).and_then(|answer| {
+        let done = serde_json::from_reader::<_, Done>(answer);
+        done.map_err(|error| session.broken(&error.into()))
+    });
+    match answer {
+        Ok(done) => {
+            session.hint(format_args!("{}", session.shown(&done.done)));
+            Ok(Ok(done))
+        }
+        Err(failure) => match wait::any_run(session, of, job) {
+            Ok(Some(run)) => Ok(Ok(Done {
+                run,
+                ..Done::default()
+            })),
+            Ok(None) => Ok(Err(failure)),
+            Err(_) => Err(unfinished(failure, of, job)),
+        },
+    }
+}
+
+/// Adds to `failure` how to find the result of a command that may still run.
+fn unfinished(mut failure: Failure, of: &Scheduler, job: &str) -> Failure {
+    if !failure.message.is_empty() {
+        failure.message += "\n";
+    }
+    let see = of.command("jobs", job);
+    failure.message += &format!("The command may still run: see `{see}`");
+    failure
+}
+
+/// Shows the output of the run until it has ended, and stops it if the user interrupts.
+fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) -> Outcome<()> {
+    let of = &flags.common.of;
+    let consent = flags.common.consent;
+    let mut streams = Streams::default();
+    let mut is_stopped = false;
+    let mut on_poll = |session: &mut Session<'_, '_>, run: &Run, framework: &str| {
+        if !is_stopped && session.around.world.interrupts() > 0 {
+            let abort = Change::Abort { job: job.into() };
+            // After a failure, the next poll tries again.
+            is_stopped = send::<Done>(session, &abort, of, json!({})).is_ok();
+            if is_stopped {
+                let text = "Stopping the command. Interrupt again to exit without waiting.";
+                session.hint(format_args!("{text}"));
+            }
+        }
+        if !consent.json && run.status == "running" {
+            streams.show_new(session, run, framework);
+        }
+    };
+    let waiting = flags.deploying.waiting;
+    let (run, framework) = match wait::run(session, of, job, done, waiting, &mut on_poll) {
+        Ok(ended) => ended,
+        // Deleting the job kills its task too.
+        Err(failure) if failure.code == code::INTERRUPTED => return Ok(Err(failure)),
+        Err(failure) => return Err(unfinished(failure, of, job)),
+    };
+    let shown = if consent.json {
+        report(session, consent, &run, "")
+    } else {
+        streams.show_rest(session, &run, &framework)
+    };
+    Ok(match result_of(session, &run) {
+        // A command that succeeded before it could be stopped has had its effect.
+        Err(_) if is_stopped => Err(Failure::new(code::INTERRUPTED, "")),
+        // The command cannot have reported a signal, such as that for its memory limit.
+        Err(failure) if failure.code > SIGNAL_BASE => {
+            Err(Failure::new(failure.code, session.shown(&run.note())))
+        }
+        result => shown.and(result),
+    })
+}

@@ -1,0 +1,212 @@
+//! Builds the definition of the job that runs a one-off command.
+
+use super::OnceFlags;
+use crate::failure::{Failure, code};
+use crate::session::Session;
+use crate::things::schedulers::find_app;
+use serde_json::{Value, json};
+use tepui_core::access::{covers, one_off};
+use tepui_core::time::Wall;
+use tepui_http::secure;
+use tepui_security::api::{self, Whoami};
+use tepui_services::App;
+
+const DEFAULT_CPUS: f64 = 0.1;
+const DEFAULT_MEM: f64 = 128.0;
+
+pub fn definition(
+    session: &mut Session<'_, '_>,
+    flags: &OnceFlags,
+    user: Option<&str>,
+) -> Result<Value, Failure> {
+    let id = format!("{}-{}", session.now().0, std::process::id());
+    let mut job = match &flags.app {
+        None => plain(&new_name(session, &id)?),
+        Some(name) => {
+            let app = read_app(session, name)?;
+            if app.is_resident() {
+                let text = "The command does not get the app's persistent volumes. To use them, \
+                            run `tepui exec`.";
+                session.hint(format_args!("{text}"));
+            }
+            of_app(&one_off::job_name(app.id.as_str(), &id), app)
+        }
+    };
+    apply(flags, &mut job);
+    if let Some(user) = user {
+        job["runAsUser"] = json!(user);
+    }
+    Ok(job)
+}
+
+fn plain(name: &str) -> Value {
+    json!({
+        "name": name, "command": "true", "manual": true, "retries": 0,
+        "cpus": DEFAULT_CPUS, "mem": DEFAULT_MEM, "description": "Started by tepui run",
+    })
+}
+
+fn read_app(session: &mut Session<'_, '_>, name: &str) -> Result<App, Failure> {
+    let view = find_app(session, name)?;
+    let name = session.shown(name);
+    if view.app.progress.pod {
+        return Err(Failure::usage(format!(
+            "--app needs an app, and {name} is a pod: use --image, or `tepui exec`"
+        )));
+    }
+    let read = tepui_formats::apps(&view.definition).map(|mut apps| apps.pop());
+    read.ok().flatten().ok_or_else(|| {
+        let text = format!("this version of tepui cannot read the definition of {name}");
+        Failure::new(code::FAILED, text)
+    })
+}
+
+/// A job that runs in the same surroundings as the instances of `app`.
+fn of_app(name: &str, app: App) -> Value {
+    let read = tepui_formats::job(&plain("command"), Wall(0));
+    let (mut job, _) = read.expect("the definition is constant");
+    let volumes = app.persistent_volumes();
+    if app.network.is_cluster() {
+        job.network_group = Some(app.id.ancestors().next().unwrap_or("/").to_owned());
+    } else {
+        job.network = app.network;
+    }
+    job.environment = app.env.into_iter().collect();
+    job.secrets = app.secrets;
+    job.container = app.container;
+    job.user = app.user;
+    job.fetch = app.fetch;
+    job.constraints = app.constraints;
+    job.cpus = app.cpus;
+    job.disk = job.disk.max(app.disk);
+    if !app.mem.is_zero() {
+        job.mem = app.mem;
+    }
+    let mut job = tepui_formats::write_job(&job);
+    job["name"] = json!(name);
+    // The writer has left out the persistent volumes, but not the mounts that refer to them.
+    if let Some(Value::Array(mounts)) = job.pointer_mut("/container/volumes") {
+        mounts.retain(|mount| volumes.iter().all(|(path, _)| mount["hostPath"] != *path));
+    }
+    job
+}
+
+fn apply(flags: &OnceFlags, job: &mut Value) {
+    if let Some(image) = &flags.image {
+        if job["container"].is_null() {
+            job["container"] = json!({ "type": "MESOS" });
+        }
+        job["container"]["image"] = json!(image);
+    }
+    for (name, value) in &flags.env {
+        let own = job["environmentVariables"].as_array();
+        let mut variables = own.cloned().unwrap_or_default();
+        variables.retain(|variable| variable["name"] != *name);
+        variables.push(json!({ "name": name, "value": value }));
+        job["environmentVariables"] = json!(variables);
+    }
+    if let Some(cpus) = flags.cpus {
+        job["cpus"] = json!(cpus);
+    }
+    if let Some(mem) = flags.mem {
+        job["mem"] = json!(mem);
+    }
+    if let Some(group) = &flags.network_group {
+        job["networkGroup"] = json!(group);
+    }
+    set_command(&flags.words, job);
+}
+
+fn set_command(words: &[String], job: &mut Value) {
+    let container = job.get("container").unwrap_or(&Value::Null);
+    let has_image = container["image"]
+        .as_str()
+        .is_some_and(|name| !name.is_empty());
+    // An image may have no shell. Docker Engine needs one, as it would otherwise pass the words to
+    // the image's entry point.
+    let avoids_shell = has_image && container["type"] == "MESOS";
+    let is_path = |word: &str| {
+        word.starts_with('/')
+            && word
+                .chars()
+                .all(|c| c.is_alphanumeric() || "/._-".contains(c))
+    };
+    match words {
+        // A single argument is a shell command line, as with ssh.
+        [line] if !(avoids_shell && is_path(line)) => job["command"] = json!(line),
+        [program, ..] if avoids_shell => {
+            job["command"] = json!(program);
+            job["arguments"] = json!(words);
+            job["shell"] = json!(false);
+        }
+        _ => {
+            let quoted = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
+            job["command"] = json!(Vec::from_iter(words.iter().map(quoted)).join(" "));
+        }
+    }
+}
+
+/// Generates a name for a one-off job, with a prefix that the caller is permitted to use.
+fn new_name(session: &mut Session<'_, '_>, id: &str) -> Result<String, Failure> {
+    let job = format!("run-{id}");
+    if !secure::is_on() {
+        return Ok(job);
+    }
+    let Whoami { name, rights, .. } = session.call(api::WHOAMI, None::<&()>)?;
+    if rights.is_admin() || rights.jobs.iter().any(|pattern| covers(pattern, &job)) {
+        return Ok(job);
+    }
+    let start = rights
+        .jobs
+        .iter()
+        .find_map(|pattern| pattern.strip_suffix('%'));
+    start.map(|start| format!("{start}{job}")).ok_or_else(|| {
+        let text = format!(
+            "{name} may not create a job with a new name, which this command needs without --app. \
+             An administrator can add '{name}-%' to the list in `tepui principal set {name} --jobs`"
+        );
+        Failure::new(code::REFUSED, session.shown(&text))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_gets_all_of_an_app_but_its_data() {
+        let app = json!({
+            "id": "/shop/back/db", "cpus": 2, "mem": 512, "user": "postgres",
+            "env": { "MODE": "a", "KEPT": "b", "PASSWORD": { "secret": "pw" } },
+            "secrets": { "pw": { "source": "shop/db" } },
+            "networks": [{ "mode": "container" }],
+            "container": { "type": "MESOS", "docker": { "image": "postgres:16" }, "volumes": [
+                { "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } },
+                { "containerPath": "/var/lib/pg", "mode": "RW", "hostPath": "data" },
+                { "containerPath": "/etc/pw", "secret": "pw" },
+            ] },
+        });
+        let app = tepui_formats::apps(&app).unwrap().remove(0);
+        let mut job = of_app("tepui-run.shop_back_db.1", app);
+        let flags = OnceFlags {
+            words: vec!["migrate".into(), "a b".into()],
+            image: Some("postgres:17".into()),
+            env: vec![("MODE".into(), "c".into())],
+            ..OnceFlags::default()
+        };
+        apply(&flags, &mut job);
+        let (job, _) = tepui_formats::job(&job, Wall(0)).unwrap();
+        assert_eq!(job.validate(), Ok(()));
+        let container = job.container.unwrap();
+        assert_eq!(container.image.as_deref(), Some("postgres:17"));
+        assert!(container.volumes.is_empty(), "{container:?}");
+        let variables = [("KEPT".into(), "b".into()), ("MODE".into(), "c".into())];
+        assert_eq!(job.environment, variables);
+        assert_eq!(Vec::from_iter(job.secrets.names()), ["shop/db"]);
+        assert_eq!(job.secrets.files.len() + job.secrets.variables.len(), 2);
+        assert_eq!(job.network_group.as_deref(), Some("/shop/back"));
+        assert_eq!(job.user.as_deref(), Some("postgres"));
+        assert_eq!(job.arguments, flags.words);
+        assert_eq!((job.retries, job.shell), (0, false));
+    }
+}
