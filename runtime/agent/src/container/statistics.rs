@@ -30,6 +30,15 @@ struct Measured {
     traffic: Option<Traffic>,
 }
 
+/// How much to measure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// Only the CPU time, and the total and the anonymous memory.
+    Brief,
+    /// All statistics, including disks and network traffic.
+    Full,
+}
+
 /// The information that is needed to measure the resource usage of one container.
 struct Subject {
     /// The host-wide ID that names the container's files in the run directory.
@@ -54,10 +63,21 @@ impl Containers {
     /// The resource usage of each of these containers. Exited containers are omitted. Blocks.
     #[must_use]
     pub fn statistics(&self, names: &[Name]) -> BTreeMap<Name, v1::ResourceStatistics> {
+        self.statistics_in(Detail::Full, names)
+    }
+
+    /// Like [`Containers::statistics`], in the given detail.
+    #[must_use]
+    pub fn statistics_in(
+        &self,
+        detail: Detail,
+        names: &[Name],
+    ) -> BTreeMap<Name, v1::ResourceStatistics> {
         let mut subjects: BTreeMap<&Name, Subject> = names
             .iter()
             .filter_map(|name| {
                 let executor = match &name[..] {
+                    [id] if detail == Detail::Brief => self.processes_to_measure(id),
                     [id] => self.executor_to_measure(id),
                     _ => None,
                 };
@@ -79,7 +99,7 @@ impl Containers {
         let measured = subjects.into_iter().filter_map(|(name, subject)| {
             let mut statistics = match by_engine.get(name) {
                 Some(statistics) => statistics.clone(),
-                None => self.measure(&subject, &usages)?,
+                None => self.measure(detail, &subject, &usages)?,
             };
             self.add_disk(&subject, &sizes, &mut statistics);
             Some((name.clone(), statistics))
@@ -90,6 +110,18 @@ impl Containers {
     /// Looks up what is needed to measure the resource usage of the container `id`, which belongs
     /// to an executor or a command task. Returns `None` if there is no such container.
     fn executor_to_measure(&self, id: &str) -> Option<Subject> {
+        let subject = self.processes_to_measure(id)?;
+        let sandbox = self.table().sandbox(&ContainerId::new(id).ok()?);
+        Some(Subject {
+            network: self.network_of(id),
+            sandbox,
+            written: self.written_in(id),
+            ..subject
+        })
+    }
+
+    /// Like [`Containers::executor_to_measure`], without the container's disks and network.
+    fn processes_to_measure(&self, id: &str) -> Option<Subject> {
         let container_id = ContainerId::new(id).ok()?;
         let table = self.table();
         let share = table.granted(&container_id)?;
@@ -102,9 +134,9 @@ impl Containers {
                 .into_iter()
                 .chain(self.nested().roots_in(&[id.to_owned()]))
                 .collect(),
-            network: self.network_of(id),
-            sandbox: table.sandbox(&container_id),
-            written: self.written_in(id),
+            network: None,
+            sandbox: None,
+            written: Vec::new(),
             docker: self.running_in_docker(id),
         })
     }
@@ -138,12 +170,14 @@ impl Containers {
 
     fn measure(
         &self,
+        detail: Detail,
         subject: &Subject,
         usages: &BTreeMap<u32, Usage>,
     ) -> Option<v1::ResourceStatistics> {
         let share = subject.share.clone().unwrap_or_default();
         let limits = self.settings().isolation.limits(&share);
         let mut own = match &subject.group {
+            Some(group) if detail == Detail::Brief => group.brief_statistics(&limits),
             Some(group) => group.statistics(&limits),
             None => of_processes(
                 &limits,
@@ -155,6 +189,9 @@ impl Containers {
             own.cpus_soft_limit = None;
             own.mem_limit_bytes = None;
             own.mem_soft_limit_bytes = None;
+        }
+        if detail == Detail::Brief {
+            return to_message(&Measured { own, traffic: None });
         }
         if let Some([low, medium, critical]) = self.pressures().counts(&subject.id) {
             own.mem_low_pressure_counter = Some(low);

@@ -1,4 +1,6 @@
-//! `/metrics/snapshot` of an agent, with Mesos' names.
+//! `/metrics/snapshot` of an agent, with Mesos' names, and `/metrics` for Prometheus.
+
+mod tasks;
 
 use super::AgentHttp;
 use super::state::used;
@@ -10,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use tepui_core::model::TaskState;
 use tepui_core::resources::Resources;
+use tepui_node::access::Caller;
 use tepui_node::histogram::OF_AGENT;
 use tepui_node::http::metrics::{amount, of_host};
 use tepui_node::http::prometheus;
@@ -24,8 +27,10 @@ pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Resp
 }
 
 /// Handles `/metrics`: returns all of the agent's metrics in Prometheus' format.
-pub async fn for_prometheus(State(agent): State<AgentHttp>) -> Response {
-    prometheus::answer(&all(&agent).await, &OF_AGENT, "")
+pub async fn for_prometheus(State(agent): State<AgentHttp>, caller: Caller) -> Response {
+    let metrics = all(&agent).await;
+    let of_tasks = tokio::task::spawn_blocking(move || tasks::text(&agent, &caller));
+    prometheus::answer(&metrics, &OF_AGENT, &of_tasks.await.unwrap_or_default())
 }
 
 /// The values of all of the agent's metrics, by name.

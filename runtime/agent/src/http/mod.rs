@@ -153,6 +153,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Routes {
         .route("/sandboxes", get(sandboxes::find))
         .route(volumes::LIST, get(volumes::list))
         .route(volumes::PATH, get(volumes::save).put(volumes::fill))
+        .merge(volumes::backups::routes())
         .route("/metrics", get(metrics::for_prometheus))
         .route("/metrics/snapshot", get(metrics::snapshot))
         .route("/metrics/snapshot.json", get(metrics::snapshot))

@@ -4,6 +4,7 @@ use super::convert;
 use super::needs::{CONTAINERS, CallNeed};
 use super::visible::OF_STATE;
 use super::{AgentHttp, model};
+use crate::container::statistics::Detail;
 use crate::node::history::{AgentHistory, ExecutorEntry};
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -188,27 +189,32 @@ pub async fn containers(
         return text(StatusCode::BAD_REQUEST, BAD_QUERY);
     }
     let rights = caller.rights().clone();
-    let shown = list(&agent, rights, move |framework_id, executor, statistics| {
-        let own = [
-            executor.container_id.as_str(),
-            framework_id.as_str(),
-            executor.info.executor_id.as_str(),
-        ];
-        let mut wanted = asked.iter().zip(own);
-        if wanted.any(|(asked, own)| asked.as_ref().is_some_and(|asked| asked != own)) {
-            return Value::Null;
-        }
-        let mut shown = described(framework_id, executor, statistics);
-        shown["container_id"] = value!(executor.container_id.as_str());
-        let status = v1::ContainerStatus {
-            container_id: Some(ids::container_id_to_v1(&executor.container_id)),
-            executor_pid: executor.pid,
-            network_infos: executor.networks.clone(),
-            ..v1::ContainerStatus::default()
-        };
-        shown["status"] = model::message(&status);
-        shown
-    });
+    let shown = list(
+        &agent,
+        rights,
+        Detail::Full,
+        move |framework_id, executor, statistics| {
+            let own = [
+                executor.container_id.as_str(),
+                framework_id.as_str(),
+                executor.info.executor_id.as_str(),
+            ];
+            let mut wanted = asked.iter().zip(own);
+            if wanted.any(|(asked, own)| asked.as_ref().is_some_and(|asked| asked != own)) {
+                return Value::Null;
+            }
+            let mut shown = described(framework_id, executor, statistics);
+            shown["container_id"] = value!(executor.container_id.as_str());
+            let status = v1::ContainerStatus {
+                container_id: Some(ids::container_id_to_v1(&executor.container_id)),
+                executor_pid: executor.pid,
+                network_infos: executor.networks.clone(),
+                ..v1::ContainerStatus::default()
+            };
+            shown["status"] = model::message(&status);
+            shown
+        },
+    );
     let mut shown = shown.await;
     shown.retain(|entry| !entry.is_null());
     json(&shown, given.jsonp())
@@ -218,23 +224,33 @@ pub async fn containers(
 const BAD_QUERY: &str = "Supported query parameters are container_id only, framework_id only, or \
                          executor_id and framework_id only";
 
-/// `/monitor/statistics`: the resource usage of executors.
+/// `/monitor/statistics`: the resource usage of executors. With `brief=true`, only their CPU time
+/// and memory.
 pub async fn statistics(
     State(agent): State<AgentHttp>,
     caller: Caller,
     asked: Parameters,
 ) -> Response {
-    // Permission to read metrics also covers the statistics of the caller's own roles, apps and
-    // jobs, so add `View` for this listing only.
+    let detail = match asked.get("brief") {
+        Some("true") => Detail::Brief,
+        _ => Detail::Full,
+    };
+    let shown = list(&agent, statistics_rights(&caller), detail, described).await;
+    json(&shown, asked.jsonp())
+}
+
+/// The caller's permissions with `View` added, because permission to read metrics also covers the
+/// statistics of the caller's own roles, apps and jobs.
+pub(super) fn statistics_rights(caller: &Caller) -> Rights {
     let mut rights = caller.rights().clone();
     rights.may.push(Verb::View);
-    let shown = list(&agent, rights, described).await;
-    json(&shown, asked.jsonp())
+    rights
 }
 
 async fn list(
     agent: &AgentHttp,
     rights: Rights,
+    detail: Detail,
     show: impl Fn(&FrameworkId, &ExecutorEntry, Option<&v1::ResourceStatistics>) -> Value
     + Send
     + 'static,
@@ -242,7 +258,7 @@ async fn list(
     let agent = agent.clone();
     let listing = tokio::task::spawn_blocking(move || {
         let history = agent.visible(&rights, &[Action::ViewContainers]);
-        let statistics = statistics_of(&agent, &history);
+        let statistics = statistics_of(&agent, &history, detail);
         let living = history.frameworks.iter();
         let executors = living.flat_map(|(id, f)| f.executors.values().map(move |e| (id, e)));
         executors
@@ -253,15 +269,16 @@ async fn list(
 }
 
 /// What the running containers of executors use. Blocks.
-fn statistics_of(
+pub(super) fn statistics_of(
     agent: &AgentHttp,
     history: &AgentHistory,
+    detail: Detail,
 ) -> BTreeMap<ContainerId, v1::ResourceStatistics> {
     let executors = history.executors();
     let names: Vec<_> = executors
         .map(|executor| vec![executor.container_id.to_string()])
         .collect();
-    let statistics = agent.executors.statistics(&names).into_iter();
+    let statistics = agent.executors.statistics_in(detail, &names).into_iter();
     statistics
         .filter_map(|(name, used)| Some((ContainerId::new(name.first()?).ok()?, used)))
         .collect()

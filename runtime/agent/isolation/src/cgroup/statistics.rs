@@ -2,6 +2,7 @@
 
 use super::directory::Directory;
 use super::files::{number, numbers};
+use super::group::Group;
 use super::hierarchy::{Controller, Version};
 use super::io::{self, BlockIoStatistics};
 use super::limits::Limits;
@@ -60,6 +61,22 @@ statistics! {
     blkio_statistics: BlockIoStatistics,
 }
 
+impl Group {
+    /// Like [`Group::statistics`], but only the CPU time and the main figures of memory. It reads a
+    /// third of the files, which matters to callers that measure all containers regularly.
+    #[must_use]
+    pub fn brief_statistics(&self, limits: &Limits) -> Statistics {
+        let mut statistics = Statistics::of_limits(limits);
+        for directory in &self.directories {
+            statistics.add_cpu(directory);
+            if directory.has(Controller::Memory) {
+                statistics.add_brief_memory(directory);
+            }
+        }
+        statistics
+    }
+}
+
 impl Statistics {
     /// Creates statistics that contain only the current time and the limits. Without a memory
     /// limit, the host's total memory is reported as the limit.
@@ -81,14 +98,7 @@ impl Statistics {
 
     /// Fills in all values that the controllers of `directory` measure.
     pub(super) fn add(&mut self, directory: &Directory) {
-        if directory.version == Version::Two {
-            self.add_cpu_time_2(&directory.path);
-        } else if directory.has(Controller::CpuAccounting) {
-            self.add_cpu_time_1(&directory.path);
-        }
-        if directory.version == Version::One && directory.has(Controller::Cpu) {
-            self.add_throttling_1(&directory.path);
-        }
+        self.add_cpu(directory);
         if directory.has(Controller::Pids) {
             self.threads = number(&directory.path.join("pids.current"));
         }
@@ -101,6 +111,27 @@ impl Statistics {
         if directory.has(Controller::Io) {
             self.blkio_statistics = Some(io::read(directory));
         }
+    }
+
+    fn add_cpu(&mut self, directory: &Directory) {
+        if directory.version == Version::Two {
+            self.add_cpu_time_2(&directory.path);
+        } else if directory.has(Controller::CpuAccounting) {
+            self.add_cpu_time_1(&directory.path);
+        }
+        if directory.version == Version::One && directory.has(Controller::Cpu) {
+            self.add_throttling_1(&directory.path);
+        }
+    }
+
+    fn add_brief_memory(&mut self, directory: &Directory) {
+        let (total, anonymous) = match directory.version {
+            Version::One => ("memory.usage_in_bytes", "total_rss"),
+            Version::Two => ("memory.current", "anon"),
+        };
+        self.mem_total_bytes = number(&directory.path.join(total));
+        let used = numbers(&directory.path.join("memory.stat"));
+        self.mem_rss_bytes = used.get(anonymous).copied();
     }
 
     fn add_cpu_time_1(&mut self, path: &Path) {

@@ -25,11 +25,11 @@ impl Subject {
 /// The state of a persistent volume, as `GET /volumes` shows it.
 #[derive(Debug, Serialize)]
 pub struct VolumeStatus {
-    id: String,
+    pub(crate) id: String,
     role: String,
-    size_bytes: u64,
+    pub(crate) size_bytes: u64,
     /// `None` before the first measurement, and for a volume that is missing or has too many files.
-    used_bytes: Option<u64>,
+    pub(crate) used_bytes: Option<u64>,
     /// If the volume's data is missing, a message that explains what is wrong with its directory.
     missing: Option<String>,
 }
