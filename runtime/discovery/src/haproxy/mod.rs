@@ -249,7 +249,7 @@ async fn serve(flags: Flags) -> Result<(), String> {
         ));
     }
     let template = Template::new(match &flags.template {
-        Some(path) => std::fs::read_to_string(path)
+        Some(path) => read_template(path)
             .map_err(|error| format!("cannot read --template={}: {error}", path.display()))?,
         None => template::DEFAULT.to_owned(),
     })?;
@@ -288,6 +288,7 @@ async fn serve(flags: Flags) -> Result<(), String> {
         flags.health_port,
         &path,
     );
+    let runs_haproxy = matches!(reload, Reload::Own(_));
     let mut balancer = Balancer::new(settings, template, haproxy.clone(), path.clone(), reload);
     if let Some(scheduler) = &source.scheduler {
         balancer.certificates = Some(Certificates::new(Arc::clone(scheduler), haproxy, &path));
@@ -299,7 +300,8 @@ async fn serve(flags: Flags) -> Result<(), String> {
                 &name,
                 wake_timeout,
             );
-            (Meter::start(Arc::clone(scheduler), &path), rooms)
+            let meter = Meter::start(Arc::clone(scheduler), &path, runs_haproxy);
+            (meter, rooms)
         });
     }
     if flags.once {
@@ -464,3 +466,17 @@ async fn follow(
 
 #[cfg(test)]
 mod tests;
+
+/// The maximum size of the file of `--template`.
+const TEMPLATE_BYTES_MAX: u64 = 1 << 20;
+
+fn read_template(path: &Path) -> std::io::Result<String> {
+    use std::io::{Error, Read};
+    let mut bytes = Vec::new();
+    let file = File::open(path)?;
+    file.take(TEMPLATE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > TEMPLATE_BYTES_MAX {
+        return Err(Error::other("it is over the limit of 1 MiB"));
+    }
+    String::from_utf8(bytes).map_err(Error::other)
+}

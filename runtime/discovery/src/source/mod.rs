@@ -7,7 +7,7 @@ mod masters;
 mod scheduler;
 
 pub use marathon::{Confirmation, Problem, ServedCertificate, Status};
-pub use scheduler::{Scheduler, Traffic};
+pub use scheduler::{Requests, Scheduler, Traffic};
 
 use crate::catalog::{Catalog, Snapshot};
 use client::{Client, Server};

@@ -19,6 +19,20 @@ pub struct Traffic {
     pub open: u64,
 }
 
+/// Counts that could not be sent for this long are dropped, because they would distort the graphs.
+const UNSENT_SECONDS_MAX: f64 = 60.0;
+
+/// The requests that this load balancer has forwarded, for the apps' graphs and metrics.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct Requests {
+    /// For how long they were counted.
+    pub seconds: f64,
+    /// By app ID.
+    pub apps: BTreeMap<String, u64>,
+    /// By task ID. Tasks without requests are omitted.
+    pub tasks: BTreeMap<String, u64>,
+}
+
 pub struct Scheduler {
     pub(super) client: Arc<Client>,
     /// The instance of the scheduler that most recently answered a request.
@@ -26,6 +40,8 @@ pub struct Scheduler {
     /// The traffic that has not been sent yet, by app ID.
     pub(super) traffic: Mutex<BTreeMap<String, Traffic>>,
     pub(super) has_traffic: Notify,
+    /// The requests that have not been sent yet.
+    pub(super) requests: Mutex<Option<Requests>>,
 }
 
 impl Scheduler {
@@ -35,6 +51,7 @@ impl Scheduler {
             server: Mutex::default(),
             traffic: Mutex::default(),
             has_traffic: Notify::new(),
+            requests: Mutex::default(),
         }
     }
 
@@ -50,6 +67,19 @@ impl Scheduler {
         }
         *unsent = traffic;
         self.has_traffic.notify_one();
+    }
+
+    /// Adds these requests to the next report.
+    pub fn count(&self, new: Requests) {
+        let mut unsent = self.requests.lock();
+        unsent.take_if(|unsent| unsent.seconds > UNSENT_SECONDS_MAX);
+        let unsent = unsent.get_or_insert_default();
+        unsent.seconds += new.seconds;
+        for (sums, counts) in [(&mut unsent.apps, new.apps), (&mut unsent.tasks, new.tasks)] {
+            for (id, count) in counts {
+                *sums.entry(id).or_default() += count;
+            }
+        }
     }
 
     /// Reports at once that a request waits for this app.

@@ -1,7 +1,7 @@
 //! Builds the template's data from the apps, and settles their conflicts over ports and routes.
 
 use super::published::Domains;
-use super::{Claim, Model, Route, Server, Service, Settings, Target, addresses, sort, word};
+use super::{Claim, Model, Route, Server, Service, Settings, Target, servers, sort, word};
 use crate::catalog::{App, Snapshot};
 use crate::haproxy::account::Account;
 use std::collections::{BTreeMap, BTreeSet};
@@ -246,7 +246,8 @@ impl Builder<'_> {
 
     /// An HTTP service with the default settings, which listens on `port` if there is one.
     pub fn service(&self, app: &App, name: String, target: Target, port: Option<u16>) -> Service {
-        let server = |address: SocketAddr| Server {
+        let server = |(address, task): (SocketAddr, &str)| Server {
+            task: task.to_owned(),
             name: word(&address.to_string(), ""),
             address: address.to_string(),
             ip: address.ip().to_string(),
@@ -257,7 +258,7 @@ impl Builder<'_> {
         let plain = app.labels.iter().filter(is_plain);
         let seconds =
             |timeout: Duration| (timeout.as_secs_f64().ceil() as u64).clamp(1, TIMEOUT_SECONDS_MAX);
-        let addresses = addresses(self.snapshot, app, &target);
+        let servers = servers(self.snapshot, app, &target);
         Service {
             name,
             app: word(&app.id, "/"),
@@ -279,7 +280,7 @@ impl Builder<'_> {
             labels: plain
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect(),
-            servers: addresses.into_iter().map(server).collect(),
+            servers: servers.into_iter().map(server).collect(),
         }
     }
 

@@ -68,8 +68,8 @@ pub struct Model {
     /// The HTTPS frontend. `None` unless a certificate is served.
     pub https: Option<Https>,
     https_port: u16,
-    /// HAProxy's stats socket, which provides the traffic counters for autoscaling. `None` unless
-    /// an app is autoscaled.
+    /// HAProxy's stats socket, which provides the traffic counters for autoscaling and graphs.
+    /// `None` if no traffic is measured.
     pub counters: Option<Counters>,
     /// The routes that request TLS, those of older apps first.
     #[serde(skip)]
@@ -87,7 +87,7 @@ pub struct Https {
     routes: Vec<Route>,
 }
 
-/// HAProxy's stats socket, from which the traffic counters of autoscaled apps are read.
+/// HAProxy's stats socket, from which the traffic counters of apps are read.
 #[derive(Debug, Serialize)]
 pub struct Counters {
     pub path: String,
@@ -155,9 +155,21 @@ pub struct Service {
     servers: Vec<Server>,
 }
 
+impl Service {
+    /// The ID of the task behind each server, by the server's name.
+    pub fn tasks(&self) -> BTreeMap<String, String> {
+        let servers = self.servers.iter();
+        servers
+            .map(|server| (server.name.clone(), server.task.clone()))
+            .collect()
+    }
+}
+
 #[derive(Debug, Serialize)]
 struct Server {
     name: String,
+    #[serde(skip)]
+    task: String,
     address: String,
     ip: String,
     port: u16,
@@ -313,24 +325,34 @@ pub fn upstream_address(snapshot: &Snapshot, upstream: &Upstream) -> Option<Sock
 
 /// The addresses of an app's instances that should get new requests.
 pub fn addresses(snapshot: &Snapshot, app: &App, target: &Target) -> Vec<SocketAddr> {
-    let addresses: BTreeSet<SocketAddr> = match target {
+    let servers = servers(snapshot, app, target).into_iter();
+    servers.map(|(address, _)| address).collect()
+}
+
+/// Like [`addresses`], with the ID of the task at each address.
+fn servers<'a>(snapshot: &Snapshot, app: &'a App, target: &Target) -> Vec<(SocketAddr, &'a str)> {
+    let tasks: BTreeMap<SocketAddr, &str> = match target {
         Target::Port(index) => {
             let healthy = app.tasks.iter().filter(|task| task.is_healthy);
-            (healthy.filter_map(|task| port_address(snapshot, task, *index))).collect()
+            healthy
+                .filter_map(|task| Some((port_address(snapshot, task, *index)?, &*task.id)))
+                .collect()
         }
         Target::Published(address) => {
             let mut published = app.routing.published.iter();
             let found = published.find(|one| one.listener.address() == *address);
             let upstreams = found.into_iter().flat_map(|one| &one.upstreams);
             let ready = upstreams.filter(|one| one.accepts_traffic);
-            (ready.filter_map(|one| upstream_address(snapshot, one))).collect()
+            ready
+                .filter_map(|one| Some((upstream_address(snapshot, one)?, &*one.task)))
+                .collect()
         }
     };
-    let mut addresses: Vec<SocketAddr> = addresses.into_iter().collect();
+    let mut servers = Vec::from_iter(tasks);
     // Sort by the port, which is effectively random. This interleaves the hosts, so that a retry
     // soon reaches another host.
-    addresses.sort_by_key(|address| address.port().reverse_bits());
-    addresses
+    servers.sort_by_key(|(address, _)| address.port().reverse_bits());
+    servers
 }
 
 /// Converts `text` to a single word for HAProxy's configuration. Every character except ASCII

@@ -3,7 +3,7 @@
 //! traffic measurements, and what the load balancer has left out.
 
 use crate::source::client::{Server, with_probe_timeout};
-use crate::source::{Confirmations, Scheduler, Traffic};
+use crate::source::{Confirmations, Requests, Scheduler, Traffic};
 use hyper::StatusCode;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -25,6 +25,8 @@ struct Report<'a> {
     status: Option<&'a Status>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     traffic: BTreeMap<String, Traffic>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    requests: Option<Requests>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -90,6 +92,7 @@ pub async fn send_all(
                 // Send the traffic only once: a repeated measurement would be mistaken for a new
                 // one.
                 traffic: std::mem::take(&mut scheduler.traffic.lock()),
+                requests: scheduler.requests.lock().take(),
             };
             serde_json::to_string(&report).ok()
         });
@@ -108,6 +111,14 @@ pub async fn send_all(
                 }
                 Ok(StatusCode::SERVICE_UNAVAILABLE) | Err(_) => pause = RETRY,
                 Ok(_) if was_refused => {}
+                Ok(StatusCode::FORBIDDEN) => {
+                    was_refused = true;
+                    tracing::warn!(
+                        "{server} refuses this load balancer's reports, so it neither scales apps \
+                         by requests nor waits for HAProxy before it kills tasks. Run: tepui \
+                         principal set NAME --may balance"
+                    );
+                }
                 // Warn once that the server refuses confirmations. The original Marathon does so,
                 // because it lacks this endpoint.
                 Ok(status) => {
