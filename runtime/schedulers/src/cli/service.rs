@@ -4,7 +4,7 @@
 use super::flags::InstanceFlags;
 use super::unneeded::Unneeded;
 use super::{CRON, SERVICE};
-use crate::marathon::Settings;
+use crate::marathon::{Settings, Usage};
 use axum::Router;
 use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -80,6 +80,11 @@ pub struct Flags {
     #[arg(long, env = "TEPUI_RECLAIM_VOLUMES", default_value_t = true, num_args = 0..=1,
           default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     reclaim_volumes: bool,
+    /// Whether a load balancer needs the permission 'balance' to send reports. Otherwise 'view' on
+    /// the whole cluster suffices.
+    #[arg(long, env = "TEPUI_REQUIRE_BALANCE_PERMISSION", default_value_t = false, num_args = 0..=1,
+          default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    require_balance_permission: bool,
     /// With top, the apps in each new top-level group get the role with the group's name.
     #[arg(long, env = "TEPUI_NEW_GROUP_ENFORCE_ROLE", default_value = "off",
           value_parser = ["off", "top"], ignore_case = true)]
@@ -152,6 +157,8 @@ impl Flags {
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.unneeded.report();
     let config = flags.config()?;
+    let usage = Usage::default();
+    let work_dir = flags.instance.work_dir.as_deref();
     let settings = Settings {
         master: flags.instance.master.addresses().join(","),
         framework_name: flags.instance.name(SERVICE).to_owned(),
@@ -159,9 +166,14 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         user: Some(flags.instance.user()?),
         webui_url: None,
         has_password: flags.instance.http_credentials.is_some(),
+        requires_balance_permission: flags.require_balance_permission,
         config: config.clone(),
+        usage: usage.clone(),
     };
     let router = |instance, audit| {
+        if let Some(work_dir) = work_dir {
+            usage.load(work_dir);
+        }
         crate::marathon::audit_deletions(&instance, audit);
         crate::secrets::follow(&instance, tepui_services::Request::Secrets);
         crate::revocations::follow(&instance);
@@ -170,7 +182,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         let marathon = crate::marathon::start(instance, settings);
         flags.to_cron().fallback_service(marathon)
     };
-    super::run::<Services>(
+    let ended = super::run::<Services>(
         &flags.instance,
         SERVICE,
         |info| Config {
@@ -185,5 +197,9 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         },
         crate::marathon::refuse,
         router,
-    )
+    );
+    if let Some(work_dir) = work_dir {
+        usage.save(work_dir);
+    }
+    ended
 }

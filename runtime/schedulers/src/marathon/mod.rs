@@ -15,10 +15,14 @@
 //! | `polls` | the updates of the cluster network for hosts |
 //! | `addresses` | whether a task's address on the cluster network is its own |
 //! | `load` | the use of CPUs, for apps that are scaled by it |
+//! | `statistics` | the CPU time and memory of tasks, from their agents |
+//! | `usage` | the history and the metrics of what apps use |
 //! | `volumes` | how full volumes are, and whether their data is missing |
+//! | `backups` | the copies of volumes between agents |
 //! | [`import`] | the command that copies definitions from Marathon and Chronos |
 
 mod addresses;
+mod backups;
 mod deletions;
 mod error;
 mod events;
@@ -28,11 +32,14 @@ mod polls;
 mod probes;
 mod request;
 mod routes;
+mod statistics;
+mod usage;
 mod volumes;
 mod write;
 
 pub use deletions::audit_deletions;
 pub use routes::{PATHS, need};
+pub use usage::Usage;
 
 use crate::instance::Instance;
 use axum::Router;
@@ -41,7 +48,7 @@ use axum::response::{IntoResponse, Response};
 use std::time::Duration;
 use tepui_services::{Config, Services};
 
-/// The settings that `/v2/info` shows.
+/// The settings of the API, most of which `/v2/info` shows.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// The value of `--master`.
@@ -57,8 +64,12 @@ pub struct Settings {
     pub webui_url: Option<String>,
     /// Whether `--http_credentials` is set.
     pub has_password: bool,
+    /// Whether `--require_balance_permission` is set.
+    pub requires_balance_permission: bool,
     /// The scheduler's own settings.
     pub config: Config,
+    /// Where the usage of apps is recorded. The caller may load it first, and save it at the end.
+    pub usage: Usage,
 }
 
 /// Starts the tokio tasks that run health checks and deliver events, and returns the API. The
@@ -68,6 +79,7 @@ pub struct Settings {
 pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
     let unchecked = probes::start(&instance);
     load::start(&instance);
+    backups::start(&instance, &settings.framework_name);
     let events = events::Events::start(&instance);
     routes::router(instance, events, unchecked, settings)
 }

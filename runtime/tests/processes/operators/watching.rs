@@ -72,8 +72,14 @@ fn rules_and_dashboard_name_existing_metrics() {
     let mut shop = subscribe(&cluster);
     shop.launch(&[task("t", "sleep 1000", &little())]);
     shop.until("t", "TASK_RUNNING");
-    let leader = cluster.leading();
-    let text = String::from_utf8(http_get(leader, "/metrics").unwrap()).unwrap();
+    let service = cluster.service(&[]);
+    let mut text = until("the scheduler leads", || {
+        let text = service.api.get("/metrics/prometheus").text();
+        text.contains("tepui_app_").then_some(text)
+    });
+    for node in [cluster.leading(), cluster.agent()] {
+        text += &String::from_utf8(http_get(node, "/metrics").unwrap()).unwrap();
+    }
     let known: BTreeSet<&str> = text
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())

@@ -2,6 +2,7 @@
 //! scheduler kills it, and marks the hosts that run one. Marathon has no such path.
 
 use super::call::{Answer, Call, json};
+use super::usage::read_requests;
 use crate::marathon::error::Error;
 use crate::marathon::write;
 use axum::http::StatusCode;
@@ -186,6 +187,7 @@ fn read_certificate(certificate: &Field<'_>) -> Option<ServedCertificate> {
 }
 
 pub async fn report(call: &Call) -> Answer {
+    call.require_balancer()?;
     call.refuse_dry_run()?;
     let request = call.body(|body| {
         let problems = Problems::default();
@@ -208,9 +210,16 @@ pub async fn report(call: &Call) -> Answer {
             };
             Some((PathId::parse(id).ok()?, traffic))
         });
-        problems.or((name, removed, apps.collect::<Vec<_>>(), read_report(&root)))
+        let apps = Vec::from_iter(apps);
+        problems.or((
+            name,
+            removed,
+            apps,
+            read_report(&root),
+            read_requests(&root),
+        ))
     });
-    let (name, removed, apps, report) = request.await?;
+    let (name, removed, apps, report, requests) = request.await?;
     let report = report.map(|report| RoutingRequest::BalancerReport {
         name: name.clone(),
         report,
@@ -219,7 +228,14 @@ pub async fn report(call: &Call) -> Answer {
         name: name.clone(),
         apps,
     });
-    call.ask(Request::Balancer { name, removed }).await?;
+    let registration = Request::Balancer {
+        name: name.clone(),
+        removed,
+    };
+    call.ask(registration).await?;
+    if let Some(requests) = requests {
+        call.api.settings.usage.count_requests(&name, requests);
+    }
     if let Some(traffic) = traffic {
         call.ask(traffic).await?;
     }

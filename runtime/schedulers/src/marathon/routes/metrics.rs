@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Map, json};
 use std::sync::Arc;
 use tepui_http::server::prometheus::{head, sample};
+use tepui_node::access::Caller;
 use tepui_services::{RoutingAlertKind, Services};
 
 /// The prefix of metric names up to Marathon 1.6.
@@ -149,7 +150,7 @@ pub async fn as_json(api: &Api) -> Response {
     axum::Json(all).into_response()
 }
 
-pub async fn as_text(api: &Api) -> Response {
+pub async fn as_text(api: &Api, caller: Caller) -> Response {
     let mut text = String::new();
     for Metric { name, value, .. } in collect(api).await {
         let kind = if name.ends_with(".counter") {
@@ -159,6 +160,11 @@ pub async fn as_text(api: &Api) -> Response {
         };
         let name = name.replace(['.', '-'], "_");
         text.extend([head(&name, kind, None), sample(&name, &[], &value)]);
+    }
+    if api.instance.leads() {
+        let usage = api.settings.usage.clone();
+        let of_apps = tokio::task::spawn_blocking(move || usage.prometheus(&caller));
+        text += &of_apps.await.unwrap_or_default();
     }
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }

@@ -4,6 +4,7 @@
 
 mod acme;
 mod apps;
+mod backups;
 mod balancers;
 mod call;
 mod deployments;
@@ -18,6 +19,7 @@ mod pods;
 mod rights;
 mod subscriptions;
 mod tasks;
+mod usage;
 mod volumes;
 
 pub use rights::{PATHS, need};
@@ -40,6 +42,7 @@ use axum::response::{IntoResponse, Response};
 use call::{Answer, Call, json};
 use std::sync::Arc;
 use std::time::Instant;
+use tepui_node::access::Caller;
 use tepui_services::{Mode, Services};
 
 /// The headers that Marathon sends with every response.
@@ -60,6 +63,7 @@ struct Api {
     volumes: Monitor,
     acme: crate::acme::Handle,
     polls: Polls,
+    audited_reports: rights::AuditedReports,
     unchecked: Arc<Unchecked>,
 }
 
@@ -73,12 +77,14 @@ pub fn router(
         volumes: Monitor::start(&instance),
         acme: crate::acme::start(&instance),
         polls: Polls::start(&instance),
+        audited_reports: rights::AuditedReports::default(),
         unchecked,
         instance,
         events,
         settings,
         started: Instant::now(),
     });
+    api.settings.usage.start(&api.instance, api.volumes.clone());
     let on_leader = Router::new()
         .fallback(on_leader)
         .with_state(Arc::clone(&api));
@@ -95,7 +101,10 @@ async fn on_any_instance(State(api): State<Arc<Api>>, request: Request, next: Ne
         Some(Route::Leader) if reads => instance::leader(&api).into_response(),
         Some(Route::Leads) if reads => instance::leads(&api).into_response(),
         Some(Route::Metrics) if reads => metrics::as_json(&api).await,
-        Some(Route::Prometheus) if reads => metrics::as_text(&api).await,
+        Some(Route::Prometheus) if reads => {
+            let (head, _) = request.into_parts();
+            metrics::as_text(&api, Caller::in_head(&head)).await
+        }
         Some(_) => next.run(request).await,
     };
     let headers = response.headers_mut();
@@ -155,6 +164,11 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("POST", Route::Attach) => volumes::attach(call).await,
         ("DELETE", Route::Volume(id)) => volumes::wipe(call, id).await,
         ("POST", Route::SetAside(id)) => volumes::set_aside(call, id).await,
+        ("GET", Route::Usage(id)) => usage::of_app(call, id).await,
+        ("GET", Route::UsageHistory) => usage::page(call),
+        ("GET", Route::Backups) => backups::list(call).await,
+        ("POST", Route::Backups) => backups::make(call).await,
+        ("DELETE", Route::Backup(id)) => backups::wipe(call, id).await,
         ("GET", Route::Queue) => deployments::queue(call).await,
         ("DELETE", Route::Delay(id)) => deployments::reset_delay(call, id).await,
         ("GET", Route::Events) => subscriptions::stream(call),

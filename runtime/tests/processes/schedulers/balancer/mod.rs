@@ -6,6 +6,7 @@ mod certificates;
 mod draining;
 mod published;
 mod scaling;
+mod usage;
 
 use crate::support::needs::available;
 use crate::support::{Running, WAIT_TIMEOUT, free_ports, until};
