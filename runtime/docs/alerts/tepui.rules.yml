@@ -1,6 +1,6 @@
 # Alerting rules for Prometheus. They require one job that scrapes /metrics on all masters and
-# agents. The group tepui-traffic also requires /metrics/prometheus of the app schedulers. The
-# thresholds are starting points: adjust them for your cluster.
+# agents. The groups tepui-apps and tepui-traffic also require /metrics/prometheus of the app
+# schedulers. The thresholds are starting points: adjust them for your cluster.
 groups:
   - name: tepui
     rules:
@@ -60,6 +60,43 @@ groups:
         annotations:
           summary: "10% of tasks take over {{ $value | humanizeDuration }} to start"
           description: Large images are the usual cause. Agents can pull them in advance.
+
+  - name: tepui-apps
+    rules:
+      - alert: TepuiAppRestarting
+        expr: sum by (app) (increase(tepui_app_restarts_total[15m])) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "The tasks of {{ $labels.app }} keep stopping"
+          description: "'tepui why {{ $labels.app }}' shows the last failure."
+      - alert: TepuiAppNotReady
+        expr: max by (app) (tepui_app_instances_wanted - tepui_app_instances_ready) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.app }} lacks {{ $value }} of its instances"
+          description: "'tepui why {{ $labels.app }}' shows the cause."
+      - alert: TepuiAppMemoryNearLimit
+        expr: >-
+          max by (app) (tepui_task_memory_rss_bytes{app!=""} / tepui_task_memory_limit_bytes) > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A task of {{ $labels.app }} uses {{ $value | humanizePercentage }} of its memory limit"
+          description: A task that exceeds the limit is killed. Look for a leak, or raise mem.
+      - alert: TepuiAppVolumeFillsUp
+        expr: >-
+          predict_linear(tepui_app_volume_used_bytes[6h], 86400) > tepui_app_volume_size_bytes
+          and tepui_app_volume_used_bytes / tepui_app_volume_size_bytes > 0.5
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Volume {{ $labels.path }} of {{ $labels.app }} will be full within a day"
+          description: A task that exceeds the size is killed. Raise the size, or delete files.
 
   - name: tepui-traffic
     rules:

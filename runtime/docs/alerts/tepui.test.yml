@@ -147,3 +147,72 @@ tests:
             exp_annotations:
               summary: A certificate expires within a day, or has expired
               description: "'tepui domains' shows which one."
+
+  - name: one app leaks memory and then keeps crashing, and another crashes once
+    interval: 1m
+    input_series:
+      - series: tepui_task_memory_rss_bytes{app="/web",task="web.1"}
+        values: "50 95x9 stale"
+      - series: tepui_task_memory_limit_bytes{app="/web",task="web.1"}
+        values: "100x10 stale"
+      - series: tepui_app_restarts_total{instance="m1",app="/web"}
+        values: "0x10 1+1x20"
+      - series: tepui_app_restarts_total{instance="m1",app="/db"}
+        values: "0x10 1x20"
+      - series: tepui_app_instances_wanted{instance="m1",app="/web"}
+        values: "2x31"
+      - series: tepui_app_instances_ready{instance="m1",app="/web"}
+        values: "2x10 1x20"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TepuiAppMemoryNearLimit
+        exp_alerts:
+          - exp_labels:
+              app: /web
+              severity: warning
+            exp_annotations:
+              summary: A task of /web uses 95% of its memory limit
+              description: A task that exceeds the limit is killed. Look for a leak, or raise mem.
+      - eval_time: 20m
+        alertname: TepuiAppRestarting
+        exp_alerts:
+          - exp_labels:
+              app: /web
+              severity: warning
+            exp_annotations:
+              summary: The tasks of /web keep stopping
+              description: "'tepui why /web' shows the last failure."
+      - eval_time: 20m
+        alertname: TepuiAppNotReady
+      - eval_time: 30m
+        alertname: TepuiAppNotReady
+        exp_alerts:
+          - exp_labels:
+              app: /web
+              severity: warning
+            exp_annotations:
+              summary: /web lacks 1 of its instances
+              description: "'tepui why /web' shows the cause."
+
+  - name: one volume grows, and another is fuller but does not
+    interval: 1m
+    input_series:
+      - series: tepui_app_volume_used_bytes{app="/db",path="data"}
+        values: "500+1x120"
+      - series: tepui_app_volume_used_bytes{app="/db",path="old"}
+        values: "800x120"
+      - series: tepui_app_volume_size_bytes{app="/db",path="data"}
+        values: "1000x120"
+      - series: tepui_app_volume_size_bytes{app="/db",path="old"}
+        values: "1000x120"
+    alert_rule_test:
+      - eval_time: 100m
+        alertname: TepuiAppVolumeFillsUp
+        exp_alerts:
+          - exp_labels:
+              app: /db
+              path: data
+              severity: warning
+            exp_annotations:
+              summary: Volume data of /db will be full within a day
+              description: A task that exceeds the size is killed. Raise the size, or delete files.
