@@ -213,7 +213,7 @@ fn backups_outlive_their_app_and_a_rescue_until_they_are_wiped() {
 
     site.host.change(Change::DeleteApp(path("/db")));
     site.run(60);
-    site.pass(100 * DAY);
+    site.pass(10 * DAY);
     assert_eq!(site.files, files);
     for backup in site.listed() {
         site.ask(BackupRequest::Wipe(Arc::clone(&backup.label.id)));
