@@ -5,6 +5,7 @@ use std::time::Duration;
 use tepui_node::http::client;
 use tepui_node::net::find::Masters;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 /// How long the first master gets to respond before the others are probed too.
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -12,7 +13,15 @@ const HEAD_START: Duration = Duration::from_millis(100);
 /// How long [`ordered`] waits for any master.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Probes the masters, and returns them reordered so that one that has just responded comes first.
+/// Responds with 503 on a master that has no leader.
+const PROBE_PATH: &str = "/tepui/v1/ready";
+
+/// How long the others may take after a master has responded without a leader. That master may be
+/// cut off, or may have been removed and never learn of it.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Probes the masters, and returns them reordered so that one that has just responded comes first,
+/// preferably one that has a leader.
 /// The probe is read-only and can safely go to all masters, unlike the caller's real request, which
 /// may not be safe to repeat.
 ///
@@ -33,22 +42,35 @@ pub(crate) async fn probed(masters: &Masters, timeout: Duration) -> Result<Maste
             }
             (
                 index,
-                client::status(None, &address, "/health", timeout).await,
+                client::status(None, &address, PROBE_PATH, timeout).await,
             )
         });
     }
     let mut failures = vec![String::new(); addresses.len()];
-    while let Some(probe) = probes.join_next().await {
+    let mut first = None;
+    let mut deadline = None;
+    loop {
+        let probe = match deadline {
+            None => probes.join_next().await,
+            Some(at) => timeout_at(at, probes.join_next()).await.ok().flatten(),
+        };
+        let Some(probe) = probe else { break };
         match probe.expect("a probe does not panic") {
+            (index, Ok(503)) => {
+                first.get_or_insert(index);
+                deadline.get_or_insert(Instant::now() + LEADER_TIMEOUT);
+            }
             (index, Ok(_)) => {
-                // The earlier masters did not respond, so try them last.
-                addresses.rotate_left(index);
-                return Ok(Masters::known(addresses));
+                first = Some(index);
+                break;
             }
             (index, Err(why)) => failures[index] = why.to_string(),
         }
     }
-    Err(failures.join("; "))
+    let first = first.ok_or_else(|| failures.join("; "))?;
+    // The earlier masters did not respond or have no leader, so try them last.
+    addresses.rotate_left(first);
+    Ok(Masters::known(addresses))
 }
 
 /// Like [`probed`], but returns the list unchanged if probing fails. This suits callers that try

@@ -58,7 +58,7 @@ fn no_command_waits_for_a_silent_master() {
         let _ = stream.read_to_end(&mut request);
         let request = String::from_utf8_lossy(&request);
         assert!(
-            request.is_empty() || request.starts_with("GET /health "),
+            request.is_empty() || request.starts_with("GET /tepui/v1/ready "),
             "{request}"
         );
         probes += 1;

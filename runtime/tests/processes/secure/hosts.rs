@@ -125,6 +125,13 @@ fn an_agent_becomes_a_master_and_masters_are_replaced_and_removed_by_name() {
         agents.retain(|agent| agent["state"] != "gone");
         (names == [Some("two"), Some("three")] && agents.len() == 1).then_some(())
     });
+    // The removed master starts again, and never gets a leader. It is the first in the context.
+    cluster.hosts[0].stop();
+    cluster.launch(0, &["start", "master"]);
+    until("the removed master serves", || {
+        let answer = cluster.anonymous().get(&first, "/tepui/v1/ready");
+        (answer.status == 503).then_some(())
+    });
     contains(&cluster.says(&remove_one), "one is already removed");
 }
 
