@@ -41,14 +41,22 @@ function rowOf(line) {
   return row;
 }
 
-/** @param {HTMLElement} view */
-function isAtEnd(view) {
-  return view.scrollHeight - view.scrollTop - view.clientHeight < 40;
+/** Whether the log shows its end, and appends new lines. */
+let follows = true;
+
+/** Pauses the log when the user scrolls up, but not when lines wrap differently.
+ * @param {HTMLElement} view */
+function watchScrolling(view) {
+  let top = view.scrollTop;
+  view.addEventListener("scroll", () => {
+    if (view.scrollHeight - view.scrollTop - view.clientHeight < 40) follows = true;
+    else if (view.scrollTop < top) follows = false;
+    top = view.scrollTop;
+  });
 }
 
 /** @param {HTMLElement} view @param {Log} log */
 function append(view, log) {
-  const follows = isAtEnd(view);
   const rows = log.lines.map(rowOf);
   if (log.lines_omitted > 0) {
     const text = `${log.lines_omitted} lines were skipped here.`;
@@ -66,7 +74,7 @@ function append(view, log) {
 /** Reads the new lines, and returns the state to show. @param {HTMLElement} view */
 async function read(view) {
   // New lines would push out the ones that the user reads. The cursor keeps the place.
-  if (!isAtEnd(view)) return "Paused. Scroll to the end to continue.";
+  if (!follows) return "Paused. Scroll to the end to continue.";
   const query = new URLSearchParams(location.search);
   query.set("after", view.dataset.log ?? "");
   try {
@@ -99,5 +107,6 @@ if (view instanceof HTMLElement) {
   showTimes(view.children);
   addEventListener("tepui-setting", () => showTimes(view.children));
   view.scrollTop = view.scrollHeight;
+  watchScrolling(view);
   setTimeout(poll, POLL_MS, view);
 }

@@ -64,6 +64,9 @@ const LAST_OUTPUT: Duration = Duration::from_secs(5);
 
 const SHELL: &str = "command -v bash >/dev/null 2>&1 && exec bash; exec /bin/sh";
 
+/// Without `PROMPT_DIRTRIM`, the path of the sandbox in bash's prompt would fill several lines.
+const VARIABLES: [(&str, &str); 2] = [("TERM", "xterm"), ("PROMPT_DIRTRIM", "1")];
+
 /// The open terminals by id.
 static TERMINALS: Mutex<BTreeMap<String, Terminal>> = Mutex::new(BTreeMap::new());
 
@@ -143,11 +146,11 @@ fn container_of(node: &MasterNode, wanted: &TerminalRequest) -> Option<Container
 }
 
 fn shell(container_id: ContainerId, size: Size) -> LaunchNestedContainerSession {
-    let kind = environment::Variable {
-        name: Some(String::from("TERM")),
-        value: Some(String::from("xterm")),
+    let variables = VARIABLES.map(|(name, value)| environment::Variable {
+        name: Some(String::from(name)),
+        value: Some(String::from(value)),
         ..environment::Variable::default()
-    };
+    });
     LaunchNestedContainerSession {
         container_id: Some(container_id),
         command: Some(CommandInfo {
@@ -155,7 +158,7 @@ fn shell(container_id: ContainerId, size: Size) -> LaunchNestedContainerSession 
             value: Some(String::from("/bin/sh")),
             arguments: ["/bin/sh", "-c", SHELL].map(String::from).into(),
             environment: Some(Environment {
-                variables: vec![kind],
+                variables: variables.into(),
             }),
             ..CommandInfo::default()
         }),
