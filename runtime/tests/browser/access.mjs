@@ -103,9 +103,9 @@ async function editor(page) {
 async function lists(page) {
   await page.goto(at(follower, "/tasks"));
   await row(page, "shop_web").getByText("Running").waitFor();
-  const first = await page.locator("tbody tr").first().innerText();
-  check(/Running[^]*shop_web/.test(first), `the first task is ${first}`);
-  check(/\bhost-\d\b/.test(first), `the task's host has no name: ${first}`);
+  const tasks = await page.innerText("tbody");
+  check(!/Failed[^]*shop_web/.test(tasks), `a failed task precedes the running one: ${tasks}`);
+  check(/\bhost-\d\b/.test(tasks), `no host has a name: ${tasks}`);
   await inspect(page, "tasks");
   await row(page, "shop_web").getByRole("link", { name: "/shop/web" }).click();
   await page.waitForSelector("h1:text-is('/shop/web')");

@@ -163,7 +163,7 @@ fn hostile_answers_stay_texts() {
         let (page, _) = exchange(TestRequest::get(address), &cluster, hostile);
         check(address, &page);
         assert!(!text(&page).contains("<script>alert"), "{address}");
-        for body in ["", "7", "{\"app\":7,\"jobs\":\"secret\"}", "<html>secret"] {
+        for body in ["", "7", "{\"app\":7,\"jobs\":\"private\"}", "<html>private"] {
             let status = 200;
             let body = body.as_bytes();
             let strange = |_: &Call| Reply {
@@ -173,7 +173,7 @@ fn hostile_answers_stay_texts() {
             };
             let (page, _) = exchange(TestRequest::get(address), &cluster, strange);
             assert!(page.status == 502 || address == "/ui/graph", "{address}");
-            assert!(!text(&page).contains("secret"), "{address}");
+            assert!(!text(&page).contains("private"), "{address}");
         }
     }
 }
@@ -354,11 +354,7 @@ fn the_editor_merges_the_fields_that_changed_into_the_json() {
     );
     for (address, form, problem) in [
         ("app", "definition={&id=kept", "The JSON is invalid"),
-        (
-            "app",
-            "definition={}&id=kept&cpus=many",
-            "/cpus: must be a number",
-        ),
+        ("app", "definition={}&id=kept&cpus=many", "a number of CPUs"),
         (
             "job",
             "definition={}&name=kept&schedule=never",

@@ -21,8 +21,8 @@ pub fn of(subject: Subject, is_pod: bool) -> Vec<&'static Field> {
 #[rustfmt::skip]
 pub const GROUPS: [(&str, &[&str]); 9] = [
     ("Basics", &[
-        "id", "name", "image", "cmd", "command", "schedule", "zone", "port", "domain", "ready",
-        "instances", "cpus", "mem", "env",
+        "id", "name", "image", "cmd", "command", "schedule", "zone", "instances", "cpus", "mem",
+        "port", "domain", "ready", "env",
     ]),
     ("Parent jobs and retries", &["parents", "on", "delay", "catch-up", "retries", "epsilon"]),
     ("Network", &["network", "ports", "mapped"]),
@@ -70,11 +70,7 @@ const WHAT_RUNS: &[Field] = &[
 
 /// Short keys. A stored app has only their long forms, so these fields are for new apps.
 const SHORT: &[Field] = &[
-    field(
-        ["port", "Port in the container", "e.g. 80"],
-        "/port",
-        Number,
-    ),
+    field(["port", "Container port", "e.g. 80"], "/port", Number),
     field(
         ["domain", "Domain", "e.g. shop.example.com"],
         "/publish",

@@ -194,6 +194,7 @@ impl Editor {
         for (title, names) in forms::GROUPS {
             let mut fields: Vec<&Filled> = self.fields.iter().collect();
             fields.retain(|one| names.contains(&one.field.name));
+            fields.sort_by_key(|one| names.iter().position(|name| *name == one.field.name));
             if !fields.is_empty() {
                 groups.push((title, fields));
             }

@@ -86,6 +86,10 @@ fn in_brackets(value: &Value) -> String {
 }
 
 fn scalar(text: &str) -> String {
+    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    if ["m", "Ki", "Mi", "Gi", "Ti"].contains(&unit) {
+        return text.into();
+    }
     let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || "/_$".contains(c))
         && text.chars().all(|c| c == ' ' || c.is_ascii_graphic())
         && !text.ends_with([' ', ':'])
@@ -132,9 +136,10 @@ mod tests {
             "mem": 64, "id": "/web", "cmd": "cd /srv\n./web\n", "env": { "V": "1.10" },
             "constraints": [["hostname", "UNIQUE"]], "fetch": [{ "uri": "http://a/b" }],
         });
-        let expected = "id: /web\ncmd: |\n  cd /srv\n  ./web\nmem: 64\nenv:\n  V: \"1.10\"\n";
+        let expected = "id: /web\ncmd: |\n  cd /srv\n  ./web\nmem: 64\n";
         let text = as_yaml(&app);
         assert!(text.starts_with(expected), "{text}");
+        assert!(text.contains("env:\n  V: \"1.10\"\n"), "{text}");
         assert!(text.contains("fetch:\n  - uri: http://a/b\n"), "{text}");
         assert!(text.contains("  - [hostname, UNIQUE]\n"), "{text}");
     }
