@@ -4,10 +4,11 @@ use super::commands::{ends, holder, says};
 use crate::support::secure::SecureCluster;
 use crate::support::until;
 use serde_json::{Value, json};
+use std::fmt::Display;
 use std::fs;
 
 /// Saves `text` in the cluster's directory, and returns the path.
-fn file(cluster: &SecureCluster, name: &str, text: impl ToString) -> String {
+fn file(cluster: &SecureCluster, name: &str, text: impl Display) -> String {
     let path = cluster.path(name);
     fs::write(&path, text.to_string()).unwrap();
     path.display().to_string()
@@ -63,7 +64,7 @@ fn a_token_for_ci_deploys_but_destroys_no_data_and_sets_no_secret() {
     let volumes = || -> Value { serde_json::from_str(&says(ci(), "volumes --json")).unwrap() };
     let volume = volumes()["id"].as_str().unwrap().to_owned();
     let saved = cluster.path("db.tar").display().to_string();
-    cluster.says(&["volumes", "save", "/shop/db", &saved, "--yes"]);
+    cluster.says(&["volumes", "save", "/shop/db", &saved, "--live"]);
     says(ci(), "scale /shop/db 0 --yes");
 
     let value = file(&cluster, "value", "other");
@@ -82,8 +83,15 @@ fn a_token_for_ci_deploys_but_destroys_no_data_and_sets_no_secret() {
         let (_, errors) = ends(ci(), &line, 5);
         assert!(errors.contains("ci may not"), "{line}: {errors}");
     }
+    let mut smaller = database();
+    smaller["container"]["volumes"][0]["persistent"]["size"] = json!(4);
+    let smaller = file(&cluster, "db.json", smaller);
+    let (_, errors) = ends(ci(), &format!("run {smaller} --yes"), 1);
+    assert!(errors.contains("can only grow"), "{errors}");
     says(ci(), "scale /shop/db 1 --yes");
-    ends(ci(), "exec /shop/db -- rm data/rows", 5);
+    // `exec` reports its own failures with 125, to tell them from those of the command.
+    let (_, errors) = ends(ci(), "exec /shop/db -- rm data/rows", 125);
+    assert!(errors.contains("ci may not"), "{errors}");
     let after = volumes();
     assert_eq!(after["id"], *volume);
     assert_eq!(after["state"], "used");

@@ -60,9 +60,6 @@ async fn deploy_deletes_no_data_by_any_route() {
         assert!(why.contains("the verb 'run'"), "{line}: {why}");
     }
     let line = "PUT /v2/apps/shop/data/db?force=true";
-    let mut smaller = database("/shop/data/db");
-    smaller["container"]["volumes"][0]["persistent"]["size"] = json!(4);
-    ci.expect(422, line, smaller).await;
     ci.expect(422, line, json!({ "container": { "type": "MESOS" } }))
         .await;
     ci.expect(200, line, json!({ "cmd": "sleep 10" })).await;
