@@ -63,6 +63,8 @@ struct Plan {
     to_drain: Vec<String>,
     /// Whether those agents have tasks, and other agents have capacity for them.
     moves_tasks: bool,
+    /// Whether volumes stay on a running agent.
+    leaves_volumes: bool,
 }
 
 fn is_running(agent: &AgentRow) -> bool {
@@ -142,6 +144,7 @@ fn plan_drain(
     let mut has_tasks = false;
     for agent in machine.agents.iter().filter(|agent| is_running(agent)) {
         let warning = plan_volumes(&detail(session, &agent.agent_id)?, force)?;
+        plan.leaves_volumes |= warning.is_some();
         plan.effects.extend(warning);
         if !matches!(agent.state, AgentState::Draining | AgentState::Drained) {
             plan.to_drain.push(agent.agent_id.to_string());
@@ -324,15 +327,28 @@ fn drain(
         }
     }
     for agent in machine.agents.iter().filter(|agent| is_running(agent)) {
-        until(session, end, |session| {
+        let state = until(session, end, |session| {
+            use AgentState::{Drained, Gone, Unreachable};
             let now = detail(session, &agent.agent_id)?.row;
-            if matches!(now.state, AgentState::Drained | AgentState::Gone) {
-                return Ok(Break(()));
+            // A host that has only just failed counts as running, but its drain never completes.
+            if matches!(now.state, Drained | Gone | Unreachable) {
+                return Ok(Break(now.state));
             }
             let tasks = counted(now.tasks as usize, "tasks");
             let state = now.state.names()[0];
             Ok(Continue(format!("The agent is {state}, with {tasks}.")))
         })?;
+        if state != AgentState::Unreachable {
+            continue;
+        }
+        if plan.leaves_volumes {
+            // An instance that has not stopped may restart on an empty volume, which needs another
+            // preview.
+            return Err(failed("the host has become unreachable during its drain"));
+        }
+        session.hint(format_args!(
+            "The host has become unreachable. Make sure that it is switched off."
+        ));
     }
     Ok(())
 }
