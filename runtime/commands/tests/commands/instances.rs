@@ -144,8 +144,8 @@ fn kill_never_chooses() {
 fn a_preview_counts_the_instances_that_autoscaling_keeps() {
     let file = tempfile::NamedTempFile::new().expect("a file for the test");
     let path = file.path().to_str().expect("a plain path");
-    // The app runs 4 instances, and was defined with 2.
-    for (instances, min, count) in [(None, 2, 4), (Some(3), 2, 4), (None, 5, 5)] {
+    // The app runs 2 instances, and was defined with 1.
+    for (instances, min, count) in [(None, 2, 2), (Some(1), 1, 2), (None, 5, 5)] {
         let autoscale = json!({ "minInstances": min, "maxInstances": 6, "cpu": 0.5 });
         let mut app = json!({ "id": "/shop/web", "cmd": "new", "autoscale": autoscale });
         if let Some(instances) = instances {
@@ -155,7 +155,7 @@ fn a_preview_counts_the_instances_that_autoscaling_keeps() {
         let mut place = Place::new(Size::Small);
         place.fake.scheduler = |call| {
             let status = r#""status":"running""#;
-            let scaled = format!(r#""autoscale":{{"definedInstances":2}},{status}"#);
+            let scaled = format!(r#""autoscale":{{"definedInstances":1}},{status}"#);
             edited(call, status, &scaled)
         };
         let ran = place.run(&["run", path, "--dry-run"]);

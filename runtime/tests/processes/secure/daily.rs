@@ -46,7 +46,9 @@ fn lines_have_the_times_at_which_they_were_written() {
          date +%s%3N >&2; printf 'out of luck' >&2; exit 7",
     );
     let operator = || cluster.command();
-    let (_, chosen) = ends(operator(), "exec /shop/api -- touch crash", 0);
+    // The exit code is ignored, because the task may end before `touch` does.
+    let touched = cluster.run(&["exec", "/shop/api", "--", "touch", "crash"]);
+    let chosen = String::from_utf8(touched.stderr).unwrap();
     contains(&chosen, "one of 2 tasks of /shop/api");
     let line = "logs /shop/api --previous --both --timestamps";
     let output = until("the instance has ended", || {
