@@ -64,7 +64,7 @@ const fn entry(name: &'static str, minutes: u32, requires: &'static [Requirement
     }
 }
 
-const REPORTS: [Entry; 23] = [
+const REPORTS: [Entry; 24] = [
     entry("failover", 1, &[Binary]),
     entry("append", 1, &[Binary]),
     entry("launch", 2, &[Binary, External(LAUNCH_DRIVER)]),
@@ -75,6 +75,7 @@ const REPORTS: [Entry; 23] = [
     entry("launch-cost", 6, &[Binary, Root, Baseline]),
     entry("state", 2, &[Binary]),
     entry("schedulers", 3, &[Binary]),
+    entry("graphs", 3, &[Binary]),
     entry("frameworks", 3, &[Binary, Spark]),
     entry("rehearsal", 3, &[Binary]),
     entry("security", 10, &[Binary]),

@@ -3,9 +3,9 @@
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tepui_reports::commands::{
-    self, agent_order, allocation, append, clusters, containers, failover, frameworks, kills,
-    launch, mutants, plan_sizes, planning, recording, rehearsal, schedulers, security, soak, speed,
-    state, swarm, tasks, timings,
+    self, agent_order, allocation, append, clusters, containers, failover, frameworks, graphs,
+    kills, launch, mutants, plan_sizes, planning, recording, rehearsal, schedulers, security, soak,
+    speed, state, swarm, tasks, timings,
 };
 use tepui_reports::setup::SetupFlags;
 use tepui_reports::{Setup, all};
@@ -41,6 +41,8 @@ enum Command {
     Failover(failover::Options),
     /// Measures how much Tepui adds to Spark's startup time, and how soon Spark finds a new leader.
     Frameworks(frameworks::Options),
+    /// Measures what the metrics of tasks cost an agent, and how fast an app's graphs load.
+    Graphs(graphs::Options),
     /// Runs thousands of containers, and kills their processes at random.
     Kills(kills::Options),
     /// Launches tasks through the scheduler API, and compares the speed with that of Mesos.
@@ -101,6 +103,7 @@ fn main() -> ExitCode {
         Command::LaunchCost(options) => containers::cost::run(&options, &setup),
         Command::Mutants(options) => mutants::run(&options, &setup),
         Command::Planning(options) => planning::run(&options, &setup),
+        Command::Graphs(options) => graphs::run(&options, &setup),
         Command::Recording(options) => recording::run(&options, &setup),
         Command::PlanSizes(options) => plan_sizes::run(&options, &setup),
         Command::Rehearsal(options) => rehearsal::run(&options, &setup),

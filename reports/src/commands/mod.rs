@@ -7,6 +7,7 @@ pub mod clusters;
 pub mod containers;
 pub mod failover;
 pub mod frameworks;
+pub mod graphs;
 pub mod kills;
 pub mod launch;
 pub mod mutants;

@@ -87,7 +87,7 @@ fn cpu_ticks(pids: &[u32]) -> u64 {
 
 /// The sum of `count` consecutive fields of `/proc/PID/stat`, starting at field number `first` as
 /// numbered in proc(5). Returns 0 if the process has exited.
-pub(super) fn stat_numbers(pid: u32, first: usize, count: usize) -> u64 {
+pub(crate) fn stat_numbers(pid: u32, first: usize, count: usize) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     // The process name (field 2) may contain spaces, so split only the text after its closing
     // parenthesis.

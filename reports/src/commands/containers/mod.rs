@@ -6,6 +6,7 @@ mod idle;
 mod launches;
 mod neighbours;
 
+pub(super) use idle::stat_numbers;
 pub use neighbours::answer;
 
 use super::launch::MESOS_IDLE_LAUNCH_MS;
