@@ -42,10 +42,10 @@ pub use agent::Agent;
 pub use constraint::{Census, Condition, Constraint, ConstraintError, Operator};
 pub use definition::{
     ARGUMENT_BYTES_MAX, CheckPort, CheckResult, Container, ContainerKind, DefaultUser, Discovery,
-    DiskKind, Fetch, GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, NamedNetwork, Network,
-    PersistentVolume, Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL, SecretVersions,
-    Secrets, SharedDirectory, TaskAmounts, TaskSpec, Volume, VolumeSource, command, port_variables,
-    variable_name,
+    DiskKind, Fetch, FileAccess, GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo,
+    NamedNetwork, Network, PersistentVolume, Port, Probe, Protocol, ResourceLimits,
+    SERVICE_PORT_LABEL, SecretVersions, Secrets, SharedDirectory, TaskAmounts, TaskSpec, Volume,
+    VolumeSource, command, port_variables, variable_name,
 };
 pub use kills::Kills;
 pub use messages::{check_result, ip_addresses, with_roles};

@@ -77,6 +77,10 @@ pub mod volume {
             optional sandbox_path: source::SandboxPath = 3;
             optional secret: Secret = 4;
             optional csi_volume: source::CsiVolume = 6;
+            // The owner and the permissions of a secret's file. Mesos has no such fields, so they
+            // have numbers that it will not use.
+            optional file_owner: String = 1001;
+            optional file_mode: u32 = 1002;
         }
     }
 

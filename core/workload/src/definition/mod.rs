@@ -19,7 +19,7 @@ pub use fetch::Fetch;
 pub use group::{GroupMember, GroupSpec, SharedDirectory, TaskAmounts};
 pub use limits::{Limit, ResourceLimits};
 pub use ports::{Port, Protocol, SERVICE_PORT_LABEL, port_variables, variable_name};
-pub use secrets::{SecretVersions, Secrets};
+pub use secrets::{FileAccess, SecretVersions, Secrets};
 pub use task::{ARGUMENT_BYTES_MAX, Discovery, TaskSpec, command};
 pub use user::DefaultUser;
 

@@ -25,6 +25,52 @@ pub struct Secrets {
     /// The alias of the secret that contains a Docker `config.json` with the login for pulling the
     /// image.
     pub pull_config: Option<String>,
+    /// The owner and the permissions of those `files` that set any, by their paths.
+    #[serde(default)]
+    pub file_access: BTreeMap<String, FileAccess>,
+}
+
+/// Who can read the file of a secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileAccess {
+    /// `USER` or `USER:GROUP`, as names or numbers of the image. `None` for the task's user.
+    pub owner: Option<String>,
+    /// The permission bits, up to `0o777`. `None` for the default of the container's runtime.
+    pub mode: Option<u32>,
+}
+
+impl FileAccess {
+    /// The highest valid mode. A secret cannot be setuid, setgid or sticky.
+    pub const MODE_MAX: u32 = 0o777;
+
+    /// Reads a mode in octal, such as `0440` or `440`.
+    #[must_use]
+    pub fn parse_mode(text: &str) -> Option<u32> {
+        let digits = text.strip_prefix("0o").unwrap_or(text);
+        if !(3..=4).contains(&digits.len()) || digits.starts_with('+') {
+            return None;
+        }
+        let mode = u32::from_str_radix(digits, 8).ok()?;
+        (mode <= FileAccess::MODE_MAX).then_some(mode)
+    }
+
+    fn problem(&self, container: Option<&Container>) -> Option<&'static str> {
+        const NAME_BYTES_MAX: usize = 64;
+        let owner = self.owner.as_ref()?;
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+        let is_name =
+            |name: &str| (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed);
+        if !owner.splitn(2, ':').all(is_name) {
+            return Some("the owner of a secret file must be USER or USER:GROUP, such as www-data");
+        }
+        if container.is_none_or(|own| own.image.is_none()) {
+            return Some(
+                "a secret file can have an owner only in an image: without one, it belongs to the \
+                 task's user",
+            );
+        }
+        None
+    }
 }
 
 impl Secrets {
@@ -90,6 +136,11 @@ impl Secrets {
             let is_free = container.is_some() && !path.is_empty() && paths.insert(path);
             let message = "each secret needs a containerPath that no other volume has";
             require(is_free, "/container/volumes", message);
+        }
+        for access in self.file_access.values() {
+            if let Some(message) = access.problem(container) {
+                require(false, "/container/volumes", message);
+            }
         }
         if let Some(alias) = &self.pull_config {
             let path = "/container/docker/pullConfig";

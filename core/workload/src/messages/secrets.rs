@@ -31,7 +31,10 @@ pub(super) fn add_variables(secrets: &Secrets, command: &mut v1::CommandInfo) {
 
 pub(super) fn add_files_and_login(secrets: &Secrets, container: &mut v1::ContainerInfo) {
     for (path, alias) in &secrets.files {
+        let access = secrets.file_access.get(path).cloned().unwrap_or_default();
         let source = v1::volume::Source {
+            file_owner: access.owner,
+            file_mode: access.mode,
             r#type: Some(source::Type::Secret),
             secret: reference(secrets, alias),
             ..Default::default()

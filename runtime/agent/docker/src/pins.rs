@@ -9,7 +9,7 @@
 //! do not exist and the start fails. A running container has its own mounts, so the pins are
 //! removed once it has started.
 
-use crate::container::Source;
+use crate::container::{SecretFile, Source};
 use crate::directories;
 use crate::error::Error;
 use rustix::fs::{CWD, FileType, fstat};
@@ -23,7 +23,7 @@ use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space}
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::thread;
 
@@ -42,7 +42,7 @@ pub(crate) struct Pins {
 enum Pin<'a> {
     /// An open file or directory, as a detached mount.
     Mount(OwnedFd),
-    Secret(&'a [u8]),
+    Secret(&'a SecretFile),
 }
 
 impl Pins {
@@ -70,7 +70,7 @@ impl Pins {
         let mut pins = Vec::new();
         for source in sources {
             let pin = match source {
-                Source::Secret(value) => Pin::Secret(value),
+                Source::Secret(file) => Pin::Secret(file),
                 Source::Directory(directory) => {
                     let opened = directories::open(directory)?;
                     // No pin is needed for the operator's own directory, whose path no task can
@@ -108,11 +108,13 @@ impl Pins {
         mount("tmpfs", &self.directory, "tmpfs", flags, c"mode=700")?;
         for (path, pin) in pins {
             match pin {
-                Pin::Secret(value) => {
-                    fs::write(path, value)?;
-                    // Make the file readable for any user in the image. Host users cannot enter the
-                    // directory.
-                    fs::set_permissions(path, Permissions::from_mode(0o444))?;
+                Pin::Secret(file) => {
+                    // Whatever the file's mode is, host users cannot enter the directory.
+                    fs::write(path, &file.value)?;
+                    fs::set_permissions(path, Permissions::from_mode(file.mode))?;
+                    if let Some((user, group)) = file.owner {
+                        chown(path, Some(user), group)?;
+                    }
                 }
                 Pin::Mount(tree) => {
                     match FileType::from_raw_mode(fstat(tree)?.st_mode) {
@@ -207,6 +209,33 @@ mod tests {
     use super::*;
     use crate::container::Directory;
     use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_secret_file_has_its_owner_and_mode() {
+        if !geteuid().is_root() {
+            return tepui_check::skip("only root can mount");
+        }
+        let around = tempfile::tempdir().unwrap();
+        let source = Source::Secret(SecretFile {
+            value: b"key".to_vec(),
+            owner: Some((33, Some(7))),
+            mode: 0o640,
+        });
+        let pins = Pins::beside(&around.path().join("c.1"));
+        let paths = match pins.make([&source].into_iter(), None) {
+            Err(error) if error.to_string().contains("may mount") => {
+                return tepui_check::skip("this process may not mount");
+            }
+            paths => paths.unwrap(),
+        };
+        let found = fs::metadata(&paths[0]);
+        pins.remove();
+        let found = found.unwrap();
+        assert_eq!(
+            (found.uid(), found.gid(), found.mode() & 0o777),
+            (33, 7, 0o640)
+        );
+    }
 
     #[test]
     fn a_pin_keeps_its_directory_until_the_next_agent_removes_it() {

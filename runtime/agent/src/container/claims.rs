@@ -90,6 +90,8 @@ const ISOLATORS: [Isolator; 13] = [
             "container.volumes.source.sandbox_path",
             "container.volumes.source.secret.type",
             "container.volumes.source.secret.value",
+            "container.volumes.source.file_owner",
+            "container.volumes.source.file_mode",
         ],
         refuses: |missing, _| missing.get(&Ability::Volumes).cloned(),
     },

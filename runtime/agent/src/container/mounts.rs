@@ -104,9 +104,15 @@ impl Place<'_> {
                 let value = secret
                     .value
                     .ok_or_else(|| missing(secret.reference.as_ref()))?;
+                // Without an image, the owner would be an account of the host, such as root.
+                if source.file_owner.is_some() && !self.has_root {
+                    return Err(String::from("a secret can have an owner only in an image"));
+                }
                 Ok(Mount::Secret(Secret {
                     target: self.target(path, false)?,
                     contents: value.data.unwrap_or_default(),
+                    owner: source.file_owner.clone(),
+                    mode: source.file_mode,
                 }))
             }
             _ => Err(String::from("this agent has no volumes of this type")),

@@ -8,7 +8,7 @@ mod parameters;
 mod resources;
 mod volumes;
 
-pub(crate) use volumes::{Directory, Source};
+pub(crate) use volumes::{Directory, SecretFile, Source};
 
 use bollard::models::{ContainerCreateBody, HostConfig};
 use std::collections::{BTreeMap, HashMap};

@@ -32,19 +32,51 @@ impl Directory {
     }
 }
 
+/// A file that contains the value of a secret.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct SecretFile {
+    pub(crate) value: Vec<u8>,
+    /// The user id, and the group id if one is given. `None` for root.
+    pub(crate) owner: Option<(u32, Option<u32>)>,
+    pub(crate) mode: u32,
+}
+
+impl SecretFile {
+    fn new(value: Vec<u8>, source: &volume::Source) -> Result<SecretFile, String> {
+        let number = |text: &str| {
+            text.parse::<u32>().map_err(|_| {
+                format!(
+                    "Docker Engine cannot look up '{text}' as the owner of a secret file: use a \
+                     number, or the container type MESOS"
+                )
+            })
+        };
+        let owner = match source.file_owner.as_deref() {
+            None => None,
+            Some(text) => match text.split_once(':') {
+                Some((user, group)) => Some((number(user)?, Some(number(group)?))),
+                None => Some((number(text)?, None)),
+            },
+        };
+        // The image's user is unknown here. So without an owner, every user can read the file.
+        let default = if owner.is_some() { 0o400 } else { 0o444 };
+        let mode = source.file_mode.unwrap_or(default) & 0o777;
+        Ok(SecretFile { value, owner, mode })
+    }
+}
+
 /// The source of a mount that comes from the agent's host.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Source {
     Directory(Directory),
-    /// A file that contains this secret value.
-    Secret(Vec<u8>),
+    Secret(SecretFile),
 }
 
 /// What is mounted into the container for one volume: a host directory, a secret value, or a named
 /// Docker volume.
 enum Mounted {
     Directory(Directory),
-    Secret(Vec<u8>),
+    Secret(SecretFile),
     /// A volume that the engine or its plugin manages.
     Named(DockerVolume),
 }
@@ -81,8 +113,8 @@ pub(super) fn apply(
                     ..MountBindOptions::default()
                 });
             }
-            Mounted::Secret(value) => {
-                sources.insert(mounts.len(), Source::Secret(value));
+            Mounted::Secret(file) => {
+                sources.insert(mounts.len(), Source::Secret(file));
                 // Mount the secret read-only. Its file is in memory that is not charged to the
                 // container.
                 read_only = true;
@@ -171,7 +203,7 @@ fn from_source(
                      and nor has the cluster"
                     )
                 })?;
-            Ok(Mounted::Secret(value.data.clone().unwrap_or_default()))
+            SecretFile::new(value.data.clone().unwrap_or_default(), source).map(Mounted::Secret)
         }
         other => Err(format!(
             "{} volumes are not supported for Docker containers",

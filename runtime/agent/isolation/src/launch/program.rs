@@ -1,6 +1,6 @@
 //! A container's program, as seen by the process that starts and supervises it.
 
-use super::mounts::{self, Made, Tree};
+use super::mounts::{self, Made, Owned, Tree};
 use super::stage::{Stage, receive, send};
 use super::terminal::Terminal;
 use super::user::{self, Account};
@@ -140,7 +140,7 @@ impl Program {
         stage: &Stage,
         spec: &ContainerSpec,
         tree: &Tree,
-        owned: Vec<OwnedFd>,
+        owned: Vec<Owned>,
     ) -> Result<Running, String> {
         self.wait_until_ready()?;
         let account = give_files(stage, tree, owned)?;
@@ -189,19 +189,28 @@ impl Program {
 }
 
 /// Looks up the user that the program runs as, and gives that user ownership of the files in
-/// `owned` and of the program's output.
-fn give_files(stage: &Stage, tree: &Tree, owned: Vec<OwnedFd>) -> Result<Option<Account>, String> {
+/// `owned` that name no other owner, and of the program's output.
+fn give_files(stage: &Stage, tree: &Tree, owned: Vec<Owned>) -> Result<Option<Account>, String> {
     let account = user::find(stage.spec, tree)?;
     if let Some(account) = &account {
         let owner = account.on_host(stage.spec.id_map)?;
-        for file in &owned {
-            mounts::give(file, owner)?;
+        for one in owned.iter().filter(|one| one.owner.is_none()) {
+            mounts::give(&one.file, owner)?;
         }
         // A program can reopen its streams through paths such as /dev/stdout only if it owns them.
         let files = [stage.stdin()?.as_fd(), stdout(), stderr()];
         files
             .into_iter()
             .for_each(|file| mounts::give_output(file, owner));
+    }
+    for one in &owned {
+        if let Some(name) = &one.owner {
+            let found = user::of_image(name, tree)
+                .map_err(|why| format!("cannot give a secret file to its owner: {why}"))?;
+            let (uid, gid) = found.on_host(stage.spec.id_map)?;
+            mounts::set_owner(&one.file, uid, Some(gid))
+                .cannot("give a secret file to its owner")?;
+        }
     }
     // Close these host files, so that the program cannot reach them through this process's
     // descriptors.

@@ -40,12 +40,15 @@ pub(super) fn find(spec: &ContainerSpec, tree: &Tree) -> Result<Option<Account>,
             ids: ids.clone(),
             home: None,
         }),
-        User::OfImage(text) => {
-            let users = tree.read("etc/passwd", FILE_BYTES_MAX)?;
-            let groups = tree.read("etc/group", FILE_BYTES_MAX)?;
-            Some(look_up(text, &users, &groups)?)
-        }
+        User::OfImage(text) => Some(of_image(text, tree)?),
     })
+}
+
+/// Finds an account in the container's root file system. `text` is as for [`User::OfImage`].
+pub(super) fn of_image(text: &str, tree: &Tree) -> Result<Account, String> {
+    let users = tree.read("etc/passwd", FILE_BYTES_MAX)?;
+    let groups = tree.read("etc/group", FILE_BYTES_MAX)?;
+    look_up(text, &users, &groups)
 }
 
 /// Looks up `text`, which is `user`, `user:group`, or empty for root. `users` and `groups` are the

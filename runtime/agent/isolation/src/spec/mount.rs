@@ -106,13 +106,18 @@ pub struct Tmpfs {
     pub mode: u32,
 }
 
-/// A file that exists only in memory, and that only the program's user can read.
-#[derive(Clone, Serialize, Deserialize)]
+/// A file that exists only in memory. By default, only the program's user can read it.
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Secret {
     /// The absolute path in the container.
     pub target: PathBuf,
     /// What is in the file.
     pub contents: Vec<u8>,
+    /// The owner, in the form of [`User::OfImage`](super::User::OfImage). `None` for the program's
+    /// user.
+    pub owner: Option<String>,
+    /// The permissions. `None` for 0400.
+    pub mode: Option<u32>,
 }
 
 impl std::fmt::Debug for Secret {

@@ -115,6 +115,7 @@ fn secrets_are_only_in_memory() {
     let secret = Secret {
         target: "/run/secrets/key".into(),
         contents: b"s3cret\n".to_vec(),
+        ..Secret::default()
     };
     let script = "stat -c '%a %u' /run/secrets/key; stat -fc %T /run/secrets/key; \
                   cat /run/secrets/key";
@@ -144,6 +145,29 @@ fn secrets_are_only_in_memory() {
         .error
         .unwrap();
     assert!(error.contains("/no/such/folder"), "{error}");
+}
+
+#[test]
+fn a_secret_has_the_owner_and_the_mode_that_it_names() {
+    if !is_root() {
+        return;
+    }
+    let image = Image::new();
+    let spec = |owner: &str| {
+        let secret = Secret {
+            target: "/key".into(),
+            contents: Vec::new(),
+            owner: Some(owner.into()),
+            mode: Some(0o640),
+        };
+        with(
+            vec![Mount::Secret(secret)],
+            image.run("stat -c '%a %u %g' /key"),
+        )
+    };
+    assert_eq!(output(&spec("web:7")), "640 33 7\n");
+    let error = run(&spec("nobody-here")).error.unwrap();
+    assert!(error.contains("no user 'nobody-here'"), "{error}");
 }
 
 #[test]

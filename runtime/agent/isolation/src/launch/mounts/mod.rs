@@ -16,6 +16,7 @@ pub(super) use owner::{give, give_output, set_owner};
 pub(super) use root::try_layer;
 pub(super) use system::proc;
 pub(super) use tree::Tree;
+pub(super) use volumes::Owned;
 
 use super::Explain;
 use super::program::Program;
@@ -34,8 +35,8 @@ use system::System;
 /// The result of setting up a container's file systems.
 pub(super) struct Made {
     pub(super) tree: Tree,
-    /// Files and directories that will belong to the program's user.
-    pub(super) owned: Vec<OwnedFd>,
+    /// Files and directories that will belong to a user of the container.
+    pub(super) owned: Vec<Owned>,
     /// The container's user namespace, if it has an id map.
     pub(super) user_namespace: Option<OwnedFd>,
 }

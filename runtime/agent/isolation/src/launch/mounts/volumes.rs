@@ -3,7 +3,7 @@
 use super::super::Explain;
 use super::tree::Tree;
 use super::{cover, filesystem, read_only, root};
-use crate::spec::{Bind, Mount, Tmpfs};
+use crate::spec::{Bind, Mount, Secret, Tmpfs};
 use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
@@ -21,9 +21,16 @@ pub(super) struct Volume<'a> {
     target: &'a Path,
     access: Access,
     /// The file or directory that the program's user will become the owner of, if any.
-    owned: Option<OwnedFd>,
+    owned: Option<Owned>,
     /// Whether the volume belongs to the container, so that mount points may be created in it.
     is_own: bool,
+}
+
+/// A file or directory that gets its owner once the container's accounts can be looked up.
+pub(in super::super) struct Owned {
+    pub(in super::super) file: OwnedFd,
+    /// An account of the container's image. `None` for the program's user.
+    pub(in super::super) owner: Option<String>,
 }
 
 /// Whether the container can write to a volume.
@@ -43,8 +50,8 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
     let opened = mounts.map(|mount| match mount {
         Mount::Bind(bind) => self::bind(bind),
         Mount::Tmpfs(directory) => tmpfs(directory),
-        Mount::Secret(secret) => in_memory(&secret.target, &secret.contents, true),
-        Mount::Text { target, text } => in_memory(target, text.as_bytes(), false),
+        Mount::Secret(secret) => in_memory(&secret.target, &secret.contents, Some(secret)),
+        Mount::Text { target, text } => in_memory(target, text.as_bytes(), None),
         Mount::Cover {
             target,
             directories,
@@ -61,7 +68,7 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
 
 /// Attaches the volumes in order. Returns the files that the program's user will become the owner
 /// of.
-pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<OwnedFd>, String> {
+pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Owned>, String> {
     let mut owned = Vec::new();
     for volume in volumes {
         tree.attach(&volume.mount, volume.target)?;
@@ -119,7 +126,10 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
             (false, _) if bind.disables_links => Access::WriteWithoutLinks,
             (false, _) => Access::Write,
         },
-        owned: owned.map(OwnedFd::from),
+        owned: owned.map(|file| Owned {
+            file: file.into(),
+            owner: None,
+        }),
         is_own: bind.owned,
     })
 }
@@ -137,11 +147,15 @@ fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
     })
 }
 
-/// Creates a file that exists only in memory. Only the program's user can read a secret.
-fn in_memory<'a>(target: &'a Path, contents: &[u8], is_secret: bool) -> Result<Volume<'a>, String> {
-    let (name, mode) = match is_secret {
-        true => ("secret", 0o400),
-        false => ("file", 0o444),
+/// Creates a file that exists only in memory. Everyone can read it, unless it is a `secret`.
+fn in_memory<'a>(
+    target: &'a Path,
+    contents: &[u8],
+    secret: Option<&Secret>,
+) -> Result<Volume<'a>, String> {
+    let (name, mode) = match secret {
+        Some(secret) => ("secret", secret.mode.unwrap_or(0o400) & 0o777),
+        None => ("file", 0o444),
     };
     let what = format!("create the {name} {}", target.display());
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID
@@ -166,7 +180,10 @@ fn in_memory<'a>(target: &'a Path, contents: &[u8], is_secret: bool) -> Result<V
         mount: copy.cannot(&what)?,
         target,
         access: Access::Read,
-        owned: is_secret.then(|| file.into()),
+        owned: secret.map(|secret| Owned {
+            file: file.into(),
+            owner: secret.owner.clone(),
+        }),
         is_own: false,
     })
 }
