@@ -313,9 +313,10 @@ impl<'a> Available<'a> {
     pub fn relaunch(&mut self, work: &Work, reservation: &Reservation) -> bool {
         let key = &*reservation.key;
         let agent = &reservation.agent;
+        // The launch creates the volumes that the app has gained.
         let has_volumes = self
             .pool_with(work, reservation)
-            .is_some_and(|(_, pool)| pool.has_volumes(key, &agent.id, &work.needs));
+            .is_some_and(|(_, pool)| pool.offers_volume(key, &agent.id) == Some(true));
         if !has_volumes
             || self.agents.missing_volumes.contains(key)
             || !work.census.borrow().matches(agent)

@@ -75,6 +75,10 @@ pub struct Failure {
     pub version: Version,
     /// When it failed.
     pub at: Wall,
+    /// When it started, or was launched if it never ran. `None` if an earlier release recorded the
+    /// failure.
+    #[serde(default)]
+    pub started_at: Option<Wall>,
 }
 
 /// An app with tasks that are not launched yet.

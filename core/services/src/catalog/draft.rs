@@ -133,6 +133,13 @@ impl<'a> Draft<'a> {
         let role = app.group_role().unwrap_or(&self.config.role).clone();
         self.replace_foreign_roles(&mut app, &role);
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
+        let is_revert = self.reclaimed.contains_key(&app.id);
+        let mut trimmed = None;
+        if is_revert && let Some(current) = before {
+            let granted = |index| (self.granted)(&current.id, index);
+            trimmed = super::volumes::keep_created(&mut app, current, granted);
+        }
+        let before = trimmed.as_ref().or(before);
         // Compiling regular expressions blocks the leader, so limit their total in one request.
         let stored = before.map_or(&[][..], |before| &before.constraints);
         let new = app
@@ -158,7 +165,6 @@ impl<'a> Draft<'a> {
         }
         // Skip the check for shrinking volumes if the app is being reverted. A revert may specify a
         // smaller volume, in which case the volume keeps its size.
-        let is_revert = self.reclaimed.contains_key(&app.id);
         if !is_revert
             && let Some(before) = before
             && let Some(problem) = app.shrinkage(before, |index| (self.granted)(&app.id, index))

@@ -12,6 +12,7 @@ mod hints;
 mod ports;
 mod proposal;
 mod roles;
+mod volumes;
 
 pub use archive::Archive;
 pub use draft::Draft;

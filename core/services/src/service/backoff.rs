@@ -152,6 +152,7 @@ impl Service {
             agent_id: task.agent.id.clone(),
             version: task.definition.version,
             at: now.wall,
+            started_at: Some(task.started_at.unwrap_or(task.staged_at)),
         }));
     }
 }

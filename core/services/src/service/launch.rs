@@ -240,6 +240,10 @@ impl Service {
     /// reservations, whether or not they were launched, so that the caller does not place them
     /// elsewhere.
     fn relaunch(&mut self, active: &Arc<Definition>, needs: &Needs, cx: &mut Context<'_>) -> usize {
+        // The previous version may have no volumes, if the app is gaining its first one.
+        if needs.volumes.is_empty() {
+            return 0;
+        }
         let idle = self.next_idle();
         for (key, agent) in &idle {
             if cx.shared.pool.is_spent() {

@@ -124,7 +124,7 @@ impl Service {
         if matches!(task.reported, TaskState::Starting | TaskState::Running)
             && let Some(key) = &task.reservation
         {
-            self.record_task_started(key, cx);
+            self.record_task_started(key, &task, cx);
         }
         // A task that returns after it was replaced may now break a constraint.
         if before.is_inactive && !task.is_inactive && self.breaks_constraint(&task) {

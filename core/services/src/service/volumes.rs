@@ -46,6 +46,10 @@ pub(super) struct Reservation {
     /// Whether this record comes from a backup, and no offer or task has confirmed it yet.
     #[serde(default)]
     is_unverified: bool,
+    /// How many of the volumes are known to exist, if `has_run` is set. The app may have gained
+    /// further volumes since, which the next launch creates. `None` stands for those in `sizes`.
+    #[serde(default)]
+    existing: Option<u32>,
 }
 
 /// The sort key by which idle reservations are reused. Those stopped by a scale-down come last, the
@@ -55,6 +59,16 @@ type Rank = Option<Reverse<Wall>>;
 impl Reservation {
     fn rank(&self) -> Rank {
         self.is_stopped.then_some(Reverse(self.stopped_at))
+    }
+
+    /// How many of the first volumes must be offered before a launch, if `has_run` is set. `None`
+    /// means all of them.
+    fn existing_count(&self) -> Option<usize> {
+        match self.existing {
+            Some(count) => Some(count as usize),
+            None if self.sizes.is_empty() => None,
+            None => Some(self.sizes.len()),
+        }
     }
 }
 
@@ -179,6 +193,7 @@ impl Service {
             has_run: false,
             stopped_at: Wall::default(),
             is_unverified: false,
+            existing: None,
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
         let reservation = entry.or_insert_with(new);
@@ -194,7 +209,16 @@ impl Service {
             resources.filter(is_there).scalar("disk")
         };
         let volumes = task.definition.app.persistent_volumes();
-        reservation.sizes = volumes.iter().map(|(path, _)| size(path)).collect();
+        // This launch may create a volume, and that request may be lost. So the volume counts as
+        // existing only once the task has started.
+        if reservation.has_run {
+            let count = reservation.existing_count().unwrap_or(volumes.len());
+            reservation.existing = Some(count as u32);
+        }
+        let mut sizes: Vec<Scalar> = volumes.iter().map(|(path, _)| size(path)).collect();
+        // The previous version may start on the reservation of a canary that has added a volume.
+        sizes.extend(reservation.sizes.iter().skip(volumes.len()));
+        reservation.sizes = sizes;
         self.store_reservation(key, cx);
     }
 
@@ -213,11 +237,15 @@ impl Service {
     }
 
     /// Returns the largest actual size of the volume `index` across all instances, or `None` if a
-    /// size is unknown.
+    /// size is unknown. The size is zero if no instance has received the volume yet.
     pub fn granted(&self, index: usize) -> Option<Scalar> {
         let mut all = self.reservations.all.values();
         all.try_fold(Scalar::ZERO, |most, reservation| {
-            Some(most.max(*reservation.sizes.get(index)?))
+            if reservation.sizes.is_empty() {
+                return None;
+            }
+            let size = reservation.sizes.get(index).copied();
+            Some(most.max(size.unwrap_or(Scalar::ZERO)))
         })
     }
 
@@ -351,9 +379,14 @@ impl Service {
         } else {
             None
         };
+        // After an attachment, a launch waits for each volume in `sizes`.
+        let mut sizes = reservation.sizes;
+        if let Some(count) = reservation.existing {
+            sizes.truncate(count as usize);
+        }
         let past = Past {
             stopped_at,
-            sizes: reservation.sizes,
+            sizes,
             has_volumes: reservation.has_run,
         };
         Some(Detached {
@@ -382,6 +415,7 @@ impl Service {
             has_run: past.has_volumes,
             stopped_at: past.stopped_at.unwrap_or_default(),
             is_unverified: false,
+            existing: None,
         };
         self.reservations.restore(Arc::clone(key), reservation);
         if occupied.is_some() {
@@ -428,10 +462,12 @@ impl Service {
 
     /// Records that a task has started on a reservation, so its volumes exist. Later launches then
     /// wait until those volumes are offered, and never create empty ones in their place.
-    pub(super) fn record_task_started(&mut self, key: &str, cx: &mut Context<'_>) {
+    pub(super) fn record_task_started(&mut self, key: &str, task: &Task, cx: &mut Context<'_>) {
+        let count = task.definition.app.persistent_volumes().len();
         if let Some(reservation) = self.reservations.all.get_mut(key)
-            && !reservation.has_run
+            && (!reservation.has_run || reservation.existing_count() < Some(count))
         {
+            reservation.existing = Some(count as u32);
             reservation.is_confirmed = true;
             reservation.has_run = true;
             self.store_reservation(key, cx);
@@ -443,11 +479,15 @@ impl Service {
     /// freed before its executor, which has the volumes. Otherwise any part of the reservation is
     /// enough, because the launch can create the volumes.
     pub(super) fn is_offered(&self, key: &str, on: &AgentId, needs: &Needs, pool: &Pool) -> bool {
-        if self.reservations.all[key].has_run {
-            pool.has_volumes(key, on, needs)
-        } else {
-            pool.offers_volume(key, on).is_some()
+        let reservation = &self.reservations.all[key];
+        if !reservation.has_run {
+            return pool.offers_volume(key, on).is_some();
         }
+        let mut existing = needs.clone();
+        if let Some(count) = reservation.existing_count() {
+            existing.volumes.truncate(count);
+        }
+        pool.has_volumes(key, on, &existing)
     }
 
     /// Marks the reservation `key` as confirmed to exist on its agent, and stores that change. The

@@ -324,3 +324,137 @@ fn no_instance_starts_on_a_volume_that_was_scaled_away() {
         assert_eq!(in_use(&host), [key]);
     }
 }
+
+/// The app with a further persistent volume.
+fn with_volume(app: &App, name: &str, size_mib: u64) -> App {
+    let mut app = app.clone();
+    let template = sized("/db", 1, size_mib).container.expect("set");
+    let mut volume = template.volumes[0].clone();
+    volume.container_path = name.into();
+    let empty = Container {
+        volumes: Vec::new(),
+        ..template
+    };
+    app.container.get_or_insert(empty).volumes.push(volume);
+    app.upgrade = UpgradeStrategy::RESIDENT;
+    app.unreachable = UnreachableStrategy::Disabled;
+    app
+}
+
+/// The ids of the volumes of the task that was launched last.
+fn mounted(host: &Host) -> BTreeSet<String> {
+    let volumes = host.bench.launched.last().expect("any").resources.volumes();
+    let all = volumes.iter().filter_map(|item| item.kind.volume());
+    all.map(|volume| volume.id.to_string()).collect()
+}
+
+fn revert_to_first_version(host: &mut Host) {
+    let versions = host.bench.services.app_versions(&path("/db")).unwrap();
+    let apps = vec![(path("/db"), AppChange::Revert(*versions.last().unwrap()))];
+    let mode = Mode::Update;
+    host.change(Change::Apps { apps, mode });
+}
+
+#[test]
+fn an_app_gains_a_volume_and_keeps_it_in_a_rollback() {
+    let db = sized("/db", 100, 100);
+    let mut host = Host::with(&db);
+    let key = host.used_key();
+    let both = BTreeSet::from([format!("{key}.0"), format!("{key}.1")]);
+    let gained = with_volume(&with_cmd(&db, "two"), "logs", 50);
+    host.change(put(&gained));
+    assert_eq!(
+        (mounted(&host), host.reserved()),
+        (both.clone(), [1, 100, 150])
+    );
+
+    let mut reordered = gained.clone();
+    reordered.container.as_mut().unwrap().volumes.reverse();
+    for refused in [&db, &reordered, &with_volume(&db, "other", 50)] {
+        let error = host
+            .bench
+            .try_change(put(refused), true)
+            .expect_err("refused");
+        assert_eq!(paths(&error), ["/container/volumes"]);
+    }
+
+    revert_to_first_version(&mut host);
+    let reverted = Arc::clone(&host.bench.view("/db").definition.app);
+    assert_eq!(
+        (&reverted.cmd, reverted.persistent_volumes().len()),
+        (&db.cmd, 2)
+    );
+    assert_eq!((mounted(&host), host.ready("/db")), (both, 1));
+    assert_eq!(host.deletions(), []);
+}
+
+#[test]
+fn a_volume_that_does_not_fit_stops_no_task_and_a_rollback_drops_it() {
+    let db = sized("/db", 100, 100);
+    let mut host = Host::with(&db);
+    let tasks = host.bench.task_ids("/db");
+    host.change(put(&with_volume(&db, "logs", 401)));
+    assert!(host.bench.why("/db").contains("another 401 MiB of disk"));
+    revert_to_first_version(&mut host);
+    assert_eq!(
+        (host.bench.task_ids("/db"), host.reserved()),
+        (tasks, [1, 100, 100])
+    );
+    assert_eq!(host.bench.services.deployments(), []);
+}
+
+#[test]
+fn a_gained_volume_is_created_until_a_task_has_started_on_it_and_never_after() {
+    let db = sized("/db", 100, 100);
+    let gained = with_volume(&db, "logs", 50);
+    // Each time, the agent is left with only the first volume.
+    for has_started in [false, true] {
+        let mut host = Host::with(&db);
+        let before = host.machines[0].total.clone();
+        let mut stopped = gained.clone();
+        stopped.instances = 0;
+        if has_started {
+            host.change(put(&gained));
+        }
+        host.change(put(&stopped));
+        host.machines[0].total = before;
+        host.bench.fail_over();
+        host.reconcile();
+        host.change(put(&gained));
+        assert_eq!(host.ready("/db"), if has_started { 0 } else { 1 });
+    }
+}
+
+#[test]
+fn volumes_from_before_the_gain_can_be_attached() {
+    let db = sized("/db", 100, 100);
+    let mut host = Host::with(&db);
+    let original = host.used_key();
+    let Ok(Reply::Spare(spare)) = host.bench.request(Request::Spare(path("/db"), agent_id()))
+    else {
+        panic!("no spare");
+    };
+    host.run(2);
+    host.change(put(&with_volume(&db, "logs", 50)));
+    for key in [spare, original] {
+        host.take_back(&key);
+        assert_eq!(
+            mounted(&host),
+            [format!("{key}.0"), format!("{key}.1")].into()
+        );
+        assert_eq!(host.ready("/db"), 1);
+    }
+}
+
+#[test]
+fn an_app_gains_its_first_volume_and_keeps_it_in_a_rollback() {
+    let plain = app("/db", 1);
+    let mut host = Host::with(&plain);
+    host.change(put(&with_volume(&with_cmd(&plain, "two"), "data", 100)));
+    let volume = host.used();
+    assert_eq!(host.bench.services.deployments(), []);
+    revert_to_first_version(&mut host);
+    assert_eq!(host.bench.view("/db").definition.app.cmd, plain.cmd);
+    assert_eq!((host.used(), host.ready("/db")), (volume, 1));
+    assert_eq!(host.deletions(), []);
+}

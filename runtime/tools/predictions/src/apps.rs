@@ -117,6 +117,10 @@ impl Drawn {
             }
             2 if self.kind == Kind::Autoscaled => new["autoscale"]["minInstances"] = 4.into(),
             2 => new["constraints"] = json!([["hostname", "UNIQUE"]]),
+            3 if matches!(self.kind, Kind::Volume | Kind::MountDisk) => {
+                let size = if cpus < 1.0 { "20Mi" } else { "400Mi" };
+                new["volumes"] = json!([{ "path": "added", "size": size }]);
+            }
             _ => {}
         }
         new

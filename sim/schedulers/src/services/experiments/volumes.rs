@@ -23,6 +23,7 @@ pub(super) const ALL: &[Experiment] = &[
     each_resize_reserves_its_own_addition,
     reservations_are_awaited_while_offers_are_missing,
     a_wipe_spares_a_replaced_volume,
+    an_app_gains_a_volume,
 ];
 
 pub(super) type Key = Arc<str>;
@@ -426,4 +427,49 @@ fn a_wipe_spares_a_replaced_volume(bench: &mut Bench) -> Checked {
     bench.within(10 * SECOND, "the app runs on the spare", |b| {
         b.serving(&app) == 1
     })
+}
+
+/// An app with or without a volume gains one, in a rolling update that succeeds or is rolled back.
+fn an_app_gains_a_volume(bench: &mut Bench) -> Checked {
+    let instances = bench.number(1, 3);
+    let database = bench.database("/db", instances, 50);
+    let mut old = database.clone();
+    let mut new = database;
+    if bench.toss() {
+        old = bench.app("/db", instances);
+    } else if let Some(container) = &mut new.container {
+        let mut further = container.volumes[0].clone();
+        further.container_path = "further".into();
+        container.volumes.push(further);
+    }
+    bench.deploy(&old)?;
+    let keys = used(bench, &old);
+    let count = new.persistent_volumes().len();
+    if bench.toss() {
+        bench.put(&new)?;
+        bench.maybe_fail_over()?;
+        bench.finish(&new)?;
+    } else {
+        let mut stuck = bench.rebuilt(&new, Program::STUCK);
+        stuck.rollout.canaries = u32::from(bench.toss());
+        bench.put(&stuck)?;
+        bench.within(MINUTE, "a new task starts", |b| b.launched(&stuck) > 0)?;
+        bench.maybe_fail_over()?;
+        bench.roll_back(&stuck)?;
+        // The previous program runs again, but with all volumes.
+        new = old;
+    }
+    bench.within(2 * MINUTE, "each instance has all volumes", |b| {
+        let tasks = b.instances(&new);
+        let counts = tasks
+            .iter()
+            .map(|task| task.definition.app.persistent_volumes().len());
+        b.services.deployments().is_empty() && counts.eq(vec![count; instances as usize])
+    })?;
+    let now = used(bench, &new);
+    require(
+        keys.iter().all(|key| now.contains(key)),
+        "the instances keep their data",
+    )?;
+    require(bench.take_deletions().is_empty(), "no volume is deleted")
 }
