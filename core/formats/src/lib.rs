@@ -3,6 +3,7 @@
 //!
 //! - [`apps`], [`app_or_group`], [`job`], [`write_app`], [`write_job`]: one call for tools.
 //! - [`marathon`], [`chronos`]: the readers and writers, with the details that the APIs need.
+//! - [`short`]: the short forms that apps and jobs share, and errors in their terms.
 //! - [`Hints`]: what is accepted in a definition, but will not do what it says.
 //! - [`TaskIdParts`]: the app, the instance and the container in a task's id.
 //!
@@ -16,6 +17,7 @@ pub mod chronos;
 mod files;
 mod hints;
 pub mod marathon;
+pub mod short;
 mod task_id;
 
 pub use files::{
@@ -24,6 +26,9 @@ pub use files::{
 };
 pub use hints::Hints;
 pub use task_id::TaskIdParts;
+
+/// Ends the error for an invalid mode of a secret file.
+const FILE_MODE_FORM: &str = "write the permissions in octal and in quotes, such as \"0440\"";
 
 #[cfg(test)]
 mod tests;

@@ -12,15 +12,15 @@ use std::borrow::Cow;
 /// # Errors
 /// The position of the mistake, and its probable cause.
 pub fn parse(bytes: &[u8]) -> Result<Value, SyntaxError> {
-    let text = decode(bytes)?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let text = &*text(bytes)?;
     serde_json::from_str(text).map_err(|error| SyntaxError::Json {
         message: error.to_string(),
         cause: cause(text, &error),
     })
 }
 
-/// Reads one JSON value, or else the documents that `yaml` finds in the text.
+/// Reads one JSON value, or else the documents that `yaml` finds in the text. They are taken for
+/// definitions, in which numbers and booleans may be quoted.
 ///
 /// # Errors
 /// The position of the mistake. Input that starts like JSON gets the JSON parser's error.
@@ -28,12 +28,15 @@ pub fn parse_or(
     bytes: &[u8],
     yaml: fn(&str) -> Result<Vec<Value>, SyntaxError>,
 ) -> Result<Vec<Value>, SyntaxError> {
-    let text = decode(bytes)?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let text = &*text(bytes)?;
     // Do not fall back to YAML if the text starts like JSON: broken JSON is often valid YAML with a
     // different meaning.
     match first_line(text).is_none_or(|line| line.starts_with(['{', '[', '/', '@'])) {
-        true => parse(bytes).map(|value| vec![value]),
+        true => {
+            let mut document = parse(bytes)?;
+            crate::quoted::unquote(&mut document);
+            Ok(vec![document])
+        }
         false => yaml(text),
     }
 }
@@ -42,6 +45,21 @@ pub fn parse_or(
 fn first_line(text: &str) -> Option<&str> {
     let mut lines = text.split(['\n', '\r']).map(str::trim);
     lines.find(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// The text of a file, without a byte order mark.
+///
+/// # Errors
+/// If the file is not valid UTF-8, UTF-16 or UTF-32.
+pub fn text(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
+    Ok(match decode(bytes)? {
+        Cow::Borrowed(text) => text.strip_prefix('\u{feff}').unwrap_or(text).into(),
+        Cow::Owned(text) => text
+            .strip_prefix('\u{feff}')
+            .unwrap_or(&text)
+            .to_owned()
+            .into(),
+    })
 }
 
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
@@ -100,6 +118,11 @@ fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
         '{' if before.ends_with('{') => "a placeholder of a template is not filled in",
         '\u{a0}' => "this is a no-break space: replace it by a plain one",
         '@' if before.is_empty() => "this looks like a file's name, not its content",
+        c if c.is_alphabetic() && before.trim_end().ends_with(['{', ',']) => {
+            "text that starts with { or [ is read as JSON, which needs double quotation marks \
+             around keys and strings. For YAML, remove the outer braces, or start with a line ---"
+        }
+        c if c.is_ascii_digit() && before.ends_with(',') => "a number must not have a comma",
         _ => return None,
     })
 }
@@ -128,7 +151,9 @@ mod tests {
 
     #[test]
     fn an_error_names_the_cause() {
-        let cases: [(&[u8], &str); 11] = [
+        let cases: [(&[u8], &str); 13] = [
+            (b"{id: /web}", "is read as JSON"),
+            (b"{\"cpus\": 0,5}", "must not have a comma"),
             (b" \n", "empty"),
             (b"# web\nid: /web\ncmd: x\n", "YAML"),
             (b"---\n{}", "YAML"),

@@ -61,6 +61,17 @@ impl Kind {
         Kind::in_marathon(definition)
     }
 
+    /// The kind's name, such as "an app".
+    #[must_use]
+    pub fn with_article(self) -> &'static str {
+        match self {
+            Kind::App => "an app",
+            Kind::Pod => "a pod",
+            Kind::Group => "a group",
+            Kind::Job => "a job",
+        }
+    }
+
     /// The kind of a definition that is known not to be a job.
     #[must_use]
     pub fn in_marathon(definition: &Value) -> Kind {
@@ -164,12 +175,33 @@ impl Type {
 
     /// For a map (an object with arbitrary keys): the type of its values.
     pub fn entry(self) -> Option<Type> {
-        self.within(['{', '}'])
+        self.within(['{', '}']).or(self.within(['<', '>']))
+    }
+
+    /// Whether this is a map that can also be written as a list of `NAME=VALUE`.
+    pub fn allows_assignments(self) -> bool {
+        self.0.starts_with('<')
+    }
+
+    /// Whether `name` is one of the [alternatives](Self::alternatives).
+    pub fn allows(self, name: &str) -> bool {
+        self.alternatives().any(|own| own == name)
+    }
+
+    /// Whether a value may be a number.
+    pub fn is_number(self) -> bool {
+        self.allows("number") || self.allows("count") || self.allows("amount")
+    }
+
+    /// The keys that an object of this type may have.
+    pub fn key_names(self) -> impl Iterator<Item = &'static str> {
+        let kinds = self.alternatives().filter_map(|name| TABLE.get(name));
+        kinds.flat_map(|kind| &kind.keys).map(|key| key.name)
     }
 
     /// The alternative types that a value may have. Empty if it must be a list or a map.
     pub fn alternatives(self) -> impl Iterator<Item = &'static str> {
-        let is_simple = !self.0.starts_with(['[', '{']);
+        let is_simple = !self.0.starts_with(['[', '{', '<']);
         let Type(names) = self.single_item().unwrap_or(self);
         names.split('|').filter(move |_| is_simple)
     }
@@ -203,7 +235,12 @@ impl Type {
         }
         if let Some(entry) = self.entry() {
             let values = entry.schema(true);
-            return json!({ "type": ["object", "null"], "additionalProperties": values });
+            let map = json!({ "type": ["object", "null"], "additionalProperties": values });
+            if !self.allows_assignments() {
+                return map;
+            }
+            let list = json!({ "type": "array", "items": { "type": "string", "pattern": "=" } });
+            return json!({ "anyOf": [map, list] });
         }
         let each = self.alternatives().map(|name| match name {
             "any" => json!({}),
@@ -211,6 +248,11 @@ impl Type {
             "text" => json!({ "type": ["string", "null"] }),
             "flag" => json!({ "type": ["boolean", "null"] }),
             "number" => json!({ "type": ["number", "null"], "minimum": 0 }),
+            "amount" => json!({
+                "type": ["number", "string", "null"], "minimum": 0,
+                "pattern": "^ *[0-9.]+ *([kKmMgGtT][iI]?[bB]?)? *$",
+                "patternErrorMessage": "Write a number, or an amount such as 512Mi or 500m.",
+            }),
             "count" => json!({ "type": ["integer", "null"], "minimum": 0 }),
             _ => match name.strip_prefix('=') {
                 Some(words) => choice(words),
@@ -267,7 +309,9 @@ pub fn definition_schema(kind: Option<&str>) -> Value {
             .map(|key| (key.to_string(), ignored.clone()))
             .collect();
         for key in &kind.keys {
-            let mut schema = key.value_type.schema(["value", "user"].contains(&key.name));
+            let mut schema = key
+                .value_type
+                .schema(["value", "user", "owner", "mode"].contains(&key.name));
             schema["description"] = json!(key.description);
             keys.insert(key.name.to_owned(), schema);
         }
@@ -308,10 +352,10 @@ fn every_key_has_a_known_type_and_a_sentence() {
         for name in key
             .value_type
             .0
-            .trim_matches(['[', ']', '(', ')', '{', '}'])
+            .trim_matches(['[', ']', '(', ')', '{', '}', '<', '>'])
             .split('|')
         {
-            let is_simple = ["text", "number", "count", "flag", "any"].contains(&name);
+            let is_simple = ["text", "number", "count", "amount", "flag", "any"].contains(&name);
             let is_known = is_simple || name.starts_with('=') || TABLE.contains_key(name);
             assert!(is_known && key.description.ends_with('.'), "{}", key.name);
         }

@@ -6,14 +6,18 @@
 mod error;
 pub mod json;
 mod keys;
+mod lines;
+mod quoted;
 #[cfg(test)]
 mod reference;
 mod unknown_keys;
 mod yaml;
 
 pub use error::SyntaxError;
+pub use json::text;
 pub use keys::{DEFINITION_KINDS, JOB_STATUS_KEYS, Kind, REDUNDANT_APP_KEYS, definition_schema};
-pub use unknown_keys::unknown_keys;
+pub use lines::Lines;
+pub use unknown_keys::{UnknownKey, find_unknown_keys, unknown_keys};
 pub use yaml::read_yaml;
 
 use serde_json::Value;

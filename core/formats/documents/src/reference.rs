@@ -137,13 +137,18 @@ fn describe(value_type: Type) -> String {
         return format!("list; each item: {}", describe(item));
     }
     if let Some(entry) = value_type.entry() {
-        return format!("map; each value: {}", describe(entry));
+        let map = format!("map; each value: {}", describe(entry));
+        return match value_type.allows_assignments() {
+            true => format!("list of `NAME=VALUE`, or {map}"),
+            false => map,
+        };
     }
     let mut names = Vec::new();
     for alternative in value_type.alternatives() {
         match alternative {
             "text" => names.push(String::from("string")),
             "count" => names.push(String::from("integer")),
+            "amount" => names.push(String::from("number, with or without a unit")),
             "flag" => names.push(String::from("boolean")),
             "number" | "any" => names.push(alternative.to_owned()),
             kind if DEFINITION_KINDS.contains(&kind) => {

@@ -5,8 +5,8 @@
 //! may also be an object, so this module reads the parser's events directly.
 
 use crate::keys::{Kind, Type};
-use crate::{SyntaxError, start};
-use serde_json::{Map, Number, Value};
+use crate::{SyntaxError, quoted, start};
+use serde_json::{Map, Value};
 use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ const VALUE_BYTES: usize = 8;
 
 const PLACEHOLDER: &str = "a placeholder of a template is not filled in";
 
-enum Node<'a> {
+pub(crate) enum Node<'a> {
     /// A value that is quoted, or a block of lines.
     Quoted(Cow<'a, str>),
     Plain(Cow<'a, str>),
@@ -31,9 +31,9 @@ enum Node<'a> {
     Object(Vec<usize>),
 }
 
-struct Tree<'a> {
-    nodes: Vec<(Node<'a>, Marker)>,
-    documents: Vec<usize>,
+pub(crate) struct Tree<'a> {
+    pub nodes: Vec<(Node<'a>, Marker)>,
+    pub documents: Vec<usize>,
 }
 
 fn error(at: Marker, why: &str) -> SyntaxError {
@@ -49,7 +49,8 @@ fn no_value(text: &str, key: Marker) -> SyntaxError {
     let why = match line.is_some_and(|line| line.contains("{{")) {
         true => PLACEHOLDER,
         false => {
-            "this key has no value: put a string with commas in quotes, and a space after a colon"
+            "this key has no value: put a string with commas in quotes, write decimals with a \
+             point, and put a space after a colon"
         }
     };
     error(key, why)
@@ -64,9 +65,30 @@ fn cause(text: &str, why: &ScanError) -> String {
             .iter()
             .any(|word| why.info().contains(word)) =>
         {
-            format!("{}. Put a string that starts with * in quotes", why.info())
+            let advice = alias_advice(text, *why.marker());
+            format!("{}. {advice}", why.info())
         }
         None => why.info(),
+    }
+}
+
+/// What to do about the alias at `at`, which has no anchor.
+fn alias_advice(text: &str, at: Marker) -> &'static str {
+    let index = at.line().saturating_sub(1);
+    let line = text.lines().nth(index).unwrap_or_default();
+    let rest = line.chars().skip(at.col()).skip_while(|c| *c == '*');
+    let name: String = rest
+        .take_while(|c| c.is_alphanumeric() || "-_".contains(*c))
+        .collect();
+    let anchor = format!("&{name}");
+    let mut since_anchor = text
+        .lines()
+        .take(index)
+        .skip_while(|line| !line.contains(&anchor));
+    if !name.is_empty() && since_anchor.any(|line| line.starts_with("---")) {
+        "An anchor does not reach past a line ---: define it in this document too"
+    } else {
+        "Put a string that starts with * in quotes"
     }
 }
 
@@ -96,7 +118,7 @@ pub fn read_yaml(text: &str) -> Result<Vec<Value>, SyntaxError> {
 }
 
 impl<'a> Tree<'a> {
-    fn parse(text: &'a str) -> Result<Tree<'a>, SyntaxError> {
+    pub fn parse(text: &'a str) -> Result<Tree<'a>, SyntaxError> {
         let mut nodes = Vec::new();
         let mut documents = Vec::new();
         let mut open = Vec::<usize>::new();
@@ -147,7 +169,10 @@ impl<'a> Tree<'a> {
                 Some(_) => Some(index),
                 None => alias.and_then(|id| anchors.get(&id).copied()),
             };
-            let child = child.ok_or_else(|| error(span.start, "this alias has no anchor"))?;
+            let child = child.ok_or_else(|| {
+                let advice = alias_advice(text, span.start);
+                error(span.start, &format!("this alias has no anchor. {advice}"))
+            })?;
             match open.last().map(|parent| &mut nodes[*parent]) {
                 Some((Node::List(children) | Node::Object(children), _)) => children.push(child),
                 _ => documents.push(child),
@@ -174,7 +199,9 @@ impl Reader<'_, '_> {
         let bytes_left = self.bytes_left;
         let untyped = self.value(index, Type::ANY, 0)?;
         self.bytes_left = bytes_left;
-        self.value(index, Type::of(Kind::of(&untyped)), 0)
+        let mut definition = self.value(index, Type::of(Kind::of(&untyped)), 0)?;
+        quoted::unquote(&mut definition);
+        Ok(definition)
     }
 
     fn value(&mut self, index: usize, of: Type, depth: usize) -> Result<Value, SyntaxError> {
@@ -210,7 +237,7 @@ impl Reader<'_, '_> {
     fn member(&mut self, index: usize, of: Type, depth: usize) -> Result<Value, SyntaxError> {
         let value = self.value(index, of, depth)?;
         Ok(match &self.tree.nodes[index].0 {
-            Node::Plain(text) if of.alternatives().any(|name| name == "text") => (&**text).into(),
+            Node::Plain(text) if of.allows("text") => (&**text).into(),
             _ => value,
         })
     }
@@ -271,21 +298,21 @@ impl Reader<'_, '_> {
 /// Converts an unquoted YAML scalar to JSON. The expected type `of` decides whether it becomes a
 /// number, a boolean or a string.
 fn plain(text: &str, of: Type) -> Result<Value, String> {
-    let allows = |name: &str| of.alternatives().any(|own| own == name);
-    let is_number = allows("number") || allows("count");
+    let allows = |name: &str| of.allows(name);
+    let is_number = of.is_number();
     let is_text = allows("text") || of.alternatives().any(|own| own.starts_with('='));
-    let whole = text.parse::<i64>().ok().map(Number::from);
-    let number = whole.or_else(|| Number::from_f64(text.parse().ok()?));
+    let number = quoted::number(text);
     Ok(match (text.to_lowercase().as_str(), number) {
         ("" | "~" | "null", _) => Value::Null,
         (_, Some(number)) if is_number || !is_text && !allows("flag") => number.into(),
         ("true" | "yes" | "on", _) if allows("flag") => true.into(),
         ("false" | "no" | "off", _) if allows("flag") => false.into(),
-        _ if is_text => text.into(),
+        // The reader of definitions converts the unit of an amount.
+        _ if is_text || allows("amount") => text.into(),
         _ if is_number || allows("flag") => {
             let why = match () {
                 () if text.starts_with(['$', '<']) => PLACEHOLDER,
-                () if is_number => "write a number, without a unit or separators",
+                () if is_number => "write a number such as 2 or 0.5, without a unit or commas",
                 () => "write true or false",
             };
             return Err(format!("{} is invalid: {why}", start(text, 40)));
@@ -366,6 +393,21 @@ environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
     }
 
     #[test]
+    fn quotes_around_a_number_or_a_boolean_change_nothing() {
+        let wanted = json!({
+            "id": "1", "mem": 128, "disk": "1Gi", "instances": 2, "tty": true,
+            "env": { "A": "1" }, "healthChecks": [{ "intervalSeconds": 0.5 }],
+        });
+        let text = r#"{
+            "id": "1", "mem": "128", "disk": "1Gi", "instances": " 2", "tty": "True",
+            "env": { "A": "1" }, "healthChecks": [{ "intervalSeconds": "0.5" }]
+        }"#;
+        for text in [text.to_owned(), format!("---\n{text}")] {
+            assert_eq!(crate::read(text.as_bytes()), Ok(vec![wanted.clone()]));
+        }
+    }
+
+    #[test]
     fn an_error_names_its_place() {
         let level = |n: usize| format!("k{}: &k{0} [{}]\n", n + 1, format!("*k{n}, ").repeat(9));
         let bomb = format!(
@@ -374,9 +416,10 @@ environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
             String::from_iter((0..12).map(level))
         );
         for (text, wanted) in [
-            ("id: a\nmem: 512M", "line 2 column 6: 512M is invalid"),
-            ("id: a\nmem: .inf", "line 2 column 6: .inf is invalid"),
-            ("id: a\nmem: ${MEM}", "placeholder"),
+            ("id: a\ngpus: 1,5", "line 2 column 7: 1,5 is invalid"),
+            ("id: a\ngpus: .inf", "line 2 column 7: .inf is invalid"),
+            ("id: a\ngpus: ${GPUS}", "placeholder"),
+            ("x-a: &a {A: 1}\n---\nid: a\nenv: *a", "past a line ---"),
             ("id: a\nmem: {{ mem }}", "placeholder"),
             ("id: a\ntty: 1", "write true or false"),
             ("id: a\nid: b", "line 2 column 1: the key id is repeated"),

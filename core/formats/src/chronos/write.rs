@@ -179,7 +179,14 @@ fn add_secrets(shown: &mut Value, secrets: &Secrets) {
         push(&mut shown["environmentVariables"], variable);
     }
     for (path, alias) in &secrets.files {
-        let volume = json!({ "containerPath": path, "secret": alias });
+        let mut volume = json!({ "containerPath": path, "secret": alias });
+        let access = secrets.file_access.get(path).cloned().unwrap_or_default();
+        if let Some(owner) = access.owner {
+            volume["owner"] = json!(owner);
+        }
+        if let Some(mode) = access.mode {
+            volume["fileMode"] = json!(format!("{mode:04o}"));
+        }
         push(&mut shown["container"]["volumes"], volume);
     }
     if let Some(alias) = &secrets.pull_config {

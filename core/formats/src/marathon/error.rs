@@ -49,11 +49,21 @@ pub enum Mismatch {
     NotTime,
 }
 
-impl WrongType {
-    /// The problem as the API reports it, with the code that Marathon's clients expect.
-    #[must_use]
-    pub fn into_problem(self) -> Problem {
-        let code = match self.mismatch {
+impl Mismatch {
+    const ALL: [Mismatch; 8] = [
+        Mismatch::Missing,
+        Mismatch::NotObject,
+        Mismatch::NotArray,
+        Mismatch::NotString,
+        Mismatch::NotBoolean,
+        Mismatch::NotNumber,
+        Mismatch::NotWhole,
+        Mismatch::NotTime,
+    ];
+
+    /// The code that Marathon's clients expect.
+    fn code(self) -> &'static str {
+        match self {
             Mismatch::Missing => "error.path.missing",
             Mismatch::NotObject => "error.expected.jsobject",
             Mismatch::NotArray => "error.expected.jsarray",
@@ -62,8 +72,36 @@ impl WrongType {
             Mismatch::NotNumber => "error.expected.jsnumber",
             Mismatch::NotWhole => "error.expected.int",
             Mismatch::NotTime => "error.expected.date",
-        };
-        Problem::new(self.path, code)
+        }
+    }
+
+    /// The mismatch that a code in an error of the API stands for.
+    #[must_use]
+    pub fn of_code(code: &str) -> Option<Mismatch> {
+        Mismatch::ALL.into_iter().find(|one| one.code() == code)
+    }
+
+    /// The expected form, in words that suit both YAML and JSON.
+    #[must_use]
+    pub fn in_words(self) -> &'static str {
+        match self {
+            Mismatch::Missing => "is missing",
+            Mismatch::NotObject => "must have keys, as in {key: value}",
+            Mismatch::NotArray => "must be a list, as in [first, second]",
+            Mismatch::NotString => "must be a string",
+            Mismatch::NotBoolean => "must be true or false",
+            Mismatch::NotNumber => "must be a number",
+            Mismatch::NotWhole => "must be a whole number",
+            Mismatch::NotTime => "must be a time such as 2026-01-02T03:04:05.678Z",
+        }
+    }
+}
+
+impl WrongType {
+    /// The problem as the API reports it, with the code that Marathon's clients expect.
+    #[must_use]
+    pub fn into_problem(self) -> Problem {
+        Problem::new(self.path, self.mismatch.code())
     }
 }
 

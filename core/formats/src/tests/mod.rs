@@ -1,5 +1,6 @@
 mod network;
 mod routing;
+mod short;
 
 use crate::marathon::read::{AppUpdate, Problems, app_update};
 use crate::marathon::{Error, Mismatch, WrongType};

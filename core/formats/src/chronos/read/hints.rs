@@ -2,7 +2,7 @@
 //! work.
 
 use super::{Fields, secrets};
-use crate::Hints;
+use crate::{Hints, short};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,6 +14,11 @@ use tepui_workload::Network;
 /// JSON from which `job` was parsed.
 pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
     let name = &job.name;
+    let long = short::expand(short::Kind::Job, posted);
+    for warning in long.warnings() {
+        hints.add(&format!("{name}: {warning}."));
+    }
+    let posted = &long.definition;
     if matches!(job.trigger, Trigger::Parents(_)) && is_given(&posted["schedule"]) {
         hints.add(&format!(
             "{name}: schedule is ignored, because the job has parents."

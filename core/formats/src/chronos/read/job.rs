@@ -4,6 +4,7 @@ use super::fields::{Fields, text_of};
 use super::{container, secrets};
 use crate::chronos::Error;
 use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, iso};
+use crate::short;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -70,13 +71,17 @@ impl Defaults {
 /// # Errors
 /// The first invalid field.
 pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error> {
-    let fields = Fields::of(value, "a job").map_err(Error::Unnamed)?;
+    let long = short::expand(short::Kind::Job, value);
+    let fields = Fields::of(&long.definition, "a job").map_err(Error::Unnamed)?;
     let name = fields.required_text("name").map_err(Error::Unnamed)?;
     let name = JobName::new(&name).map_err(|error| Error::Unnamed(error.to_string()))?;
     let in_job = |why| Error::Invalid {
         job: name.clone(),
         why,
     };
+    if let Some(problem) = long.errors().next() {
+        return Err(in_job(short::describe(problem)));
+    }
     let plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
     // Invalid secret references are not an error. `add_hints` reports them.
     let with_secrets = secrets::add(fields, &plain).ok().flatten();

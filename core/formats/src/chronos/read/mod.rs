@@ -8,6 +8,7 @@ mod secrets;
 
 pub use hints::add_hints;
 pub use job::{Defaults, post};
+pub(crate) use secrets::problem as secrets_problem;
 
 use super::{BodyError, Error};
 use crate::Hints;

@@ -1,7 +1,8 @@
 //! Reads the secrets of a job. Chronos has none, so the fields follow those of Marathon.
 //!
 //! Chronos ignores unknown keys, and some clients use these names for other things. So the fields
-//! apply only if all of them are valid, and never cause a job to be rejected.
+//! apply only if all of them are valid, and never cause a job to be rejected. The short forms are
+//! stricter.
 
 use super::{Fields, container};
 use alloc::borrow::ToOwned;
@@ -10,7 +11,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_jobs::Job;
-use tepui_workload::Secrets;
+use tepui_workload::{FileAccess, Secrets};
 
 /// Adds the secrets of the JSON object `posted` to `plain`, the job that was read from that object.
 /// Returns `None` if the job refers to no secret. An error explains why the references are ignored.
@@ -28,6 +29,19 @@ pub(super) fn add(posted: Fields, plain: &Job) -> Result<Option<Job>, String> {
     Ok(Some(job))
 }
 
+/// The first mistake in the secrets of a job, which [`add`] would ignore all of them for.
+pub(crate) fn problem(job: &Value) -> Option<String> {
+    let fields = Fields::of(job, "a job").ok()?;
+    let secrets = match read(fields) {
+        Ok(secrets) => secrets,
+        Err(why) => return Some(why),
+    };
+    // An invalid container is an error anyway.
+    let (container, _) = container::read(fields, !secrets.files.is_empty()).ok()?;
+    let (_, why) = secrets.problems(container.as_ref()).into_iter().next()?;
+    Some(why)
+}
+
 /// Reads the job's `secrets` field, and the references to secrets in its environment variables and
 /// its container.
 fn read(job: Fields) -> Result<Secrets, String> {
@@ -38,6 +52,8 @@ fn read(job: Fields) -> Result<Secrets, String> {
     if let Some(container) = job.get("container") {
         let container = Fields::of(container, "container")?;
         secrets.files = references(container, "volumes", "containerPath")?;
+        let accesses = container.objects("volumes", file_access)?;
+        secrets.file_access = accesses.into_iter().flatten().collect();
         let login = container.get("pullConfig");
         let login = login.and_then(|login| Fields::of(login, "pullConfig").ok());
         secrets.pull_config = login.and_then(alias_of).map(str::to_owned);
@@ -55,6 +71,27 @@ fn read(job: Fields) -> Result<Secrets, String> {
         secrets.sources.insert(alias.clone(), source);
     }
     Ok(secrets)
+}
+
+/// Reads the path, the owner and the mode of a secret file, if it has an owner or a mode.
+fn file_access(entry: Fields<'_>) -> Result<Option<(String, FileAccess)>, String> {
+    if alias_of(entry).is_none() {
+        return Ok(None);
+    }
+    let invalid = || format!("'fileMode' is invalid: {}", crate::FILE_MODE_FORM);
+    let parse = |mode: &Value| {
+        mode.as_str()
+            .and_then(FileAccess::parse_mode)
+            .ok_or_else(invalid)
+    };
+    let access = FileAccess {
+        owner: entry.optional_text("owner")?,
+        mode: entry.get("fileMode").map(parse).transpose()?,
+    };
+    if access == FileAccess::default() {
+        return Ok(None);
+    }
+    Ok(Some((entry.required_text("containerPath")?, access)))
 }
 
 /// Returns the alias of the secret that a variable or a volume refers to. Returns `None` if the

@@ -24,6 +24,18 @@ pub struct ReadContext<'a> {
 
 /// Overwrites each field of `app` for which the JSON object `json` has a value.
 pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
+    let long = crate::short::expand_onto(json.value(), app);
+    // An invalid amount is reported below, with the code that Marathon's clients expect.
+    for problem in &long.invalid {
+        json.at(&problem.path[1..]).invalid(&problem.message);
+    }
+    for warning in long.warnings() {
+        json.hint(&app.id, &warning);
+    }
+    apply_long_form(&json.with_value(&long.definition), app, context);
+}
+
+fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     let was_resident = app.is_resident();
     command(json, app);
     resources(json, app);
@@ -57,6 +69,7 @@ pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     });
     labels(&json.at("labels"), app);
     routing::apply(json, app);
+    super::backup::apply(json, app);
     network::complete_cluster_ports(json, app);
     if app.is_resident() && !was_resident {
         app.upgrade = UpgradeStrategy::RESIDENT;

@@ -2,11 +2,12 @@
 //! settings.
 
 use super::{Field, app, unsupported};
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_workload::{
-    Constraint, Container, ContainerKind, DiskKind, LinuxInfo, PersistentVolume, Secrets, Volume,
-    VolumeSource,
+    Constraint, Container, ContainerKind, DiskKind, FileAccess, LinuxInfo, PersistentVolume,
+    Secrets, Volume, VolumeSource,
 };
 
 pub const DISK_KINDS: [(&str, DiskKind); 3] = [
@@ -65,10 +66,33 @@ pub fn secrets(json: &Field<'_>, secrets: &mut Secrets) {
         Some((item.at("containerPath").required().string()?, alias))
     };
     secrets.files = json.at("volumes").objects().filter_map(file).collect();
+    let volumes = json.at("volumes");
+    secrets.file_access = volumes
+        .objects()
+        .filter_map(|item| file_access(&item))
+        .collect();
     let login = json.at("docker").at("pullConfig").if_set();
     secrets.pull_config = login
         .object()
         .and_then(|one| one.at("secret").required().string());
+}
+
+/// Reads the path, the owner and the mode of a secret file, if it has an owner or a mode.
+fn file_access(item: &Field<'_>) -> Option<(String, FileAccess)> {
+    item.at("secret").text()?;
+    let field = item.at("fileMode");
+    let mode = field.value().as_str().and_then(FileAccess::parse_mode);
+    if mode.is_none() && !field.is_empty() {
+        field.invalid(format!("is invalid: {}", crate::FILE_MODE_FORM));
+    }
+    let owner = item.at("owner").name();
+    if owner.is_none() && mode.is_none() {
+        return None;
+    }
+    Some((
+        item.at("containerPath").string()?,
+        FileAccess { owner, mode },
+    ))
 }
 
 pub fn linux(json: &Field<'_>) -> LinuxInfo {

@@ -121,6 +121,18 @@ impl<'a> Field<'a> {
         hints.add_of_container(app, container, maps_ports);
     }
 
+    /// The same position with another value, such as the long form of a short definition.
+    pub(super) fn with_value<'b>(&self, value: &'b Value) -> Field<'b>
+    where
+        'a: 'b,
+    {
+        Field {
+            value,
+            path: self.path.clone(),
+            problems: self.problems,
+        }
+    }
+
     /// The field's raw JSON value, which is `null` if the field is missing.
     pub fn value(&self) -> &'a Value {
         self.value

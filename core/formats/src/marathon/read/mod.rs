@@ -4,6 +4,7 @@
 
 mod adaptive;
 mod app;
+mod backup;
 mod change;
 mod checks;
 mod container;
@@ -17,6 +18,7 @@ mod update;
 
 pub(crate) use adaptive::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
 pub(crate) use app::EVERY_AGENT_LABEL;
+pub(crate) use backup::{BACKUP_LABEL, NAMED_PERIODS, PERIOD_UNITS};
 pub use change::{definition, group_change, new_app, new_pod};
 pub(crate) use checks::HEALTH_PROTOCOLS;
 pub(crate) use container::DISK_KINDS;

@@ -1,6 +1,7 @@
 //! Reads a pod definition in Marathon's JSON format.
 
 use super::{Field, adaptive, app, checks, container, network, routing, unsupported};
+use crate::short;
 use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -14,6 +15,8 @@ use tepui_workload::{
 };
 
 pub fn read(json: &Field<'_>, id: PathId) -> App {
+    let long = short::expand(short::Kind::Pod, json.value());
+    let json = &json.with_value(&long.definition);
     let mut app = App::new(id);
     app.ports.clear();
     app.user = json.at("user").string();

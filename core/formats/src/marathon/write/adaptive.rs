@@ -1,7 +1,7 @@
 //! Writes an app's labels, and the settings that Tepui adds to Marathon's format.
 
-use super::{Number, Object, object, routing};
-use crate::marathon::read::{AUTOSCALE_LABEL, EVERY_AGENT_LABEL, ROLLOUT_LABEL};
+use super::{Number, Object, backup, object, routing};
+use crate::marathon::read::{AUTOSCALE_LABEL, BACKUP_LABEL, EVERY_AGENT_LABEL, ROLLOUT_LABEL};
 use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,8 +19,10 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
             .to_mut()
             .insert(EVERY_AGENT_LABEL.into(), "true".into());
     }
-    let has_settings =
-        guards.is_some() || app.autoscale.is_some() || app.routing != Routing::default();
+    let has_settings = guards.is_some()
+        || app.autoscale.is_some()
+        || app.backup.is_some()
+        || app.routing != Routing::default();
     if with_tepui || !has_settings {
         json.put("labels", &*labels);
         if let Some(rules) = guards {
@@ -30,6 +32,9 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
             json.object("autoscale", |json| autoscale(json, rules));
         }
         routing::keys(json, &app.routing);
+        if let Some(policy) = &app.backup {
+            json.object("backup", |json| backup::policy(json, policy));
+        }
         return;
     }
     let mut labels = labels.into_owned();
@@ -46,6 +51,9 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
             json.put_some("currentInstances", chosen);
         });
         add(AUTOSCALE_LABEL, text);
+    }
+    if let Some(policy) = &app.backup {
+        add(BACKUP_LABEL, object(|json| backup::policy(json, policy)));
     }
     for (name, text) in routing::labels(&app.routing) {
         add(name, text);

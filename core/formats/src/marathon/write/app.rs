@@ -73,6 +73,7 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         rollout: _,
         autoscale: _,
         routing: _,
+        backup: _,
         // The function `secrets_and_roles` writes the following fields.
         secrets: _,
         limits: _,

@@ -3,6 +3,7 @@
 
 use super::Object;
 use crate::marathon::read::DISK_KINDS;
+use alloc::format;
 use alloc::string::String;
 use tepui_services::App;
 use tepui_workload::{
@@ -76,6 +77,10 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App) {
         Mounted::Secret((path, alias)) => {
             json.put("containerPath", path);
             json.put("secret", alias);
+            if let Some(access) = app.secrets.file_access.get(path) {
+                json.put_some("owner", access.owner.as_ref());
+                json.put_some("fileMode", access.mode.map(|mode| format!("{mode:04o}")));
+            }
         }
     });
     if has_mappings {

@@ -5,6 +5,7 @@
 
 mod adaptive;
 pub mod app;
+mod backup;
 mod container;
 mod object;
 pub mod pod;
