@@ -83,7 +83,7 @@ fn the_definitions_of_a_file_are_all_checked_and_then_deployed_in_their_order() 
             "id: new\n---\nid: other\ncpus: 'x'",
             1,
             &[],
-            "other: Invalid JSON",
+            ":4: cpus: \"x\" is invalid",
         ),
         ("id: new\n---\ncmd: x", 2, &[], "definition 2:"),
         ("id: new\n---\nid: b\n  cmd: x", 2, &[], "line 4 column"),

@@ -42,7 +42,7 @@ pub async fn answer(
         Change::Check => {
             let post = one(api, body, &hints).await?;
             post.job.validate()?;
-            check_network_groups(api, std::slice::from_ref(&post))?;
+            check_newest_settings(api, std::slice::from_ref(&post))?;
             // Hints reveal which secrets exist, so they require the permission to view those
             // secrets.
             let sees = |name| api.caller.may(Action::ViewSecrets, &Object::secret(name));
@@ -79,7 +79,7 @@ pub async fn answer(
         },
     };
     if let Request::Post(posts) = &request {
-        check_network_groups(api, posts)?;
+        check_newest_settings(api, posts)?;
         check_secrets(api, posts, &hints).await?;
     }
     api.check(&request).await?;
@@ -103,19 +103,26 @@ pub async fn answer(
     Ok(answer)
 }
 
-/// Refuses jobs on the cluster network while a master or scheduler instance runs a release that
-/// would start them on the host's network.
-fn check_network_groups(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
-    const WIRE_VERSION_WITH_NETWORK: u16 = 7;
-    let Some(post) = posts.iter().find(|post| post.job.network_group.is_some()) else {
-        return Ok(());
-    };
+/// Refuses the settings that release 0.2.0 would ignore, while a master or scheduler instance runs
+/// that release or an earlier one.
+fn check_newest_settings(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
+    const WIRE_VERSION_OF_0_3: u16 = 7;
     let oldest = api.instance.status().oldest_version;
-    if oldest.is_some_and(|version| version < WIRE_VERSION_WITH_NETWORK) {
+    if oldest.is_none_or(|version| version >= WIRE_VERSION_OF_0_3) {
+        return Ok(());
+    }
+    for Post { job, .. } in posts {
+        let setting = if job.network_group.is_some() {
+            "a networkGroup"
+        } else if !job.secrets.file_access.is_empty() {
+            "an owner or a mode of a secret file"
+        } else {
+            continue;
+        };
         return Err(Refusal::from(format!(
-            "job '{}' cannot have a networkGroup until the masters and all instances of \
-             `tepui cron` are upgraded, because an earlier release would ignore it",
-            post.job.name
+            "job '{}' cannot have {setting} until the masters and all instances of `tepui cron` \
+             are upgraded, because an earlier release would ignore it",
+            job.name
         )));
     }
     Ok(())

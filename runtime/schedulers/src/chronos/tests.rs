@@ -136,7 +136,7 @@ async fn an_invalid_job_is_rejected_with_the_reason_and_changes_nothing() {
         ("name", json!("a/b"), "not a valid job name"),
         ("command", json!(""), "invalid command"),
         ("command", json!(["a"]), "'command' must be a string"),
-        ("cpus", json!("NaN"), "'cpus' must be a number"),
+        ("cpus", json!("NaN"), "write a number of CPUs"),
         ("mem", json!(-1), "'mem' must be a number"),
         ("disk", json!(1e300), "'disk'"),
         ("retries", json!(-1), "'retries'"),

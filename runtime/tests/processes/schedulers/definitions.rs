@@ -73,7 +73,7 @@ fn run_reads_a_file_from_windows_and_prints_the_hints() {
             &[
                 "dependency /bd",
                 "service port 80",
-                "spelling of dependences",
+                "Did you mean dependencies?",
             ][..],
         ),
         (job, &["'pid=host' is not allowed"]),
@@ -121,4 +121,110 @@ fn settings_that_the_previous_release_drops_are_refused_during_the_upgrade() {
             "{errors}"
         );
     }
+}
+
+#[test]
+fn run_names_the_line_of_a_mistake_and_strict_refuses_an_unknown_key() {
+    let site = Cluster::start(1, 0);
+    let _schedulers = [site.service(&[]), site.cron(&[])];
+    find_schedulers(&site);
+    let path = site.path("web.yaml");
+    let run_file = |text: &str, flags: &[&str]| {
+        std::fs::write(&path, text.replace('\n', "\r\n")).unwrap();
+        let words = ["run", path.to_str().unwrap(), "--yes", "--no-wait"];
+        run(&site, &[&words, flags].concat())
+    };
+    let app = "\u{feff}id: /web\nimage: nginx:1.27\nmem: 0.5 GiB\ninstances: \"0\"\nreplicas: 3\n";
+    let warning = "web.yaml:5: replicas is ignored: an app has no such setting. Did you mean \
+                   instances?";
+    let (code, _, errors) = run_file(app, &["--strict"]);
+    assert!(code == 1 && errors.contains(warning), "{errors}");
+    for (more, wanted) in [
+        ("cpus: 0,5\n", "web.yaml:6: cpus: \"0,5\" has a comma"),
+        ("labels: [a]\n", "web.yaml:6: labels: must have keys"),
+        (
+            "port: 80\nhealth: /a b\n",
+            "web.yaml:7: health: must not contain spaces",
+        ),
+        (
+            "---\nname: j\ncmd: x\nschedule: daily\n",
+            "web.yaml:9: schedule: ",
+        ),
+    ] {
+        let (code, _, errors) = run_file(&format!("{app}{more}"), &[]);
+        assert!(code == 1 && errors.contains(wanted), "{errors}");
+    }
+    assert!(!says(&site, &["apps"]).contains("/web"));
+
+    let (code, _, errors) = run_file(app, &[]);
+    assert!(code == 0 && errors.contains(warning), "{errors}");
+    assert!(
+        errors
+            .lines()
+            .last()
+            .unwrap()
+            .contains("were ignored: replicas"),
+        "{errors}"
+    );
+    let (_, output, _) = run_file(app, &["--dry-run"]);
+    assert!(!output.contains("Changes"), "{output}");
+    let (_, output, _) = run_file(&app.replace("1.27", "1.28"), &["--dry-run"]);
+    assert!(output.contains("nginx:1.28"), "{output}");
+}
+
+#[test]
+fn a_secret_files_mode_and_a_further_volume_are_refused_during_the_upgrade() {
+    let site = Cluster::start(1, 0);
+    let previous = "--wire_version=6";
+    let _service = site.service(&["--mesos_role=apps", previous]);
+    let _cron = site.cron(&[previous]);
+    find_schedulers(&site);
+    let plain = json!({ "id": "/a", "cmd": "true", "instances": 0 });
+    says(&site, &["run", &file(&site, &plain)]);
+    let secret = json!({ "path": "key", "secret": "key", "mode": "0440" });
+    for (mut definition, volume) in [
+        (plain.clone(), secret.clone()),
+        (plain, json!({ "path": "data", "size": 1 })),
+        (
+            json!({ "name": "j", "cmd": "true", "manual": true }),
+            secret,
+        ),
+    ] {
+        definition["volumes"] = json!([volume]);
+        let (code, _, errors) = run(&site, &["run", &file(&site, &definition), "--yes"]);
+        assert!(code == 1 && errors.contains("are upgraded"), "{errors}");
+    }
+}
+
+#[test]
+fn an_app_gains_a_volume_beside_its_data() {
+    let site = Cluster::start(1, 1);
+    let service = site.service(&["--mesos_role=apps"]);
+    let api = &site.masters[0].api;
+    api.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let deploy = |cmd: &str, paths: &[&str]| {
+        let volumes = paths
+            .iter()
+            .map(|path| json!({ "path": path, "size": "5Mi" }));
+        let app = json!({
+            "id": "/db", "cmd": format!("{cmd} && sleep 600"), "cpus": "100m", "mem": "32Mi",
+            "volumes": Vec::from_iter(volumes), "rollout": { "minUptimeSeconds": 0 },
+        });
+        says(&site, &["run", &file(&site, &app), "--yes"]);
+    };
+    let prints = |word: &str| {
+        until(&format!("the app prints {word}"), || {
+            says(&site, &["logs", "/db"]).contains(word).then_some(())
+        });
+    };
+    deploy("echo precious >data/file && echo written", &["data"]);
+    prints("written");
+    deploy("cp data/file more/ && cat more/file", &["data", "more"]);
+    prints("precious");
+
+    let tasks = service.api.get("/v2/apps/db/tasks").json();
+    let added = &tasks["tasks"][0]["localVolumes"][1];
+    let uuid = added["uuid"].as_str().unwrap();
+    assert_eq!(added["runSpecId"], "/db");
+    assert_eq!(added["persistenceId"], format!("db.{uuid}.1"));
 }

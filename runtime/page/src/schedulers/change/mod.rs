@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tepui_documents::{Kind, unknown_keys};
+use tepui_formats::short::{self, Expanded};
 
 /// The maximum number of apps or keys listed individually.
 const NAMED: usize = 10;
@@ -204,6 +205,21 @@ impl Change {
         }
     }
 
+    /// Replaces the change's definition by its long form, and returns the outcome of that
+    /// expansion. `None` if the change has no definition.
+    pub fn expand(&mut self) -> Option<Expanded> {
+        let (kind, definition) = match self {
+            Change::PutApp { definition } => (short::Kind::App, definition),
+            Change::PutPod { definition } => (short::Kind::Pod, definition),
+            Change::PutGroup { definition } => (short::Kind::Group, definition),
+            Change::PutJob { definition } => (short::Kind::Job, definition),
+            _ => return None,
+        };
+        let expanded = short::expand(kind, definition);
+        definition.clone_from(&expanded.definition);
+        Some(expanded)
+    }
+
     /// Chooses the change for a definition. It defines a group if it has `apps` or `groups`, a pod
     /// if it has `containers`, and otherwise an app.
     #[must_use]
@@ -307,6 +323,13 @@ impl Change {
             };
             return Err(Refusal::Invalid(format!("The {key} is missing.")).into());
         }
+        // Previews compare the definition with the scheduler's, which has only long forms.
+        let mut long = self.clone();
+        let expanded = long.expand();
+        if let Some(error) = expanded.iter().flat_map(Expanded::errors).next() {
+            let text = format!("{}.", start(&short::describe(error), 1000));
+            return Err(Refusal::Invalid(text).into());
+        }
         let mut plan = match self {
             Change::Promote { .. } | Change::Pause { .. } | Change::Resume { .. } => {
                 rollout::plan(self, to)
@@ -314,9 +337,13 @@ impl Change {
             Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
                 volumes::plan(self, volumes, to)
             }
-            _ if self.api() == Api::Marathon => apps::plan(self, to, may_force),
-            _ => jobs::plan(self, to),
+            _ if self.api() == Api::Marathon => apps::plan(&long, to, may_force),
+            _ => jobs::plan(&long, to),
         }?;
+        for warning in expanded.iter().flat_map(Expanded::warnings).take(NAMED) {
+            let hint = format!("{}: {warning}.", self.name());
+            plan.planned.hints.push(start(&hint, 1000).to_string());
+        }
         plan.planned.warning = self.ignored_keys();
         Ok(plan)
     }

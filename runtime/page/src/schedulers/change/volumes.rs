@@ -114,6 +114,15 @@ pub(super) fn say_resizing(plan: &mut Plan, old: &Value, new: &Value) {
              are reserved before it stops; if they are not available, it keeps running unchanged.",
         );
     }
+    if persistent(old).len() < persistent(new).len() {
+        plan.say(
+            "Each instance gets a new, empty volume. Once that exists, it cannot be removed from \
+             the app, even by a rollback.",
+        );
+    }
+    if persistent(old).len() > persistent(new).len() {
+        plan.say("A volume that was added later stays, with its data, if any instance has it.");
+    }
     let mut both = persistent(old).into_iter().zip(persistent(new));
     if both.any(|(old, new)| new["size"].as_f64() < old["size"].as_f64()) {
         plan.say("A volume that has grown keeps its size.");

@@ -25,6 +25,7 @@ fn add_task_and_failure(view: &mut AppView) {
         agent_id: agent_id.clone(),
         version: view.definition.version,
         at: Wall(1),
+        started_at: Some(Wall(0)),
     }));
     let task = Task {
         id: id.clone(),

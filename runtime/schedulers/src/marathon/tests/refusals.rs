@@ -50,7 +50,7 @@ const INVALID: &str = r#"
 /unreachableStrategy {"unreachableStrategy": {"inactiveAfterSeconds": 2, "expungeAfterSeconds": 1}}
 /backoffFactor           {"backoffFactor": 0.5}
 /backoffSeconds          {"backoffSeconds": 1e30}
-/env/A/secret            {"env": {"A": {"secret": "s"}}}
+/env/A/secret            {"env": {"A": {"secret": "s"}}, "secrets": {"t": {"source": "t"}}}
 /secrets/s/source        {"secrets": {"s": {"source": "a/../p"}}}
 /container/volumes       {"container": {"volumes": [{"containerPath": "d", "secret": "s"}]}}
 /container/docker/pullConfig {"container": {"docker": {"image":"i", "pullConfig": {"secret":"s"}}}}
@@ -68,7 +68,7 @@ const INVALID: &str = r#"
 "#;
 
 const WRONG_SHAPE: &str = r#"
-/cpus                    {"cpus": "1"}
+/cpus                    {"cpus": "one"}
 /instances               {"instances": 1.5}
 /args(1)                 {"args": ["a", 1]}
 /env/A                   {"env": {"A": 1}}

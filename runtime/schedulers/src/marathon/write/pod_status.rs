@@ -8,8 +8,8 @@ use tepui_services::{AppView, Failure, Health, Pod, Task};
 use tepui_workload::{Network, Port, TaskAmounts};
 
 /// Writes Marathon's `PodStatus`. `why` is the reason if the pod's instances do not match its
-/// definition.
-pub fn status(json: &mut Object<'_>, view: &AppView, why: Option<&str>) {
+/// definition. `role` is the scheduler's role.
+pub fn status(json: &mut Object<'_>, view: &AppView, why: Option<&str>, role: &Role) {
     let app = &view.definition.app;
     let tasks = || view.tasks.values();
     let is_complete = app.every_agent || view.tasks.len() == view.instances as usize;
@@ -20,7 +20,9 @@ pub fn status(json: &mut Object<'_>, view: &AppView, why: Option<&str>) {
     json.put_some("message", why);
     let changes = tasks().map(|task| changed_at(task));
     times(json, changes.fold(view.definition.version.0, Wall::max));
-    json.objects("instances", tasks(), |json, one| instance_status(json, one));
+    json.objects("instances", tasks(), |json, one| {
+        instance_status(json, one, role);
+    });
     json.objects(
         "terminationHistory",
         view.last_failure.as_deref(),
@@ -53,11 +55,16 @@ fn state(task: &Task) -> &'static str {
 
 fn termination(json: &mut Object<'_>, failure: &Failure) {
     json.put("instanceID", failure.task_id.as_str());
+    // Marathon's schema requires this field, but earlier releases did not record it.
+    json.put(
+        "startedAt",
+        Timestamp(failure.started_at.unwrap_or(failure.at)),
+    );
     json.put("terminatedAt", Timestamp(failure.at));
     json.put("message", &failure.message);
 }
 
-fn instance_status(json: &mut Object<'_>, task: &Task) {
+fn instance_status(json: &mut Object<'_>, task: &Task, role: &Role) {
     let app = &task.definition.app;
     json.put("id", task.id.as_str());
     json.put("status", state(task));
@@ -66,7 +73,7 @@ fn instance_status(json: &mut Object<'_>, task: &Task) {
     json.put("agentId", task.agent.id.as_str());
     json.put_some("agentRegion", task.agent.field("@region"));
     json.put_some("agentZone", task.agent.field("@zone"));
-    json.put_some("role", app.role.as_ref().map(Role::as_str));
+    json.put("role", app.role.as_ref().unwrap_or(role).as_str());
     let amounts = TaskAmounts {
         cpus: app.cpus,
         mem: app.mem,

@@ -65,6 +65,9 @@ pub fn local_volumes(json: &mut Object<'_>, task: &Task) {
             |json, (index, (path, _))| {
                 json.put("persistenceId", format!("{reservation}.{index}"));
                 json.put("containerPath", path);
+                json.put("runSpecId", task.definition.app.id.as_str());
+                // The key of a reservation is the id of its first task, which ends with a UUID.
+                json.put("uuid", reservation.rsplit('.').next());
             },
         );
     }

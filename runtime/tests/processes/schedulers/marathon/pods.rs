@@ -82,6 +82,8 @@ fn a_pod_shares_a_volume_and_is_replaced_as_a_whole() {
     assert_eq!(words(&second), "one\n");
     let ended = &api.get("/v2/pods/p::status").json()["terminationHistory"][0];
     assert_eq!(ended["instanceID"], first["id"]);
+    assert!(text(&ended["startedAt"]) <= text(&ended["terminatedAt"]));
+    assert!(!text(&first["role"]).is_empty());
     assert!(
         text(&ended["message"]).starts_with("Container side: "),
         "{ended}"
