@@ -46,7 +46,7 @@ services:
     volumes: ["agent2:/var/lib/tepui"]
   service:
     <<: *daemon
-    command: service --cron=10.248.0.32:4400 --mesos_role=services --keep_volumes=7days --reclaim_volumes=false
+    command: service --cron=10.248.0.32:4400 --mesos_role=services --keep_volumes=7days --reclaim_volumes=false --require_balance_permission=true
     networks: {default: {ipv4_address: 10.248.0.31}}
     ports: ["127.0.0.1:8080:8080"]
   cron:

@@ -55,7 +55,7 @@ pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
 
 /// Command names that users know from Mesos, Marathon and other tools, each with the equivalent
 /// `tepui` command.
-const FOREIGN_COMMANDS: [(&str, &str); 14] = [
+const FOREIGN_COMMANDS: [(&str, &str); 13] = [
     ("slave", "agent"),
     ("marathon", "service"),
     ("chronos", "cron"),
@@ -66,7 +66,6 @@ const FOREIGN_COMMANDS: [(&str, &str); 14] = [
     ("rm", "destroy"),
     ("up", "run"),
     ("down", "destroy"),
-    ("stop", "scale"),
     ("inspect", "apps"),
     ("stats", "top"),
     ("cordon", "deactivate"),
@@ -152,6 +151,15 @@ pub(super) fn advice(words: &[String]) -> Option<String> {
         );
     }
     let first = words.first()?;
+    if first == "stop" {
+        return Some(String::from(
+            "there is no command 'stop'. To stop\n  \
+             an app and keep it:  tepui scale APP 0\n  \
+             one task:            tepui kill TASK\n  \
+             a job's run:         tepui abort JOB\n  \
+             Tepui on this host:  systemctl stop tepui.target, or Ctrl-C where it runs",
+        ));
+    }
     let (_, ours) = FOREIGN_COMMANDS
         .iter()
         .find(|(theirs, _)| theirs == first)?;
