@@ -138,6 +138,10 @@ impl<'a> Draft<'a> {
         if is_revert && let Some(current) = before {
             let granted = |index| (self.granted)(&current.id, index);
             trimmed = super::volumes::keep_created(&mut app, current, granted);
+            // A lower `keep` would delete backups, which nobody has ordered.
+            if let (Some(earlier), Some(newest)) = (&mut app.backup, &current.backup) {
+                earlier.keep = earlier.keep.max(newest.keep);
+            }
         }
         let before = trimmed.as_ref().or(before);
         // Compiling regular expressions blocks the leader, so limit their total in one request.
