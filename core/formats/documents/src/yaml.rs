@@ -68,7 +68,31 @@ fn cause(text: &str, why: &ScanError) -> String {
             let advice = alias_advice(text, *why.marker());
             format!("{}. {advice}", why.info())
         }
-        None => why.info(),
+        None => with_advice(why.info()),
+    }
+}
+
+/// Adds to the parser's messages about common mistakes how to fix them.
+fn with_advice(message: String) -> String {
+    const ADVICE: [(&str, &str); 5] = [
+        (
+            "unexpected character: ``",
+            "Remove Markdown's ``` lines, and put a string that starts with ` in quotes",
+        ),
+        ("tabs disallowed", "Indent with spaces"),
+        ("simple key expected", "Put a colon and a space after a key"),
+        (
+            "mapping values are not allowed",
+            "Check the indentation, and put a string that contains \": \" in quotes",
+        ),
+        (
+            "unexpected character",
+            "Put a string that starts with this character in quotes",
+        ),
+    ];
+    match ADVICE.iter().find(|(start, _)| message.starts_with(start)) {
+        Some((_, advice)) => format!("{message}. {advice}"),
+        None => message,
     }
 }
 
@@ -427,6 +451,11 @@ environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
             ("id: a\ncmd: ! test -f x", "line 2 column 6: tags"),
             ("id:\u{a0}a\ncmd: b", "Line 1 has a no-break space"),
             ("id: *none", "line 1 column 5"),
+            ("id: a\nenv:\n\tA: b\n", "Indent with spaces"),
+            ("id: a\nmem:512\ncpus: 1\n", "a space after a key"),
+            ("id: a\ncmd: echo a: b", "in quotes"),
+            ("```yaml\nid: a\n```", "Markdown"),
+            ("name: a\nschedule: @daily", "in quotes"),
             ("name: a\nschedule: */5 * * * *", "in quotes"),
             ("name: a\nschedule: * * * * *", "in quotes"),
             (

@@ -226,7 +226,7 @@ fn ignored_keys(definition: usize, written: &Value, expanded: &Expanded) -> Vec<
         }
         let advice = match key.suggestion {
             Some(meant) => format!("Did you mean {meant}?"),
-            None => String::from("Check the spelling."),
+            None => advice_without_suggestion(kind, &key.name).into(),
         };
         let thing = kind.with_article();
         let text = format!(
@@ -248,4 +248,26 @@ fn ignored_keys(definition: usize, written: &Value, expanded: &Expanded) -> Vec<
         });
     }
     remarks
+}
+
+/// Only `id` and `name` tell an app from a job, so an unknown key may belong to the other kind.
+fn advice_without_suggestion(kind: Kind, key: &str) -> &'static str {
+    let is_key_of = |other| find_unknown_keys(other, &json!({ key: null })).is_empty();
+    match kind {
+        Kind::Job if is_key_of(Kind::App) => "For an app, write id instead of name.",
+        Kind::App if is_key_of(Kind::Job) => "For a job, write name instead of id.",
+        _ => "Check the spelling.",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Kind, advice_without_suggestion as advice};
+
+    #[test]
+    fn a_key_of_the_other_kind_gets_advice_about_id_and_name() {
+        assert!(advice(Kind::Job, "instances").starts_with("For an app"));
+        assert!(advice(Kind::App, "schedule").starts_with("For a job"));
+        assert_eq!(advice(Kind::Job, "colour"), "Check the spelling.");
+    }
 }
