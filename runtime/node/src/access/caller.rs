@@ -220,6 +220,12 @@ impl Caller {
         }
     }
 
+    /// Keeps only the refusals of this request for the audit log, because it changes nothing.
+    pub fn audit_only_refusals(&self) {
+        let mut decisions = self.0.decisions.lock();
+        decisions.retain(|decision| decision.refusal.is_some());
+    }
+
     fn note(&self, action: Action, object: &Object<'_>, refusal: Option<String>) {
         if self.is_open() {
             return;

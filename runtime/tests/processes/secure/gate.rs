@@ -151,7 +151,10 @@ fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
     let app = |id: &str| json!({ "id": id, "cmd": "true", "user": "www", "instances": 0 });
     shop.post(service, "/v2/apps", &app("/shop/web"))
         .expect(201);
-    shop.post(service, "/v2/apps", &app("/bank")).expect(403);
+    // A dry run is audited only if it is refused.
+    let dry_run = "/v2/apps?dryRun=true";
+    shop.post(service, dry_run, &app("/shop/new")).expect(200);
+    shop.post(service, dry_run, &app("/bank")).expect(403);
     let forged = [("x-tepui-for", "e30=")];
     shop.send(service, "GET", "/v2/apps", &forged, b"")
         .expect(403);

@@ -150,7 +150,12 @@ impl Call {
             dry_run,
             guard: self.guard().await?,
         };
-        let changed = self.submit(request).await?;
+        let changed = self.submit(request).await;
+        if dry_run {
+            // A preview's line would look like that of a real change.
+            self.caller.audit_only_refusals();
+        }
+        let changed = changed?;
         for hint in &changed.hints {
             self.hints.add(hint.text_for(|app| sees(&self.caller, app)));
         }
