@@ -13,6 +13,7 @@ use crate::world::Request;
 use clap::Args;
 use serde_json::json;
 use stream::Streams;
+use tepui_formats::short::{Kind, expand};
 use tepui_page::schedulers::{Change, Done, Run};
 
 /// Exit codes above this one stand for a signal.
@@ -35,14 +36,32 @@ pub struct OnceFlags {
     #[arg(conflicts_with_all = ["file", "job"])]
     env: Vec<(String, String)>,
     /// CPUs for the command, if not those of --app [default: 0.1].
-    #[arg(long, conflicts_with_all = ["file", "job"])]
+    #[arg(long, value_parser = cpus, conflicts_with_all = ["file", "job"])]
     cpus: Option<f64>,
     /// Memory for the command in MiB, if not that of --app [default: 128].
-    #[arg(long, conflicts_with_all = ["file", "job"])]
+    #[arg(long, value_parser = mem, conflicts_with_all = ["file", "job"])]
     mem: Option<f64>,
     /// Run the command on the cluster network, as a member of this group, such as /shop.
     #[arg(long = "network_group", value_name = "GROUP", conflicts_with_all = ["file", "job"])]
     network_group: Option<String>,
+}
+
+fn cpus(text: &str) -> Result<f64, String> {
+    amount("cpus", text)
+}
+
+fn mem(text: &str) -> Result<f64, String> {
+    amount("mem", text)
+}
+
+/// Reads a flag as the `key` of a definition, so that both accept the same units.
+fn amount(key: &str, text: &str) -> Result<f64, String> {
+    let expanded = expand(Kind::Job, &json!({ key: text }));
+    if let Some(error) = expanded.errors().next() {
+        return Err(error.message.clone());
+    }
+    let number = expanded.definition[key].as_f64();
+    number.ok_or_else(|| String::from("write a number"))
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
@@ -158,4 +177,19 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
         }
         result => shown.and(result),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{cpus, mem};
+
+    #[test]
+    fn flags_accept_the_units_of_definitions() {
+        for text in ["512", "512M", "512 MiB", "0.5Gi"] {
+            assert_eq!(mem(text), Ok(512.0), "{text}");
+        }
+        assert_eq!(cpus("500m"), Ok(0.5));
+        assert!(cpus("0,5").unwrap_err().contains("comma"));
+        assert!(mem("").is_err());
+    }
 }
