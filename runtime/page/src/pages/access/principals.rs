@@ -14,6 +14,19 @@ use tepui_security::api::{self, Id, ListedPrincipal, NewToken, Purpose, SetPrinc
 /// The wildcard that matches every name.
 const ALL: &str = "%";
 
+/// The form's verbs, in the order of the guide.
+const VERBS: &[Verb] = &[
+    Verb::Metrics,
+    Verb::View,
+    Verb::Balance,
+    Verb::Deploy,
+    Verb::SetSecrets,
+    Verb::Run,
+    Verb::Operate,
+    Verb::Admin,
+];
+const _: () = assert!(VERBS.len() == Verb::ALL.len());
+
 /// A list of names in a principal's permissions.
 struct Limit {
     /// The name of the form's field, and of the command's flag.
@@ -93,7 +106,7 @@ fn meaning(verb: impl h::Plain<Verb>) -> &'static str {
     match verb.plain() {
         Verb::Metrics => "Read metrics.",
         Verb::View => "Read state, definitions and logs.",
-        Verb::Run => "View, and change apps, jobs and their secrets.",
+        Verb::Run => "Deploy, set secrets, open terminals and delete data.",
         Verb::Operate => "View, drain agents, kill tasks and set quotas.",
         Verb::Admin => "Do everything.",
         Verb::Deploy => "View, and deploy apps and jobs, but not delete data or set secrets.",
