@@ -7,7 +7,7 @@ mod hierarchy;
 mod key;
 
 pub use error::CertificateError;
-pub use hierarchy::{CopiesBreak, chain, check_copies, expiry, is_root};
+pub use hierarchy::{CopiesBreak, chain, check_copies, expiry, is_root, parents};
 pub use key::Key;
 pub use tepui_http::secure::from_pem;
 pub use tepui_http::secure::{Pin, key_digest};
@@ -16,7 +16,7 @@ use crate::bytes::random;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue,
+    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, DnValue,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose, SanType,
     SubjectPublicKeyInfo,
 };
@@ -44,6 +44,9 @@ const TIME_MAX: u64 = 253_402_300_799;
 
 /// The maximum number of CAs in a chain. TLS libraries limit the length of chains.
 pub const AUTHORITIES_MAX: usize = 6;
+
+/// The extension `inhibitAnyPolicy` of RFC 5280, 4.2.1.14.
+const INHIBIT_ANY_POLICY: [u64; 4] = [2, 5, 29, 54];
 
 /// The time of this host's clock.
 #[must_use]
@@ -251,16 +254,11 @@ impl Authority {
     /// # Errors
     /// If the subject of `new` has an encoding that is not supported.
     pub fn cross_sign(&self, new: &Authority) -> Result<Vec<u8>, CertificateError> {
-        let parsed = parse(&new.certificate)?;
-        let mut params = for_authority(params("", validity(&new.certificate)?));
-        params.distinguished_name =
-            subject_of(&parsed).ok_or(CertificateError::UnsupportedSubject)?;
-        for extension in parsed.iter_extensions() {
-            if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
-                params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
-            }
-        }
-        if !is_root(&new.certificate) {
+        let mut params = params_like(&new.certificate)?;
+        // Without the operator's root, OpenSSL can reach this CA only by the cross-certificate.
+        let is_only_path = !new.parents.iter().any(|parent| is_root(parent))
+            && hierarchy::path_limit(&self.certificate).is_none();
+        if !is_root(&new.certificate) && !is_only_path {
             // Servers also send the real certificate of `new`, which leads to the operator's root.
             // OpenSSL follows only the first issuer whose key identifier matches, so another
             // identifier makes it choose the real one. Tepui's nodes ignore key identifiers, and
@@ -268,6 +266,30 @@ impl Authority {
             params.key_identifier_method = KeyIdMethod::PreSpecified(random::<20>().to_vec());
         }
         self.sign(params, &new.key.public())
+    }
+
+    /// Cross-signs the root above `new` if that is possible, and appends the result to its parents.
+    /// OpenSSL follows only one path, which leads to that root. This certificate continues the path
+    /// for programs that trust only this CA.
+    ///
+    /// # Errors
+    /// If signing fails.
+    pub fn cross_sign_root(&self, mut new: Authority) -> Result<Authority, CertificateError> {
+        let mut all = vec![new.certificate.clone()];
+        all.extend_from_slice(&new.parents);
+        let Some(root) = hierarchy::root_to_cross_sign(&self.certificate, &all) else {
+            return Ok(new);
+        };
+        let mut params = params_like(root)?;
+        // Hosts and tokens must not accept other CAs under that root. They reject every path with
+        // this critical extension, in all releases. It has no effect on other programs, because the
+        // cluster's certificates have no policies. Its value is the integer 0.
+        let mut extension = CustomExtension::from_oid_content(&INHIBIT_ANY_POLICY, vec![2, 1, 0]);
+        extension.set_criticality(true);
+        params.custom_extensions.push(extension);
+        let cross = self.sign(params, parse(root)?.public_key().raw)?;
+        new.parents.push(cross);
+        Ok(new)
     }
 
     fn sign(
@@ -311,6 +333,19 @@ fn for_authority(mut params: CertificateParams) -> CertificateParams {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
+}
+
+/// The parameters of a cross-certificate for the CA with this `certificate`.
+fn params_like(certificate: &[u8]) -> Result<CertificateParams, CertificateError> {
+    let parsed = parse(certificate)?;
+    let mut params = for_authority(params("", validity(certificate)?));
+    params.distinguished_name = subject_of(&parsed).ok_or(CertificateError::UnsupportedSubject)?;
+    for extension in parsed.iter_extensions() {
+        if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
+        }
+    }
+    Ok(params)
 }
 
 fn host_name(host: &str) -> Option<SanType> {

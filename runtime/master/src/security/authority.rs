@@ -55,7 +55,7 @@ pub(super) fn pem(access: &Access) -> Result<String, Refusal> {
 /// The certificates above the trusted CAs in PEM.
 pub(super) fn parents_pem(access: &Access) -> String {
     let mut parents = Vec::new();
-    for parent in trusted(access).flat_map(|one| &one.parents) {
+    for parent in trusted(access).flat_map(certificates::parents) {
         if !parents.contains(&&parent.0) {
             parents.push(&parent.0);
         }
@@ -279,6 +279,7 @@ pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
         ));
     }
     let cross = previous.cross_sign(&new).map_err(invalid)?;
+    let new = previous.cross_sign_root(new).map_err(invalid)?;
     let more = |key: &ClusterKey| vec![add(access, &new, Some(&cross), key)];
     manager.replace_key(access.key, more).await?;
     call.record("Started to rotate the CA");

@@ -127,6 +127,10 @@ fn after_rotations(authorities: &[Authority], now: u64) -> Vec<Vec<u8>> {
     let stored = authorities.iter().enumerate().map(|(index, new)| {
         let previous = index.checked_sub(1).map(|index| &authorities[index]);
         let cross = previous.map(|previous| previous.cross_sign(new).unwrap());
+        let new = match previous {
+            Some(previous) => previous.cross_sign_root(new.clone()).unwrap(),
+            None => new.clone(),
+        };
         let key = Sealed {
             key: 0,
             bytes: access::Bytes::default(),
@@ -222,7 +226,9 @@ fn own_authorities_issue_what_openssl_accepts_in_its_strict_mode() {
     // Each case lists the CAs that the client trusts, and the cluster's CAs in order.
     for (trusted, history) in [
         (&ours, vec![ours.clone()]),
-        (&root, vec![stored]),
+        (&root, vec![stored.clone()]),
+        (&ours, vec![ours.clone(), below.clone()]),
+        (&ours, vec![ours.clone(), stored]),
         (&ours, vec![ours.clone(), root.clone()]),
         (&root, vec![root.clone(), ours.clone()]),
         (&ours, vec![root.clone(), ours.clone()]),
@@ -272,6 +278,8 @@ fn a_companys_root_and_every_previous_ca_verify_its_intermediate() {
     openssl(directory, &root);
     intermediate(directory, "policy", 1, &["root.crt"]);
     let mut history = vec![Authority::new(now()).unwrap()];
+    let copy = vec![history[0].certificate.clone()];
+    std::fs::write(directory.join("copy.crt"), to_pem(&copy)).unwrap();
     for year in 0..=AUTHORITIES_MAX {
         let name = format!("year{year}");
         let new = intermediate(directory, &name, 0, &["policy.crt", "root.crt"]);
@@ -286,14 +294,30 @@ fn a_companys_root_and_every_previous_ca_verify_its_intermediate() {
         std::fs::write(directory.join("sent.crt"), to_pem(&sent)).unwrap();
         let verify = "verify -x509_strict -CAfile root.crt -untrusted sent.crt sent.crt";
         openssl(directory, verify);
+        if history.len() <= AUTHORITIES_MAX {
+            openssl(directory, &verify.replace("root.crt", "copy.crt"));
+        }
     }
     // Another cluster's CA has the same parents, and its hosts send them.
     let foreign = intermediate(directory, "foreign", 0, &["policy.crt", "root.crt"]);
     let sent = after_rotations(&[foreign], now());
+    // The root's cross-certificate is public, so they can also send that in place of the root.
+    let first = history[0].cross_sign_root(history[1].clone()).unwrap();
+    let mut crossed = sent[..3].to_vec();
+    crossed.extend([first.parents[2].clone(), copy[0].clone()]);
     for own in &history {
-        assert!(trusting(own).verify(&sent, now()).is_err());
-        assert!(pinning(own).verify(&sent, now()).is_err());
+        for chain in [&sent, &crossed] {
+            assert!(trusting(own).verify(chain, now()).is_err());
+            assert!(pinning(own).verify(chain, now()).is_err());
+        }
     }
+
+    let mut new = vec![history[2].certificate.clone()];
+    new.extend_from_slice(history[2].parents());
+    assert_eq!(check_copies(&copy, &new), Ok(()));
+    assert_eq!(check_copies(&copy, &new[..2]), Err(CopiesBreak::NoRoot));
+    let limited = [history[1].certificate.clone()];
+    assert_fails(check_copies(&limited, &new), &["CN=policy"]);
 }
 
 #[test]

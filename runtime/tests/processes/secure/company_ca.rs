@@ -143,6 +143,22 @@ fn the_companys_root_verifies_the_cluster_before_and_after_a_rotation() {
 }
 
 #[test]
+fn a_copy_of_the_generated_ca_and_the_companys_root_both_verify_its_intermediate() {
+    let Some(mut cluster) = with_root() else {
+        return;
+    };
+    cluster.init(&[]);
+    copy_authority(&cluster, "copy.crt");
+    let company = intermediate(&cluster, "company", 365, &["root.crt"]);
+    let notes = rotate(&cluster, &company);
+    assert!(!notes.contains("Warning"), "{notes}");
+    until("the root verifies the master", || {
+        (accepted(&cluster, "root.crt", cluster.master()) == [true; 3]).then_some(())
+    });
+    assert_eq!(accepted(&cluster, "copy.crt", cluster.master()), [true; 3]);
+}
+
+#[test]
 fn the_companys_root_verifies_a_cluster_that_began_with_its_own_ca() {
     let Some(mut cluster) = with_root() else {
         return;
@@ -160,12 +176,17 @@ fn the_companys_root_verifies_a_cluster_that_began_with_its_own_ca() {
     });
     assert!(says(cluster.command(), "security").contains("expired on"));
 
-    let notes = rotate(&cluster, &intermediate(&cluster, "company", 365, &[]));
+    let notes = rotate(&cluster, &intermediate(&cluster, "bare", 365, &[]));
+    assert!(notes.contains("does not contain the root"), "{notes}");
+    until("only the intermediate CA is left", || {
+        copy_authority(&cluster, "copy.crt").find("did not contain the root")
+    });
+    let company = intermediate(&cluster, "company", 365, &["root.crt"]);
+    let notes = rotate(&cluster, &company);
     assert!(notes.contains("its issuer, 'CN=Root'"), "{notes}");
     until("the root verifies the master", || {
         (accepted(&cluster, "root.crt", cluster.master()) == [true; 3]).then_some(())
     });
-    assert!(copy_authority(&cluster, "copy.crt").contains("did not contain the root"));
     until("the problem is gone", || {
         let output = cluster.run(&["check", "ca_expires", "ca_expired"]);
         output.status.success().then_some(())
