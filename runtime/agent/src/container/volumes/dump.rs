@@ -8,9 +8,16 @@ use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
 
 /// The directory's name. The agent's file API does not show what is in it.
 pub const DUMP_DIRECTORY: &str = ".tepui-backup";
+
+/// How long a backup waits for the directory. The previous backup counts as complete before its
+/// files are deleted, so the next one can start during that.
+const CLAIM_WAIT: Duration = Duration::from_secs(30);
+const CLAIM_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The exclusive use of a sandbox's [`DUMP_DIRECTORY`]. Dropping it deletes the directory. That and
 /// all functions block.
@@ -28,12 +35,11 @@ impl Dump {
     /// user owns it.
     ///
     /// # Errors
-    /// If another backup uses the directory, or an I/O operation fails.
+    /// If another backup keeps using the directory, or an I/O operation fails.
     pub fn prepare(work_dir: &WorkDir, sandbox: &Path) -> io::Result<Dump> {
         let path = sandbox.join(DUMP_DIRECTORY);
-        let busy = || io::Error::other("another backup of this volume is still running");
         let dump = Dump {
-            _claim: Claim::take(&path).ok_or_else(busy)?,
+            _claim: claim(&path, CLAIM_WAIT)?,
             work_dir: work_dir.clone(),
             sandbox: work_dir.enter(sandbox)?,
             opened: None,
@@ -89,5 +95,34 @@ impl Drop for Dump {
         if let Err(error) = self.delete() {
             tracing::warn!("cannot delete {}: {error}", self.path.display());
         }
+    }
+}
+
+fn claim(path: &Path, wait: Duration) -> io::Result<Claim> {
+    let start = Instant::now();
+    loop {
+        if let Some(taken) = Claim::take(path) {
+            return Ok(taken);
+        }
+        if start.elapsed() >= wait {
+            let why = "another backup of this volume is still running";
+            return Err(io::Error::other(why));
+        }
+        thread::sleep(CLAIM_INTERVAL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_waits_until_the_previous_one_is_deleted() {
+        let path = Path::new("/sandbox-of-two-backups");
+        let previous = claim(path, Duration::ZERO).unwrap();
+        let next = thread::spawn(move || claim(path, CLAIM_WAIT).is_ok());
+        assert!(claim(path, CLAIM_INTERVAL).is_err());
+        drop(previous);
+        assert!(next.join().unwrap());
     }
 }
