@@ -125,8 +125,9 @@ fn plan_volumes(agent: &AgentDetail, force: bool) -> Result<Option<String>, Fail
     let count = counted(agent.volumes.len(), "volumes");
     if !force {
         return Err(unchanged(&format!(
-            "this host has {count} ({named}). Use `tepui volumes move` or `tepui volumes wipe` \
-             first. With --force, the volumes stay on the host's disk, and their apps wait"
+            "this host has {count} ({named}). Find their apps in `tepui volumes`, and use `tepui \
+             volumes move APP` or `tepui volumes wipe` first. With --force, the volumes stay on \
+             the host's disk, and their apps wait"
         )));
     }
     Ok(Some(format!(
@@ -177,6 +178,14 @@ fn plan_drain(
     Ok(plan)
 }
 
+/// Adapts an effect of marking an agent gone to a host that is also revoked.
+fn for_good(effect: String) -> String {
+    match effect.strip_suffix(Preview::MAY_JOIN_AGAIN) {
+        Some(rest) => rest.trim_end().to_owned(),
+        None => effect,
+    }
+}
+
 fn plan(
     session: &mut Session<'_, '_>,
     machine: &Machine,
@@ -195,9 +204,13 @@ fn plan(
         let effect = String::from("Its agent does not answer, and is marked gone.");
         plan.effects.push(effect);
         let gone: Preview = send(session, &Act::MarkGone { agents: lost }, "", true)?;
-        plan.effects.extend(gone.effects);
+        plan.effects.extend(gone.effects.into_iter().map(for_good));
     }
     for agent in &machine.agents {
+        if !is_running(agent) {
+            let detached = volumes::detached_on(session, &agent.agent_id);
+            plan.effects.extend(detached);
+        }
         let backups = volumes::backups_on(session, &agent.agent_id);
         plan.effects.extend(backups);
     }

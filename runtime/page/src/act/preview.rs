@@ -48,6 +48,9 @@ pub struct Preview {
 }
 
 impl Preview {
+    /// Ends an effect of marking an agent gone. It does not hold if the host is also revoked.
+    pub const MAY_JOIN_AGAIN: &str = "Its host can join again, but only as a new agent.";
+
     pub(crate) fn rehearsal(&self) -> String {
         crate::text::command(&self.rehearse)
     }
@@ -337,9 +340,10 @@ fn typed(name: &str, id: &str) -> Option<String> {
 fn mark_gone(ids: &[String], cluster: &Cluster) -> Result<Preview, String> {
     let mut preview = of_agents("Mark gone", ids, cluster, |agents| {
         let (tasks, of, _) = load(agents, cluster);
-        let mut effects = vec![
-            "This cannot be undone. Its host can join again, but only as a new agent.".to_string(),
-        ];
+        let mut effects = vec![format!(
+            "This cannot be undone. {}",
+            Preview::MAY_JOIN_AGAIN
+        )];
         if tasks > 0 {
             effects.push(format!(
                 "{} will count as lost: {of}.",

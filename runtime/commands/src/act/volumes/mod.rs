@@ -11,15 +11,21 @@ use super::service::{Service, absolute, failed};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::short;
-use crate::list::span;
+use crate::list::{ListRequest, first, span};
 use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, clock, command, json_line, mib};
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
+use tepui_page::query::LIMIT_MAX;
 use tepui_page::time::Moment;
+use tepui_page::view::AgentRow;
+
+/// How many volumes the preview of a host's removal names for each scheduler.
+const DETACHED_NAMED: usize = 10;
 
 /// Flags of `tepui volumes`.
 #[derive(Clone, Debug, Args)]
@@ -216,6 +222,19 @@ fn place(host: &str, port: Option<u16>) -> String {
     }
 }
 
+/// The names of hosts by the ids of their agents, for a table on a terminal. Scripts get addresses,
+/// and so does a user who may not list the agents.
+fn host_names(session: &mut Session<'_, '_>) -> BTreeMap<String, String> {
+    if session.around.screen.is_none() {
+        return BTreeMap::new();
+    }
+    // A replaced host has passed its name on.
+    let asked = ListRequest::first("-state:gone", LIMIT_MAX);
+    let (agents, _) = first::<AgentRow>(session, "agents", &asked).unwrap_or_default();
+    let named = |agent: AgentRow| Some((agent.agent_id.to_string(), agent.name?.to_string()));
+    agents.into_iter().filter_map(named).collect()
+}
+
 /// A volume whose deletion is pending on its agent.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -275,6 +294,35 @@ pub fn name_others(session: &mut Session<'_, '_>, framework: Option<&str>, app: 
             session.hint(format_args!("{}", session.shown(&text)));
         }
     }
+}
+
+/// Describes the volumes on an agent that no instance uses, for the preview of its removal.
+/// Schedulers that cannot list volumes are skipped.
+pub fn detached_on(session: &mut Session<'_, '_>, agent_id: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for mut service in Service::all(session).unwrap_or_default() {
+        let all = read(session, &mut service).unwrap_or_default();
+        lines.extend(describe_detached(&all, agent_id));
+    }
+    lines
+}
+
+fn describe_detached(all: &[Volume], agent_id: &str) -> Vec<String> {
+    let has_data = |one: &&Volume| {
+        one.agent_id == agent_id && matches!(&*one.state, "kept" | "replaced" | "lost" | "unknown")
+    };
+    let found = Vec::from_iter(all.iter().filter(has_data));
+    let describe = |one: &&Volume| {
+        format!(
+            "An earlier volume of {} stays on its disk ({}). It may have data that no backup has.",
+            one.app_id, one.id
+        )
+    };
+    let mut lines = Vec::from_iter(found.iter().take(DETACHED_NAMED).map(describe));
+    if found.len() > DETACHED_NAMED {
+        lines.push(String::from("`tepui volumes` lists the others."));
+    }
+    lines
 }
 
 /// The volumes of an app's instances.
@@ -410,6 +458,7 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
     // Do not fit the table to the terminal, since a truncated id would be useless.
     let mut table = Table::new(heads.to_vec(), None, session.around.has_colour);
     let now = session.now();
+    let names = host_names(session);
     let rows = all.iter().map(|one| {
         let size: i64 = one.paths.iter().map(|path| i64::from(path.size_mib)).sum();
         let tone = match one.is_attached() {
@@ -419,10 +468,11 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
         let until = one.kept_until.map_or("-".into(), |until| clock(until, now));
         let app = one.app_id.clone();
         let id = one.id.clone();
+        let name = names.get(&one.agent_id).cloned();
         let texts = [
             app,
             one.state.clone(),
-            one.place(),
+            name.unwrap_or_else(|| one.place()),
             mib(size * 1000),
             one.used(),
             until,
@@ -431,4 +481,24 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
         texts.map(|text| Cell::new(text, tone)).to_vec()
     });
     Ok(table.write(session.around.out, rows.collect())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_removal_of_a_host_names_the_volume_that_a_restore_has_left_there() {
+        let volume = |id: &str, state: &str, agent: &str| {
+            let volume = json!({
+                "id": id, "appId": "/db", "state": state, "agentId": agent, "role": "r",
+                "paths": [],
+            });
+            serde_json::from_value::<Volume>(volume).unwrap()
+        };
+        let all = [volume("db.1", "lost", "S1"), volume("db.2", "used", "S2")];
+        assert!(describe_detached(&all, "S1")[0].contains("of /db stays on its disk (db.1)"));
+        assert!(describe_detached(&all, "S2").is_empty());
+    }
 }
