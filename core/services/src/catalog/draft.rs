@@ -138,7 +138,7 @@ impl<'a> Draft<'a> {
         if is_revert && let Some(current) = before {
             let granted = |index| (self.granted)(&current.id, index);
             trimmed = super::volumes::keep_created(&mut app, current, granted);
-            // A lower `keep` would delete backups, which nobody has ordered.
+            // A lower `keep` would delete backups, which no person has ordered.
             if let (Some(earlier), Some(newest)) = (&mut app.backup, &current.backup) {
                 earlier.keep = earlier.keep.max(newest.keep);
             }

@@ -58,7 +58,7 @@ impl Sample {
 
 /// Samples one agent. Only `tasks` are taken from the response, so that an agent cannot report on
 /// another agent's tasks.
-pub async fn sample(
+pub(crate) async fn sample(
     address: String,
     framework: &str,
     tasks: Vec<TaskId>,

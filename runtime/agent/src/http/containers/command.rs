@@ -82,7 +82,7 @@ impl TaskCommand {
 
     /// Runs the command until it exits, or until `abort` returns a reason to kill it. The future
     /// must not be dropped early, because it also removes the command's container.
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         agent: &AgentHttp,
         abort: impl Future<Output = String>,

@@ -112,7 +112,7 @@ pub fn need(head: &Parts) -> Option<Need> {
             Need::Partly(Action::ManageData)
         }
         Route::Backups | Route::Backup(_) if reads => Need::Partly(Action::ViewApps),
-        // A requested backup replaces no other, so whoever deploys an app may request one.
+        // A requested backup replaces no other, so the permission to deploy the app suffices.
         Route::Backups => Need::Partly(Action::UpdateApps),
         Route::Backup(_) => Need::Partly(Action::ManageData),
         Route::Apps

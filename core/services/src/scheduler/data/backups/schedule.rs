@@ -230,7 +230,7 @@ impl Services {
         let backups = &mut self.data.backups;
         let Some(since) = backups.without_host.get(key) else {
             backups.without_host.insert(Arc::clone(key), turn.now.mono);
-            // An agent that joined while no offers were needed is not known yet.
+            // An agent is not known yet if it joined while offers were suppressed.
             return self.shared.sweep(turn.now);
         };
         let mut schedule = backups.schedules[key].clone();
