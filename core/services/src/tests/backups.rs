@@ -260,6 +260,18 @@ fn only_a_change_that_can_push_backups_out_endangers_them() {
 }
 
 #[test]
+fn a_rollback_does_not_lower_keep() {
+    let mut host = Host::with(&db(2));
+    host.change(put(&db(30)));
+    let versions = host.bench.services.app_versions(&path("/db")).unwrap();
+    assert_eq!(versions.len(), 2);
+    let apps = vec![(path("/db"), AppChange::Revert(*versions.last().unwrap()))];
+    let mode = Mode::Update;
+    host.change(Change::Apps { apps, mode });
+    assert_eq!(host.bench.view("/db").definition.app.backup, db(30).backup);
+}
+
+#[test]
 fn a_policy_needs_a_volume_a_copy_to_keep_and_room_for_its_command() {
     let mut host = Host::with(&db(2));
     let mut refused = |app: &App| {

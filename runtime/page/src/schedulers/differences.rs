@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 /// Settings to which the scheduler adds no defaults, such as `env`, so a missing key counts as a
 /// difference.
-pub(super) const COMPLETE: [&str; 6] = [
+pub(super) const COMPLETE: [&str; 7] = [
+    "backup",
     "env",
     "environment",
     "labels",

@@ -117,6 +117,7 @@ impl AppDetail {
             ("limits", keys(&app["resourceLimits"])),
             ("constraints", each(&app["constraints"], constraint)),
             ("volumes", each(&container["volumes"], volume)),
+            ("backup", keys(&app["backup"])),
             (
                 "shared volumes",
                 each(&app["volumes"], |one| word(&one["name"])),

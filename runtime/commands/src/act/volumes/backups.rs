@@ -143,6 +143,56 @@ impl Backups {
         }
     }
 
+    fn is_of_attached_volume(&self, backup: &Backup) -> bool {
+        self.volumes.iter().any(|one| one.id == backup.volume_id)
+    }
+
+    /// Names the newest backup of the app's earlier volumes, if `chosen` is of an attached one. An
+    /// app that has started empty soon has a backup of its own, which lacks the earlier data.
+    pub fn earlier_data(&self, chosen: &Backup, now: Moment) -> Option<String> {
+        if !self.is_of_attached_volume(chosen) {
+            return None;
+        }
+        let app = &chosen.app_id;
+        let earlier = (self.of_app(app)).filter(|one| !self.is_of_attached_volume(one));
+        let newest = earlier.max_by_key(|one| one.taken_at)?;
+        Some(format!(
+            "This is a backup of the current volume of {app}. If that has started empty, `{}` \
+             restores the data of an earlier volume ({}).",
+            command(&["volumes", "restore", app, "--backup", &newest.short_id()]),
+            newest.age(now)
+        ))
+    }
+
+    /// For each app with backups on an agent, what remains without that agent.
+    fn stored_on(&self, agent_id: &str) -> Vec<String> {
+        let mut by_app: BTreeMap<&str, Vec<&Backup>> = BTreeMap::new();
+        for backup in &self.backups {
+            if backup.agent_id == agent_id && !backup.is_deleted() {
+                by_app.entry(&backup.app_id).or_default().push(backup);
+            }
+        }
+        let mut lines = Vec::new();
+        for (app, here) in by_app {
+            let is_elsewhere = |one: &&Backup| one.agent_id != agent_id && one.state == "available";
+            let others = Vec::from_iter(self.of_app(app).filter(is_elsewhere));
+            let has_last_of_volume = here.iter().any(|one| {
+                self.is_of_attached_volume(one)
+                    && others.iter().all(|other| other.volume_id != one.volume_id)
+            });
+            let rest = match others.len() {
+                0 => String::from("NO other host has one"),
+                _ if has_last_of_volume => {
+                    String::from("For a volume in use, NO other host has one")
+                }
+                count => format!("Other hosts have {count}"),
+            };
+            let count = counted(here.len(), "backups");
+            lines.push(format!("It stores {count} of {app}. {rest}."));
+        }
+        lines
+    }
+
     /// Where a backup can be downloaded. If it cannot, the failure names the next older one.
     pub fn endpoint(
         &self,
@@ -203,7 +253,10 @@ pub fn list(
         });
     }
     if backups.is_empty() {
-        let text = "There are no backups. Add `backup: daily` to an app with a volume.";
+        let text = match volumes.iter().any(|one| is_chosen(&one.app_id, group)) {
+            true => "No backup is complete yet.",
+            false => "There are no backups. Add `backup: daily` to an app with a volume.",
+        };
         session.hint(format_args!("{text}"));
     } else {
         table(session, &backups)?;
@@ -228,6 +281,7 @@ fn table(session: &mut Session<'_, '_>, backups: &[Backup]) -> Result<(), Failur
     .map(head);
     let mut table = Table::new(heads.to_vec(), None, session.around.has_colour);
     let now = session.now();
+    let names = super::host_names(session);
     let rows = backups.iter().map(|one| {
         let tone = match &*one.state {
             "available" => Tone::Plain,
@@ -238,7 +292,7 @@ fn table(session: &mut Session<'_, '_>, backups: &[Backup]) -> Result<(), Failur
             one.app_id.clone(),
             span(now.since(one.taken_at)),
             one.state.clone(),
-            one.place(),
+            (names.get(&one.agent_id).cloned()).unwrap_or_else(|| one.place()),
             bytes(one.bytes),
             one.origin.clone(),
             volume.chars().take(SHORT_ID).collect(),
@@ -269,6 +323,9 @@ pub fn save(
     let source = all.endpoint(session, service, backup)?;
     let text = format!("Saving the backup of {}.", backup.age(session.now()));
     session.hint(format_args!("{text}"));
+    if let Some(text) = all.earlier_data(backup, session.now()) {
+        session.hint(format_args!("{}", session.shown(&text)));
+    }
     save_to_file(session, service, &source, &flags.file, flags.force)
 }
 
@@ -291,21 +348,46 @@ pub fn backups_on(session: &mut Session<'_, '_>, agent_id: &str) -> Vec<String> 
         let Ok(all) = Backups::read(session, &mut service) else {
             continue;
         };
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for backup in &all.backups {
-            if backup.agent_id == agent_id && !backup.is_deleted() {
-                *counts.entry(&backup.app_id).or_default() += 1;
-            }
-        }
-        for (app, count) in counts {
-            let is_elsewhere = |one: &&Backup| one.agent_id != agent_id && one.state == "available";
-            let rest = match all.of_app(app).filter(is_elsewhere).count() {
-                0 => String::from("NO other host has one"),
-                others => format!("Other hosts have {others}"),
-            };
-            let count = counted(count, "backups");
-            lines.push(format!("It stores {count} of {app}. {rest}."));
-        }
+        lines.extend(all.stored_on(agent_id));
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backup(id: &str, volume: &str, agent: &str) -> Backup {
+        Backup {
+            id: id.into(),
+            app_id: "/db".into(),
+            volume_id: volume.into(),
+            agent_id: agent.into(),
+            host: agent.into(),
+            agent_port: 5051,
+            taken_at: Moment(0),
+            bytes: 1,
+            origin: "scheduled".into(),
+            state: "available".into(),
+        }
+    }
+
+    #[test]
+    fn the_backups_of_one_volume_do_not_stand_for_those_of_another() {
+        let all = Backups {
+            backups: vec![backup("new", "db.2", "a"), backup("old", "db.1", "b")],
+            volumes: vec![Status {
+                id: "db.2".into(),
+                app_id: "/db".into(),
+                newest_backup: Some("new".into()),
+                requested: false,
+                failure: None,
+            }],
+        };
+        let advice = all.earlier_data(&all.backups[0], Moment(0)).unwrap();
+        assert!(advice.contains("--backup old"), "{advice}");
+        assert_eq!(all.earlier_data(&all.backups[1], Moment(0)), None);
+        assert!(all.stored_on("a")[0].ends_with("NO other host has one."));
+        assert!(all.stored_on("b")[0].ends_with("Other hosts have 1."));
+    }
 }

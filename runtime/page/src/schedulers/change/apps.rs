@@ -146,7 +146,13 @@ fn say_effects(
     let old = definition(current.clone());
     let mut reverted = None;
     if let Change::Revert { version, .. } = change {
-        let definition = definition_at(to, &id, version)?;
+        let mut definition = definition_at(to, &id, version)?;
+        // The scheduler does not lower `keep` in a rollback.
+        if let Some(keep) = definition.pointer_mut("/backup/keep")
+            && keep.as_u64() < old["backup"]["keep"].as_u64()
+        {
+            *keep = old["backup"]["keep"].clone();
+        }
         plan.say_all_differences(&old, &definition);
         reverted = Some(comparable(&Change::PutApp { definition }, Some(current)));
     }
@@ -158,10 +164,18 @@ fn say_effects(
     };
     say_steps(plan, dry_run, same, current)?;
     let replaced = replaced(dry_run)?;
+    if let Change::PutApp { definition } = same
+        && let Some(effect) = effect_on_backups(&old["backup"], &definition["backup"])
+    {
+        plan.say(effect);
+    }
     match same {
         Change::PutApp { definition } if !replaced.is_empty() => {
             volumes::say_resizing(plan, &as_app(&old), definition);
             rollout::say_course(plan, &id, definition);
+        }
+        Change::PutApp { definition } if persistent(definition).len() < persistent(&old).len() => {
+            plan.say("The volumes that were added later stay, and so do their settings.");
         }
         // A restart keeps the app's version, so it uses no canaries and only the deadline applies.
         Change::Restart { .. } => rollout::say_deadline(plan, &old),
@@ -196,6 +210,11 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
     };
     lift_labels(new);
     tepui_formats::normalize_routing(new);
+    if let Some(backup) = new.get_mut("backup")
+        && let Some(stored) = stored_backup(backup)
+    {
+        *backup = stored;
+    }
     let old = definition(current.clone());
     if routing::has_implied_container(&old, new) {
         new["container"] = old["container"].clone();
@@ -215,6 +234,30 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
         set_instances(new, &json!(count));
     }
     change
+}
+
+/// An app with this `backup` setting, or `None` if the setting is invalid.
+fn app_with_backup(backup: &Value) -> Option<tepui_services::App> {
+    let app = json!({ "id": "/app", "cmd": "true", "backup": backup });
+    tepui_formats::apps(&app).ok()?.pop()
+}
+
+/// The setting `backup` as the API shows it, with its defaults. It is null without a schedule.
+fn stored_backup(backup: &Value) -> Option<Value> {
+    let mut stored = definition(tepui_formats::write_app(&app_with_backup(backup)?));
+    Some(stored["backup"].take())
+}
+
+/// Warns if a change of `backup` ends the backups, or makes existing ones expire sooner.
+fn effect_on_backups(old: &Value, new: &Value) -> Option<String> {
+    let old = app_with_backup(old)?.backup?;
+    let Some(new) = app_with_backup(new)?.backup else {
+        return Some("Warning: its volumes are no longer backed up. Existing backups stay.".into());
+    };
+    (new.keep < old.keep || new.every < old.every).then(|| {
+        let newer = counted(new.keep, "newer backup");
+        format!("Warning: each existing scheduled backup is deleted once it has {newer}.")
+    })
 }
 
 /// The number of instances that an app has after the change to `new`, as `adapt_autoscaling` of the
@@ -462,4 +505,23 @@ fn of_deployment(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop>
     plan.say("The definitions from before the deployment are deployed again.");
     say_steps(&mut plan, dry_run, change, &Value::Null)?;
     Ok(plan)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_that_ends_or_deletes_backups_says_so() {
+        let daily = json!({ "every": "daily", "keep": 7 });
+        assert_eq!(stored_backup(&json!("daily")), Some(daily.clone()));
+        assert_eq!(stored_backup(&json!("none")), Some(Value::Null));
+        let old = json!({ "every": "daily", "keep": 30 });
+        let effect = |new: &Value| effect_on_backups(&old, new).unwrap_or_default();
+        assert!(effect(&json!("daily")).contains("once it has 7 newer backups"));
+        assert!(effect(&json!({ "every": "hourly", "keep": 30 })).contains("is deleted"));
+        assert!(effect(&Value::Null).contains("no longer backed up"));
+        assert_eq!(effect_on_backups(&daily, &old), None);
+        assert_eq!(effect_on_backups(&Value::Null, &old), None);
+    }
 }

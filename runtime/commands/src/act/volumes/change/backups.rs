@@ -41,7 +41,7 @@ impl<'c> Changer<'c, '_, '_> {
             let all = Backups::read(session, service)?;
             let is_running = (all.volumes.iter()).any(|one| one.app_id == app && one.requested);
             Ok(match is_running {
-                true => Continue("the backup is waiting or running".into()),
+                true => Continue("the backup runs, or waits for another on its agent".into()),
                 false => Break(all),
             })
         });
@@ -89,6 +89,11 @@ impl<'c> Changer<'c, '_, '_> {
             Some(backup) => backup,
             None => all.newest(app, volume)?,
         };
+        if chosen.is_none()
+            && let Some(text) = all.earlier_data(backup, self.session.now())
+        {
+            self.tell(&text);
+        }
         let source = all.endpoint(self.session, &self.service, backup)?;
         self.service.runtime.block_on(source.check_readable())?;
         let leftovers = self.leftovers(app)?;
