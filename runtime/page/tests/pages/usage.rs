@@ -5,7 +5,7 @@ use crate::html::read;
 use crate::schedulers::exchange;
 use crate::{TestRequest, text};
 use tepui_page::sample::{self, NOW, Size};
-use tepui_page::schedulers::{Call, Reply, short_version};
+use tepui_page::schedulers::{Call, Reply};
 use tepui_usage::{
     AppSeries, AppUsage, Fit, InstanceUsage, Mark, Range, Requested, Resource, Values, Verdict,
 };
@@ -92,7 +92,7 @@ fn a_leak_of_minutes_fills_the_graph_and_is_named() {
         "now 34 MiB, peak 34 MiB, requested 512 MiB (above the graph)",
         "It requests too much.",
         "Requests per second",
-        &short_version(HOSTILE),
+        "text-anchor=\"middle\">&quot;&gt;&lt;script&gt;alert(1)",
     ] {
         assert!(page.contains(wanted), "{wanted}: {page}");
     }
