@@ -16,6 +16,7 @@ pub mod host_services;
 pub mod http;
 mod listening;
 pub mod node;
+mod occupants;
 pub mod peers;
 mod secrets;
 pub mod security;

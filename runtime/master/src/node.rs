@@ -8,6 +8,7 @@ use crate::http::operator::{Events, Requests};
 use crate::http::scheduler::Streams;
 use crate::http::ui::{Mirror, Unexplained};
 use crate::listening;
+use crate::occupants::Occupants;
 use crate::peers::{self, Admitted, Connections, PeerGuard};
 use crate::version_1::OldCallers;
 use parking_lot::{Mutex, MutexGuard};
@@ -53,6 +54,8 @@ pub struct MasterPorts {
     pub masters: MasterLinks<log::Message>,
     /// Signals that make the links to other masters reconnect immediately.
     pub wakers: Wakers,
+    /// Which master has announced each address last.
+    pub occupants: Occupants,
     /// Connections of agents.
     pub agents: Links<agent::ToAgent>,
     /// Connections of schedulers.
@@ -174,8 +177,7 @@ impl Ports<MasterNode> for MasterPorts {
                 tokio::spawn(listening::check(address, self.node.clone()));
             }
             Effect::Membership(members) => {
-                let members = members.iter().map(|one| (one.id, one.address.clone()));
-                self.masters.keep(members);
+                self.masters.keep(self.occupants.current(&members));
                 *self.wakers.lock() = self.masters.wakers();
             }
             Effect::Notice(notice) => self.noticed(now, &notice),
@@ -291,6 +293,8 @@ pub struct MasterPeers {
     pub schedulers: Links<scheduler::ToScheduler>,
     /// Signals that make the links to other masters reconnect immediately.
     pub wakers: Wakers,
+    /// Which master has announced each address last.
+    pub occupants: Occupants,
     /// The cluster that this master's log belongs to.
     pub cluster: ClusterIdentity,
     /// The newest link from each other master.
@@ -413,6 +417,7 @@ impl MasterPeers {
     async fn report_address(&self, id: MasterId, address: String) {
         if !address.is_empty() {
             let master = MasterInfo { id, address };
+            self.occupants.note(&master);
             self.node.input(Input::MasterAt(master)).await;
         }
     }

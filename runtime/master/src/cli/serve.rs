@@ -12,6 +12,7 @@ use crate::http::scheduler::libprocess::Translator;
 use crate::http::scheduler::{SchedulerHttp, Streams};
 use crate::http::ui::{Mirror, Unexplained, absence};
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
+use crate::occupants::Occupants;
 use crate::peers::{Connections, PeerGuard};
 use crate::security::{AccessManager, Replica, perform_duties};
 use std::process::ExitCode;
@@ -188,6 +189,7 @@ fn peers(
         agents: ports.agents.clone(),
         schedulers: ports.schedulers.clone(),
         wakers: Arc::clone(&ports.wakers),
+        occupants: ports.occupants.clone(),
         cluster: ports.cluster.clone(),
         newest: NewestLinks::default(),
         own: Runtime::current(),
@@ -331,6 +333,7 @@ fn ports(
         encoded: Arc::default(),
         masters,
         wakers: Arc::clone(wakers),
+        occupants: Occupants::default(),
         agents: Links::with_queue_max(AGENT_QUEUE_MAX),
         schedulers: Links::with_queue_max(SCHEDULER_QUEUE_MAX),
         streams,

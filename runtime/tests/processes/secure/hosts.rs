@@ -109,7 +109,10 @@ fn an_agent_becomes_a_master_and_masters_are_replaced_and_removed_by_name() {
     let line = cluster.says(&["hosts", "replace", "three", "--yes"]);
     let words = Vec::from_iter(line.split_whitespace().skip(1));
     assert_eq!(words[3..], ["--name", "three", "--no_agent"]);
+    // The successor has the lost master's address.
     let successor = cluster.add_host();
+    cluster.hosts[successor].ip = cluster.hosts[three].ip.clone();
+    cluster.hosts[successor].master = cluster.hosts[three].master.clone();
     join_master(&mut cluster, successor, &words);
 
     // The leader's host is running, so it is drained and hands the leadership over.
