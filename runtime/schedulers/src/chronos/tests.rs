@@ -532,7 +532,7 @@ async fn a_network_group_requires_the_permission_for_its_whole_top_level_group()
 }
 
 #[tokio::test]
-async fn a_network_group_is_refused_while_an_earlier_release_runs() {
+async fn a_network_group_and_a_file_mode_are_refused_while_an_earlier_release_runs() {
     let (instance, owner) = Instance::<Jobs>::new("here:4400".into());
     owner.update(|status| {
         status.leader = crate::instance::Leader::This { term: 1 };
@@ -540,10 +540,15 @@ async fn a_network_group_is_refused_while_an_earlier_release_runs() {
     });
     let router = start(&instance, Settings::default());
     let client = Client(router.layer(axum::Extension(Caller::of(Identity::open()))));
-    let job = json!({ "name": "a", "command": "x", "networkGroup": "/shop" });
-    for line in ["POST /scheduler/iso8601", "POST /scheduler/check"] {
-        let (status, text) = client.send(line, &job.to_string()).await;
-        assert_eq!(status, 400, "{text}");
-        assert!(text.contains("are upgraded"), "{text}");
+    let file = json!({ "path": "key", "secret": "shop/key", "mode": "0440" });
+    let grouped = json!({ "name": "a", "command": "x", "networkGroup": "/shop" });
+    let with_mode = json!({ "name": "a", "command": "x", "volumes": [file] });
+    for (job, setting) in [(grouped, "networkGroup"), (with_mode, "a mode")] {
+        for line in ["POST /scheduler/iso8601", "POST /scheduler/check"] {
+            let (status, text) = client.send(line, &job.to_string()).await;
+            assert_eq!(status, 400, "{text}");
+            assert!(text.contains(setting), "{text}");
+            assert!(text.contains("are upgraded"), "{text}");
+        }
     }
 }

@@ -173,24 +173,19 @@ fn run_names_the_line_of_a_mistake_and_strict_refuses_an_unknown_key() {
 }
 
 #[test]
-fn a_secret_files_mode_and_a_further_volume_are_refused_during_the_upgrade() {
-    let site = Cluster::start(1, 0);
-    let previous = "--wire_version=6";
-    let _service = site.service(&["--mesos_role=apps", previous]);
-    let _cron = site.cron(&[previous]);
+fn a_backup_and_a_further_volume_are_refused_during_the_upgrade() {
+    let site = Cluster::with_masters(1, &["--wire_version=5"]);
+    let _schedulers = [site.service(&["--mesos_role=apps"]), site.cron(&[])];
     find_schedulers(&site);
-    let plain = json!({ "id": "/a", "cmd": "true", "instances": 0 });
+    let data = json!({ "path": "data", "size": 1 });
+    let plain = json!({ "id": "/a", "cmd": "true", "instances": 0, "volumes": [data] });
     says(&site, &["run", &file(&site, &plain)]);
-    let secret = json!({ "path": "key", "secret": "key", "mode": "0440" });
-    for (mut definition, volume) in [
-        (plain.clone(), secret.clone()),
-        (plain, json!({ "path": "data", "size": 1 })),
-        (
-            json!({ "name": "j", "cmd": "true", "manual": true }),
-            secret,
-        ),
+    for (key, value) in [
+        ("backup", json!("daily")),
+        ("volumes", json!([data, { "path": "more", "size": 1 }])),
     ] {
-        definition["volumes"] = json!([volume]);
+        let mut definition = plain.clone();
+        definition[key] = value;
         let (code, _, errors) = run(&site, &["run", &file(&site, &definition), "--yes"]);
         assert!(code == 1 && errors.contains("are upgraded"), "{errors}");
     }
