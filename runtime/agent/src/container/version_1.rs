@@ -9,8 +9,16 @@ use serde::Deserialize;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tepui_core::agent::{Checkpoint, Write};
 use tepui_core::resources::Resources;
+
+static HAS_ENDED_TASKS: AtomicBool = AtomicBool::new(false);
+
+/// Whether this process has killed the containers of such an agent when it started.
+pub(crate) fn has_ended_tasks() -> bool {
+    HAS_ENDED_TASKS.load(Ordering::Relaxed)
+}
 
 /// The file of a container, in `meta/containers`. Its name is the container's id.
 #[derive(Deserialize)]
@@ -60,6 +68,7 @@ pub fn end_tasks(work_dir: &WorkDir, checkpoint: &Checkpoint) -> io::Result<()> 
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
+    HAS_ENDED_TASKS.store(true, Ordering::Relaxed);
     for (framework_id, task_id, _) in checkpoint.tasks().filter(|(_, _, task)| task.is_live()) {
         tracing::warn!(
             %framework_id, %task_id,

@@ -11,6 +11,7 @@ use crate::container::nested::Name;
 use crate::container::own::{TaskContainer, is_for_groups, name_of};
 use crate::container::recover::RecoveredContainer;
 use crate::container::stop::Stop;
+use crate::container::version_1;
 use crate::http::executor::ExecutorApi;
 use checks::Checks;
 use parking_lot::Mutex;
@@ -281,8 +282,12 @@ impl OwnExecutor {
                 self.start(task.info);
             } else {
                 let own = self.clone();
-                let gone = Err(String::from(
-                    "it ran, but its container is gone, as happens when its host loses power",
+                let cause = match version_1::has_ended_tasks() {
+                    true => "after an upgrade from a release before 0.2.0",
+                    false => "when its host loses power",
+                };
+                let gone = Err(format!(
+                    "it ran, but its container is gone, as happens {cause}"
                 ));
                 tokio::spawn(async move { own.follow(&task.info, gone, Duration::ZERO).await });
             }

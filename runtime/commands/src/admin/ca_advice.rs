@@ -18,7 +18,7 @@ pub(super) fn warn_without_root(session: &mut Session<'_, '_>, pem: &str) {
     let all = certificates::from_pem(pem).unwrap_or_default();
     if !all.iter().any(|one| certificates::is_root(one)) {
         session.hint(format_args!(
-            "This is an intermediate CA, and its --ca_file did not contain the root certificate. \
+            "This is an intermediate CA, and its --ca-file did not contain the root certificate. \
              Node.js and Python before 3.13 need that too: append it to this output."
         ));
     }

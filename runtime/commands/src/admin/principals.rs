@@ -18,7 +18,7 @@ Examples:
   tepui principal add ana --may admin
   tepui principal add ci --may deploy --apps /shop/% --users www --secrets shop/%
   tepui principal add prometheus --may metrics
-  tepui principal set ci --host_paths /var/cache/ci:ro
+  tepui principal set ci --host-paths /var/cache/ci:ro
   tepui principal import --credentials credentials.json --acls acls.json";
 
 /// The wildcard that matches every name in a principal's permissions.

@@ -54,7 +54,7 @@ impl ContainerFlags {
     pub fn describe(&self, command: &CommandInfo) -> Result<Arc<[u8]>, Failure> {
         let is_docker = self.containerizer == Containerizer::Docker;
         if self.docker_image.is_none() && is_docker {
-            let text = "--containerizer=docker needs an image: add --docker_image=NAME";
+            let text = "--containerizer=docker needs an image: add --docker-image=NAME";
             return Err(Failure::usage(String::from(text)));
         }
         let networks = self.joined();

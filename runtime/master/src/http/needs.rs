@@ -33,7 +33,9 @@ fn web_ui_need(path: &str) -> Option<Need> {
         login::LOGIN | login::LOGOUT => Need::Anybody,
         _ if path.starts_with(assets::DIRECTORY) => Need::Anybody,
         // These are for load balancers, and reveal no more than `/redirect` does.
-        "/tepui/v1/leads" | "/tepui/v1/ready" => Need::Anybody,
+        "/tepui/v1/leads" => Need::Anybody,
+        // Commands probe this without TLS, before they have chosen a master.
+        "/tepui/v1/ready" => Need::Public,
         // Each page checks its own permission, so that its refusal can offer a logout button.
         "/" | "/master/" => Need::Named,
         _ if path.starts_with("/ui/") || !routes::methods(path).is_empty() => Need::Named,

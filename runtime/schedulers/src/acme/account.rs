@@ -127,7 +127,7 @@ impl StoredAccount {
 pub fn lost_key() -> Error {
     Error::Invalid(format!(
         "the secret {ACME_ACCOUNT_SECRET} does not contain the key of the current ACME account. \
-         Run `tepui acme enable --agree_to_terms` again"
+         Run `tepui acme enable --agree-to-terms` again"
     ))
 }
 

@@ -130,7 +130,7 @@ impl Ca {
         };
         let tls = tls.map_err(|why| invalid(&why))?;
         let http = Http::new(tls, timeouts, Proxies::of_environment())
-            .with_advice("give its root certificate to `tepui acme enable --ca_file`");
+            .with_advice("give its root certificate to `tepui acme enable --ca-file`");
         Ok(Ca {
             directory_url: acme.directory.clone(),
             http: Arc::new(http),

@@ -23,7 +23,7 @@ pub enum Error {
     #[error("the CA did not finish within {0} seconds. Check the CA's status page")]
     Timeout(u64),
     /// Has the URL of the terms.
-    #[error("the CA requires agreement to its terms. Read {0} and then add --agree_to_terms")]
+    #[error("the CA requires agreement to its terms. Read {0} and then add --agree-to-terms")]
     NoAgreement(String),
     /// The message is complete.
     #[error("{0}")]
@@ -102,7 +102,7 @@ impl Refusal {
             ),
             _ if self.is_account_gone() => (
                 "the CA does not accept the cluster's account",
-                "Run `tepui acme enable --agree_to_terms` to create a new one",
+                "Run `tepui acme enable --agree-to-terms` to create a new one",
             ),
             "rejectedIdentifier" | "unsupportedIdentifier" => (
                 "the CA does not issue certificates for this domain",

@@ -48,12 +48,12 @@ pub enum Problem {
     Closed,
     #[error(
         "which does not answer on port 80. Correct the record, or open the port in the firewall. \
-         If only the masters cannot reach that address, run `tepui acme enable --skip_self_check`"
+         If only the masters cannot reach that address, run `tepui acme enable --skip-self-check`"
     )]
     Silent,
     #[error(
         "to which the scheduler's host has no route. Correct the record, or run `tepui acme \
-         enable --skip_self_check`"
+         enable --skip-self-check`"
     )]
     NoRoute,
     #[error(

@@ -49,7 +49,7 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
         master
             .get("/ui/apps/shop%2Fweb")
             .text()
-            .contains("path=stdout")
+            .contains("/ui/log?app=")
     );
 
     // Deploying the definition that the API returns for the app must be a no-op: no instance starts

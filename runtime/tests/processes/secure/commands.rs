@@ -107,7 +107,8 @@ fn client_commands_work_with_a_token_and_suggest_a_fix_without_one() {
     let refusals = says(operator(), "audit --refused --principal=viewer --since=1h");
     assert!(refusals.contains("update_apps"), "{refusals}");
     discovery_works(&cluster, &viewer);
-    dns_and_haproxy_follow_the_scheduler(&cluster, &viewer);
+    let proxy = says(operator(), "principal add proxy --may=balance");
+    dns_and_haproxy_follow_the_scheduler(&cluster, &proxy);
 }
 
 #[test]
@@ -121,7 +122,7 @@ fn single_commands_run_for_root_and_for_a_team_without_more_flags() {
     assert!(ends(web, "run -- true", 5).1.contains("set web --jobs"));
 }
 
-fn dns_and_haproxy_follow_the_scheduler(cluster: &SecureCluster, viewer: &str) {
+fn dns_and_haproxy_follow_the_scheduler(cluster: &SecureCluster, token: &str) {
     // Debian installs HAProxy outside of the `PATH` of ordinary users.
     let has_haproxy = fs::exists("/usr/sbin/haproxy").unwrap() || available(&["haproxy"]);
     if !has_haproxy || !available(&["dig"]) {
@@ -130,7 +131,7 @@ fn dns_and_haproxy_follow_the_scheduler(cluster: &SecureCluster, viewer: &str) {
     let ports = free_ports(4);
     let service = cluster.service();
     let start = |line: String, log: &str| {
-        let mut command = holder(cluster, viewer);
+        let mut command = holder(cluster, token);
         command.args(line.split(' ')).arg("--ip=127.0.0.1");
         Running::start(&mut command, &cluster.path(log))
     };

@@ -37,7 +37,8 @@ const FOR_ANY_NAME: [&str; 7] = [
 ];
 
 /// Routes that agents need. Other tests check what they return to which agent.
-const FOR_AGENTS: [&str; 4] = [
+const FOR_AGENTS: [&str; 5] = [
+    "/backups/transfer",
     "/security/hosts/update",
     "/security/whois",
     "/security/secrets/fetch",
@@ -176,7 +177,7 @@ fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
 
     let viewer = cluster.bearer(&cluster.principal("viewer", &json!({ "may": ["view"] })));
     let refused = viewer.post(service, "/v2/volumes", &json!({})).expect(403);
-    assert!(refused.text().contains("may not update_apps anywhere"));
+    assert!(refused.text().contains("may not manage_data anywhere"));
 
     let mut events = Connection::open_as(&shop, service, WAIT_TIMEOUT).unwrap();
     events.send("GET", "/v2/events", &[("Accept", "text/event-stream")], b"");

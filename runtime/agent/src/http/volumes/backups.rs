@@ -25,7 +25,7 @@ use std::time::Duration;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::AgentId;
 use tepui_http::Link;
-use tepui_http::secure::{Expect, connect};
+use tepui_http::secure::{Expect, Name, connect};
 use tepui_http::server::Routes;
 use tepui_node::access::{Caller, Need};
 use tepui_node::http::ending;
@@ -66,6 +66,15 @@ pub(in super::super) fn need(head: &Parts) -> Option<Need> {
         ARCHIVE | export::EXPORT | export::TRANSFER => Some(Need::Node),
         _ => None,
     }
+}
+
+/// The gate admits every node, but an agent's certificate only entitles it to redeem a ticket.
+#[allow(clippy::result_large_err)]
+pub(super) fn refuse_agents(caller: &Caller) -> Result<(), Response> {
+    if matches!(caller.node(), Some(Name::Agent { .. })) {
+        caller.require(Action::ManageData, &Object::CLUSTER)?;
+    }
+    Ok(())
 }
 
 pub(super) async fn read_json<T: DeserializeOwned>(
@@ -150,6 +159,7 @@ async fn send(
 }
 
 async fn delete(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Answered {
+    refuse_agents(&caller)?;
     let id = id_in(&asked)?;
     if let Some(stored) = find(&agent, &id).await? {
         require(&caller, &stored.label, &asked, "deleted")?;
@@ -176,6 +186,7 @@ async fn fetch(
     asked: Parameters,
     body: Body,
 ) -> Answered {
+    refuse_agents(&caller)?;
     let id = id_in(&asked)?;
     let order: Order = read_json(&agent, body).await?;
     require(&caller, &order.label, &asked, "stored")?;

@@ -7,7 +7,7 @@
 
 use super::super::AgentHttp;
 use super::super::containers::TaskCommand;
-use super::backups::read_json;
+use super::backups::{read_json, refuse_agents};
 use super::{Named, TRANSFERS, Watch, admit, archive_response, in_use, on_thread, write_archive};
 use crate::container::volumes::dump::{DUMP_DIRECTORY, Dump};
 use crate::container::volumes::transfer::VolumeLocation;
@@ -85,6 +85,7 @@ pub(in super::super) async fn register(
     asked: Parameters,
     body: Body,
 ) -> Answered {
+    refuse_agents(&caller)?;
     let (named, stored, _) = admit(&agent, &caller, &asked).await?;
     let order: Order = read_json(&agent, body).await?;
     let mut command = None;

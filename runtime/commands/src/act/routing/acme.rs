@@ -133,7 +133,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 }
 
 fn read_roots(path: &Path) -> Result<String, Failure> {
-    let invalid = |why: &str| Failure::usage(format!("--ca_file {}: {why}", path.display()));
+    let invalid = |why: &str| Failure::usage(format!("--ca-file {}: {why}", path.display()));
     let mut text = String::new();
     let read = File::open(path).and_then(|file| {
         let mut limited = file.take(CA_FILE_BYTES_MAX + 1);
@@ -199,7 +199,7 @@ fn ask_for_agreement(session: &mut Session<'_, '_>, terms: &str) -> Result<(), F
     let text = match session.around.world.ask(&question) {
         Some(answer) if matches!(answer.trim(), "y" | "Y" | "yes") => return Ok(()),
         Some(_) => String::from("nothing was changed"),
-        None => format!("nothing was changed: to agree, add --agree_to_terms.\n{terms}"),
+        None => format!("nothing was changed: to agree, add --agree-to-terms.\n{terms}"),
     };
     Err(Failure::new(code::REFUSED, text))
 }

@@ -216,7 +216,7 @@ fn a_new_leader_renews_a_certificate_without_a_failed_request() {
         let response = operator.call(cluster.service(), "PUT", "/v2/acme", request);
         response.expect(422).json()["message"].to_string()
     };
-    assert!(refusal(&request).contains("--ca_file"));
+    assert!(refusal(&request).contains("--ca-file"));
     request = json!({ "directory": directory, "trustedRoots": roots });
     assert!(refusal(&request).contains("Do%20what%20thou%20wilt"));
     let ca = ["--directory", directory, "--ca_file", &pebble.server_file];
