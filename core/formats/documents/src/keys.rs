@@ -229,18 +229,23 @@ impl Type {
         if let Some(item) = self.item() {
             let list = json!({ "type": ["array", "null"], "items": item.schema(true) });
             return match self.single_item() {
+                // Released schemas have `type` at this level, and programs may read it.
+                Some(Type("text")) => json!({
+                    "type": ["string", "number", "boolean", "array", "null"],
+                    "items": item.schema(true),
+                }),
                 Some(item) => json!({ "anyOf": [list, item.schema(true)] }),
                 None => list,
             };
         }
         if let Some(entry) = self.entry() {
             let values = entry.schema(true);
-            let map = json!({ "type": ["object", "null"], "additionalProperties": values });
-            if !self.allows_assignments() {
-                return map;
+            let mut map = json!({ "type": ["object", "null"], "additionalProperties": values });
+            if self.allows_assignments() {
+                map["type"] = json!(["object", "array", "null"]);
+                map["items"] = json!({ "type": "string", "pattern": "=" });
             }
-            let list = json!({ "type": "array", "items": { "type": "string", "pattern": "=" } });
-            return json!({ "anyOf": [map, list] });
+            return map;
         }
         let each = self.alternatives().map(|name| match name {
             "any" => json!({}),
@@ -312,6 +317,10 @@ pub fn definition_schema(kind: Option<&str>) -> Value {
             let mut schema = key
                 .value_type
                 .schema(["value", "user", "owner", "mode"].contains(&key.name));
+            // Released schemas have `anyOf` for these keys, and programs may read it.
+            if *name == "job" && key.value_type == Type("amount") {
+                schema = json!({ "anyOf": [schema] });
+            }
             schema["description"] = json!(key.description);
             keys.insert(key.name.to_owned(), schema);
         }
