@@ -60,6 +60,18 @@ fn is_active(role: Role) -> bool {
     call(Command::new("systemctl").args(["is-active", &unit(role)])).is_ok()
 }
 
+/// Whether systemd is restarting the agent after an exit without an error. An agent that was marked
+/// gone exits that way, and then starts as a new agent.
+fn restarts_cleanly(role: Role) -> bool {
+    if role != Role::Agent {
+        return false;
+    }
+    let flags = ["show", "--property=ActiveState,Result", &unit(role)];
+    let shown = call(Command::new("systemctl").args(flags)).unwrap_or_default();
+    let has = |property: &str| shown.lines().any(|line| line == property);
+    has("Result=success") && !has("ActiveState=inactive")
+}
+
 /// Fails if a systemd unit is running with `directory`. The directory's lock cannot show this,
 /// because the units do not take it.
 pub(super) fn check_stopped(directory: &Path) -> Result<(), Failure> {
@@ -84,7 +96,7 @@ fn check_running(host: &Host, since: SystemTime) -> Result<(), Failure> {
         .config
         .components
         .keys()
-        .find(|role| !is_active(**role))
+        .find(|role| !is_active(**role) && !restarts_cleanly(**role))
     else {
         return Ok(());
     };
