@@ -287,6 +287,8 @@ fn log_notice(notice: &Notice) {
 pub struct MasterPeers {
     /// The master's state machine.
     pub node: Handle<MasterNode>,
+    /// The state machine's queue for the messages of other masters. They overtake other inputs.
+    pub from_masters: mpsc::Sender<Input>,
     /// Connections of agents.
     pub agents: Links<agent::ToAgent>,
     /// Connections of schedulers.
@@ -458,7 +460,8 @@ impl MasterPeers {
                 Ok(Some(message))
                     if self.cluster.get() == 0 && self.old_callers.blocks(&message) => {}
                 Ok(Some(message)) => {
-                    if !self.node.input(Input::FromMaster { from, message }).await {
+                    let input = Input::FromMaster { from, message };
+                    if self.from_masters.send(input).await.is_err() {
                         return;
                     }
                 }
@@ -470,15 +473,16 @@ impl MasterPeers {
             tracing::warn!(%from, %error, "closed a master's link");
         }
         if self.newest.end(from, &replaced) {
-            self.node.input(Input::LinkBroken { with: from }).await;
+            // Ignore an error, which only means that the node has ended.
+            let _ = (self.from_masters.send(Input::LinkBroken { with: from })).await;
         }
     }
 }
 
 /// Reports this master's broken links to its state machine, until the node stops.
-pub async fn forward_broken(mut broken: mpsc::Receiver<MasterId>, node: Handle<MasterNode>) {
+pub async fn forward_broken(mut broken: mpsc::Receiver<MasterId>, node: mpsc::Sender<Input>) {
     while let Some(with) = broken.recv().await {
-        if !node.input(Input::LinkBroken { with }).await {
+        if node.send(Input::LinkBroken { with }).await.is_err() {
             return;
         }
     }

@@ -19,11 +19,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
-use tepui_core::master::{Config, MasterNode};
+use tepui_core::master::{Config, Input, MasterNode};
 use tepui_node::cli::mesos_files::MesosFiles;
 use tepui_node::cli::process::{Signals, WorkDirLock};
 use tepui_node::cli::{Failure, exposure};
 use tepui_node::disk::{ReplacedFile, SavedMasters, Wal};
+use tepui_node::driver::node_loop::INPUTS_MAX;
 use tepui_node::driver::{Clock, Ended, Handle, NodeLoop};
 use tepui_node::http::Served;
 use tepui_node::net::listener::{InboundNames, Incoming, accept, listen};
@@ -72,6 +73,7 @@ async fn serve(
     let rng = fresh_rng("master").map_err(|error| Failure::run(error.to_string()))?;
     let (disk, saved) = flags.open_disk(&rng, &progress)?;
     let (node, inputs) = Handle::queue();
+    let (from_masters, replicas) = mpsc::channel(INPUTS_MAX);
     super::whitelist::watch(flags.whitelist.as_deref(), &node).await?;
     let (broken, was_broken) = mpsc::channel(BROKEN_MAX);
     let wakers = Wakers::default();
@@ -90,7 +92,7 @@ async fn serve(
     let manager = flags.manager(&security, &ports)?;
     serving.spawn(perform_duties(manager.clone()));
     serving.spawn(store(files.clone(), manager.clone(), ports.leader.clone()));
-    let peers = peers(flags, &ports, &manager)?;
+    let peers = peers(flags, &ports, &manager, from_masters.clone())?;
     serving.spawn(peers.guard.clone().run());
     #[cfg(feature = "zookeeper")]
     if let Some(bridge) = flags.bridge()? {
@@ -114,7 +116,7 @@ async fn serve(
         cluster.set(node.log().membership().cluster_id());
         node
     });
-    tokio::spawn(forward_broken(was_broken, node.clone()));
+    tokio::spawn(forward_broken(was_broken, from_masters));
     let frames = flags.limits.frames();
     let accepting = serving.spawn(accept_all(
         listener, frames, peers, served, translator, names,
@@ -123,7 +125,7 @@ async fn serve(
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!(id, ip = %flags.listen.ip, port = flags.port, version, "master serves");
     tepui_node::cli::notify::ready();
-    let mut running = Box::pin(node_loop.run(clock, inputs, progress));
+    let mut running = Box::pin(node_loop.run_replica(clock, inputs, replicas, progress));
     let given = flags.members()?.iter().map(|m| MasterId(m.id)).collect();
     let ended = tokio::select! {
         ended = &mut running => ended,
@@ -183,9 +185,11 @@ fn peers(
     flags: &Flags,
     ports: &MasterPorts,
     manager: &AccessManager,
+    from_masters: mpsc::Sender<Input>,
 ) -> Result<MasterPeers, Failure> {
     Ok(MasterPeers {
         node: ports.node.clone(),
+        from_masters,
         agents: ports.agents.clone(),
         schedulers: ports.schedulers.clone(),
         wakers: Arc::clone(&ports.wakers),

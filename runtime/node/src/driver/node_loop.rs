@@ -11,6 +11,7 @@ use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 use tepui_core::machine::Machine;
 use tepui_core::outbox::Outbox;
 use tepui_core::time::{Now, Time};
@@ -21,6 +22,13 @@ pub const INPUTS_MAX: usize = 8_192;
 
 /// How many inputs are handled before the disk's progress and the deadline are checked again.
 const BATCH_MAX: usize = 64;
+
+/// After this much work without a break, the disk, the deadline and the other replicas get their
+/// turn, even within a batch.
+const BUSY_MAX: Duration = Duration::from_millis(100);
+
+/// How long a busy node waits for other replicas to answer the heartbeat that it has just sent.
+const ANSWER_TIME: Duration = Duration::from_millis(2);
 
 /// A state machine that the loop can drive.
 pub trait Driven: Machine {
@@ -181,6 +189,55 @@ impl<M: Machine + 'static> Handle<M> {
     }
 }
 
+/// Where the work of a running loop comes from.
+struct Sources<M: Machine> {
+    inputs: mpsc::Receiver<Event<M>>,
+    replicas: mpsc::Receiver<M::Input>,
+    progress: Arc<Notify>,
+    /// What [`Sources::wait`] has taken from `inputs`.
+    batch: Vec<Event<M>>,
+    /// What [`Sources::wait`] has taken from `replicas`.
+    from_replicas: Vec<M::Input>,
+    /// Whether another replica has ever sent a message.
+    has_replicas: bool,
+    /// When the loop was last idle, or last interrupted its inputs.
+    busy_since: Instant,
+}
+
+impl<M: Machine> Sources<M> {
+    /// Waits for the disk, a message or the deadline. Then takes a batch from each queue, so that
+    /// neither starves the other.
+    async fn wait(&mut self, deadline: Option<Instant>) -> ControlFlow<Ended> {
+        let is_idle = self.inputs.is_empty();
+        let sleep = async {
+            match deadline {
+                Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            // Poll the disk first: the work that waits for it is older than the inputs in the
+            // queue.
+            biased;
+            () = self.progress.notified() => {}
+            count = self.inputs.recv_many(&mut self.batch, BATCH_MAX) => {
+                if count == 0 {
+                    return ControlFlow::Break(Ended::Stopped);
+                }
+            }
+            Some(input) = self.replicas.recv() => self.from_replicas.push(input),
+            () = sleep => {}
+        }
+        let waiting = std::iter::from_fn(|| self.replicas.try_recv().ok());
+        self.from_replicas.extend(waiting.take(BATCH_MAX));
+        self.has_replicas |= !self.from_replicas.is_empty();
+        if is_idle {
+            self.busy_since = Instant::now();
+        }
+        ControlFlow::Continue(())
+    }
+}
+
 /// The event loop of one state machine, with the ports that perform the machine's effects.
 #[derive(Debug)]
 pub struct NodeLoop<M: Machine, P> {
@@ -269,55 +326,89 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
     pub async fn run(
         &mut self,
         clock: Clock,
-        mut inputs: mpsc::Receiver<Event<M>>,
+        inputs: mpsc::Receiver<Event<M>>,
         progress: Arc<Notify>,
     ) -> Ended {
-        let mut batch = Vec::with_capacity(BATCH_MAX);
+        let (_, no_replicas) = mpsc::channel(1);
+        self.run_replica(clock, inputs, no_replicas, progress).await
+    }
+
+    /// As [`NodeLoop::run`], for a node that holds a lease from other replicas. Their messages
+    /// arrive in `replicas`, and overtake `inputs`: a lease would expire while the answers to its
+    /// heartbeats waited behind the requests of clients.
+    pub async fn run_replica(
+        &mut self,
+        clock: Clock,
+        inputs: mpsc::Receiver<Event<M>>,
+        replicas: mpsc::Receiver<M::Input>,
+        progress: Arc<Notify>,
+    ) -> Ended {
         if let ControlFlow::Break(ended) = self.start(clock.now()) {
             return ended;
         }
+        let mut sources = Sources {
+            inputs,
+            replicas,
+            progress,
+            batch: Vec::with_capacity(BATCH_MAX),
+            from_replicas: Vec::new(),
+            has_replicas: false,
+            busy_since: Instant::now(),
+        };
         loop {
-            if let ControlFlow::Break(ended) = self.settle(&clock) {
+            if let ControlFlow::Break(ended) = self.turn(&clock, &mut sources).await {
                 return ended;
             }
-            let deadline = self.machine.deadline();
-            let sleep = async {
-                match deadline {
-                    Some(deadline) => {
-                        tokio::time::sleep_until(clock.instant(deadline).into()).await;
-                    }
-                    None => std::future::pending().await,
+        }
+    }
+
+    /// Waits for work, and handles one batch of it.
+    async fn turn(&mut self, clock: &Clock, sources: &mut Sources<M>) -> ControlFlow<Ended> {
+        self.settle(clock)?;
+        let deadline = self.machine.deadline();
+        sources.wait(deadline.map(|due| clock.instant(due))).await?;
+        for input in sources.from_replicas.drain(..) {
+            self.handle(clock.now(), input)?;
+        }
+        for event in sources.batch.drain(..) {
+            if sources.busy_since.elapsed() >= BUSY_MAX {
+                self.settle(clock)?;
+                if sources.has_replicas {
+                    self.hear(clock, &mut sources.replicas).await?;
                 }
-            };
-            tokio::select! {
-                // Poll the disk first: the work that waits for it is older than the inputs in the
-                // queue.
-                biased;
-                () = progress.notified() => {}
-                count = inputs.recv_many(&mut batch, BATCH_MAX) => {
-                    if count == 0 {
-                        return Ended::Stopped;
-                    }
-                }
-                () = sleep => {}
+                sources.busy_since = Instant::now();
             }
-            for event in batch.drain(..) {
-                let flow = match event {
-                    Event::Input(input) => self.handle(clock.now(), input),
-                    Event::Inspect(read) => {
-                        // Tick before the read. A leader whose process was paused then notices that
-                        // it no longer leads, and does not return outdated state.
-                        let flow = self.tick(&clock);
-                        if flow.is_continue() {
-                            read(&self.machine);
-                        }
-                        flow
-                    }
-                    Event::Stop => ControlFlow::Break(Ended::Stopped),
-                };
-                if let ControlFlow::Break(ended) = flow {
-                    return ended;
+            match event {
+                Event::Input(input) => self.handle(clock.now(), input)?,
+                Event::Inspect(read) => {
+                    // Tick before the read. A leader whose process was paused then notices that it
+                    // no longer leads, and does not return outdated state.
+                    self.tick(clock)?;
+                    read(&self.machine);
                 }
+                Event::Stop => return ControlFlow::Break(Ended::Stopped),
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Handles only the messages of other replicas: those that wait, and those that arrive within
+    /// [`ANSWER_TIME`]. The next long input then begins with a fresh lease.
+    async fn hear(
+        &mut self,
+        clock: &Clock,
+        replicas: &mut mpsc::Receiver<M::Input>,
+    ) -> ControlFlow<Ended> {
+        let mut arrived = Vec::new();
+        let until = tokio::time::Instant::now() + ANSWER_TIME;
+        loop {
+            let receiving = replicas.recv_many(&mut arrived, INPUTS_MAX);
+            let count = tokio::time::timeout_at(until, receiving).await.unwrap_or(0);
+            for input in arrived.drain(..) {
+                self.handle(clock.now(), input)?;
+            }
+            if count == 0 || tokio::time::Instant::now() >= until {
+                return ControlFlow::Continue(());
             }
         }
     }

@@ -1,5 +1,4 @@
 use super::*;
-use std::time::Duration;
 
 /// A state machine that ticks three times, one millisecond apart, and then finishes. It echoes
 /// every input.
@@ -181,4 +180,38 @@ async fn who_reads_after_a_pause_sees_what_the_time_has_changed() {
         node.run(Clock::start(), inputs, Arc::new(Notify::new())),
     );
     assert_eq!(ticks, Some(1));
+}
+
+#[tokio::test]
+async fn replicas_and_the_deadline_do_not_wait_behind_a_row_of_long_inputs() {
+    let (handle, inputs) = Handle::<Counter>::queue();
+    let (replica, replicas) = mpsc::channel(1);
+    replica.try_send(Input::Say("first answer")).unwrap();
+    let long = move |_: &Counter| {
+        std::thread::sleep(BUSY_MAX);
+        replica.try_send(Input::Say("second answer")).unwrap();
+    };
+    // Beyond its third tick, the counter never finishes.
+    let counter = Counter {
+        ticks: 3,
+        next: None,
+    };
+    let mut node = NodeLoop::new(counter, Recorder::default());
+    tokio::join!(
+        handle.input(Input::Say("first request")),
+        handle.inspect(long),
+        handle.input(Input::Say("second request")),
+        handle.stop(),
+        node.run_replica(Clock::start(), inputs, replicas, Arc::new(Notify::new())),
+    );
+    let effects = &node.ports().effects;
+    let at = |said| {
+        let position = effects.iter().position(|e| *e == Effect::Observation(said));
+        position.unwrap_or_else(|| panic!("{said}: {effects:?}"))
+    };
+    assert!(at("first answer") < at("first request"), "{effects:?}");
+    assert!(at("second answer") < at("second request"), "{effects:?}");
+    let between = &effects[at("first request")..at("second answer")];
+    let is_tick = |effect: &Effect| matches!(effect, Effect::Ticked(_));
+    assert!(between.iter().any(is_tick), "{effects:?}");
 }
