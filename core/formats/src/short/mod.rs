@@ -40,6 +40,8 @@ pub struct Expanded {
     pub definition: Value,
     /// The short keys that have no effect, each with the reason.
     pub ignored: Vec<Problem>,
+    /// The values that are valid, but probably not what was meant.
+    pub doubts: Vec<Problem>,
     kind: Kind,
     /// Invalid short forms, other than amounts.
     pub(crate) invalid: Vec<Problem>,
@@ -96,6 +98,7 @@ impl Expanded {
         Expanded {
             definition: definition.clone(),
             ignored: Vec::new(),
+            doubts: Vec::new(),
             kind,
             invalid: Vec::new(),
             bad_amounts: Vec::new(),
@@ -189,9 +192,16 @@ impl Expanded {
     fn image(&mut self, parent: &str) -> bool {
         let long = format!("{parent}/image");
         let image = self.take_text("image", "nginx:1.27");
+        let has_spaces = image
+            .as_ref()
+            .is_some_and(|name| name.contains(char::is_whitespace));
         let is_short = image.is_some_and(|image| self.put("image", &long, image.into()));
         if is_short {
             self.use_own_runtime();
+        }
+        // An app's own validation has this rule. A job's long form has always accepted any text.
+        if is_short && has_spaces && self.kind == Kind::Job {
+            self.refuse("/image", "must not contain spaces");
         }
         let has_image = self
             .definition

@@ -225,6 +225,7 @@ fn a_mistake_is_named_in_the_terms_of_the_file() {
     let owned = json!({ "path": "key", "secret": "s", "owner": "root" });
     for (key, value, wanted) in [
         ("schedule", json!("daily"), "/schedule: "),
+        ("image", json!("alpine 3.20"), "/image: must not contain"),
         (
             "volumes",
             json!({ "path": "/a", "size": 1 }),
@@ -236,6 +237,22 @@ fn a_mistake_is_named_in_the_terms_of_the_file() {
         let found = mistakes(Kind::Job, &definition);
         assert!(found.contains(wanted), "{found}");
         assert!(job(&definition, Wall(0)).is_err());
+    }
+}
+
+#[test]
+fn memory_that_looks_like_bytes_is_doubted() {
+    for (mem, is_doubted) in [
+        (json!(536_870_912), true),
+        (json!("536870912"), true),
+        (json!(1_048_576), false),
+        (json!("32Ti"), false),
+    ] {
+        for kind in [Kind::App, Kind::Job] {
+            let doubts = expand(kind, &json!({ "cmd": "x", "mem": mem })).doubts;
+            let is_named = |doubt: &_| crate::short::describe(doubt).ends_with("mean 512Mi?");
+            assert_eq!(doubts.iter().any(is_named), is_doubted, "{mem}: {doubts:?}");
+        }
     }
 }
 

@@ -147,6 +147,10 @@ fn run_names_the_line_of_a_mistake_and_strict_refuses_an_unknown_key() {
             "web.yaml:7: health: must not contain spaces",
         ),
         (
+            "---\nname: j\nmem: 536870912\n",
+            "web.yaml:8: mem: 536870912 is read as MiB",
+        ),
+        (
             "---\nname: j\ncmd: x\nschedule: daily\n",
             "web.yaml:9: schedule: ",
         ),

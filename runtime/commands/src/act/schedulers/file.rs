@@ -106,8 +106,8 @@ impl File {
         self.definitions.iter().map(|one| one.change.clone())
     }
 
-    /// Warns about each ignored key, and fails if the file has a mistake. With `is_strict`, an
-    /// ignored key is a mistake.
+    /// Warns about each ignored key and doubtful value, and fails if the file has a mistake. With
+    /// `is_strict`, an ignored key is a mistake.
     pub(super) fn check(
         &self,
         session: &mut Session<'_, '_>,
@@ -118,6 +118,14 @@ impl File {
             return Err(self.refusal(session, &self.ignored, " (--strict)"));
         }
         for line in self.located(session, &self.ignored) {
+            session.hint(format_args!("WARNING: {line}"));
+        }
+        let mut doubts = Vec::new();
+        for (index, one) in self.definitions.iter().enumerate() {
+            let own = one.expanded.doubts.iter();
+            doubts.extend(own.map(|doubt| Remark::of_problem(index, doubt)));
+        }
+        for line in self.located(session, &doubts) {
             session.hint(format_args!("WARNING: {line}"));
         }
         let mut mistakes = Vec::new();
