@@ -158,8 +158,7 @@ fn parse_arguments() -> Arguments {
         report(advice);
         std::process::exit(2);
     }
-    let command = spelling::with_dashes(with_variables());
-    let command = tepui_render::with_both_spellings(command);
+    let command = parser(words.first().map_or("", String::as_str));
     if help::asks_for_all(&words) {
         // Ignore errors, which only mean that the program reading the output has closed the pipe.
         let _ = help::with_all_commands(command).print_long_help();
@@ -172,25 +171,38 @@ fn parse_arguments() -> Arguments {
 
 /// The command line as the help shows it.
 fn program() -> clap::Command {
-    spelling::with_dashes(Arguments::command())
+    Arguments::command().mut_subcommands(spelling::with_dashes)
 }
 
-/// Builds the command line parser, with flags that can also be read from the `MESOS_`, `MARATHON_`
-/// or `CHRONOS_` environment variables.
-fn with_variables() -> clap::Command {
-    Arguments::command().mut_subcommands(|role| {
-        let prefix = match role.get_name() {
-            "service" => "MARATHON",
-            "cron" => "CHRONOS",
-            // `doctor` must see the same flags as the agent.
-            "doctor" => "MESOS",
-            name if MESOS_COMMANDS.contains(&name) => "MESOS",
-            _ => return role,
-        };
-        let with_variable = |flag| with_their_variable(flag, prefix);
-        let role = role.mut_args(with_variable);
-        role.mut_subcommands(|subcommand| subcommand.mut_args(with_variable))
-    })
+/// Builds the parser for a command line whose first word is `first`. If that is a command, the
+/// other commands are left unfinished, because finishing them would slow down every start.
+fn parser(first: &str) -> clap::Command {
+    let finish = |command| {
+        let command = spelling::with_dashes(with_variables(command));
+        tepui_render::with_both_spellings(command)
+    };
+    let program = Arguments::command();
+    if program.get_subcommands().any(|one| one.get_name() == first) {
+        program.mut_subcommand(first, finish)
+    } else {
+        program.mut_subcommands(finish)
+    }
+}
+
+/// Lets a command also read its flags from the `MESOS_`, `MARATHON_` or `CHRONOS_` environment
+/// variables.
+fn with_variables(command: clap::Command) -> clap::Command {
+    let prefix = match command.get_name() {
+        "service" => "MARATHON",
+        "cron" => "CHRONOS",
+        // `doctor` must see the same flags as the agent.
+        "doctor" => "MESOS",
+        name if MESOS_COMMANDS.contains(&name) => "MESOS",
+        _ => return command,
+    };
+    let with_variable = |flag| with_their_variable(flag, prefix);
+    let command = command.mut_args(with_variable);
+    command.mut_subcommands(|subcommand| subcommand.mut_args(with_variable))
 }
 
 /// These flags are read only from `TEPUI_<FLAG>`. Earlier releases ignored variables such as

@@ -9,15 +9,13 @@ const COMPONENTS: [&str; 7] = [
     "master", "agent", "doctor", "service", "cron", "dns", "haproxy",
 ];
 
-/// Spells the flags of all other commands with dashes.
-pub(super) fn with_dashes(program: Command) -> Command {
-    program.mut_subcommands(|command| {
-        if COMPONENTS.contains(&command.get_name()) {
-            command
-        } else {
-            respell(command)
-        }
-    })
+/// Spells the flags of a top-level command with dashes, unless it is one of the [`COMPONENTS`].
+pub(super) fn with_dashes(command: Command) -> Command {
+    if COMPONENTS.contains(&command.get_name()) {
+        command
+    } else {
+        respell(command)
+    }
 }
 
 fn respell(command: Command) -> Command {
@@ -63,12 +61,29 @@ fn no_command_mixes_the_spellings() {
         let is_component = COMPONENTS.contains(&command.get_name());
         check(command, if is_component { '-' } else { '_' });
     }
-    let program = tepui_render::with_both_spellings(super::program());
-    program.clone().debug_assert();
+    super::parser("").debug_assert();
     for flag in ["--no_start", "--no-start"] {
-        let parsed = program
-            .clone()
-            .try_get_matches_from(["tepui", "init", flag]);
+        let parsed = super::parser("init").try_get_matches_from(["tepui", "init", flag]);
         assert!(parsed.is_ok(), "{parsed:?}");
     }
+}
+
+/// The tests of earlier releases read only the help, and rely on this.
+#[test]
+fn every_flag_has_both_spellings() {
+    fn check(command: &Command) {
+        let mut names = Vec::new();
+        for flag in command.get_arguments() {
+            names.extend(flag.get_long());
+            names.extend(flag.get_all_aliases().unwrap_or_default());
+        }
+        for name in &names {
+            for other in [dashed(name), name.replace('-', "_")] {
+                let is_known = names.contains(&other.as_str());
+                assert!(is_known, "{} --{other}", command.get_name());
+            }
+        }
+        command.get_subcommands().for_each(check);
+    }
+    check(&super::parser(""));
 }

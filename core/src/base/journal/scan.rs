@@ -61,12 +61,22 @@ pub struct Behind {
     pub tail: Tail,
 }
 
+/// Most of a journal file can be preallocated zeros, so they are skipped in blocks.
+fn without_trailing_zeros(mut bytes: &[u8]) -> &[u8] {
+    while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
+        bytes = rest;
+    }
+    while let [rest @ .., 0] = bytes {
+        bytes = rest;
+    }
+    bytes
+}
+
 /// Reads the records of a journal file from `bytes`. `file` must be the same file number that was
 /// used when the records were appended.
 #[must_use]
 pub fn scan(bytes: &[u8], file: u64) -> Scan {
-    let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count();
-    let used = bytes.len() - zeros;
+    let used = without_trailing_zeros(bytes).len();
     let (records, end) = run(bytes, 0, file, 1);
     let number = records.len() as u64;
     let tail = judge(bytes, end, used, file, number + 1);

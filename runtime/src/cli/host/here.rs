@@ -72,7 +72,7 @@ fn run(name: &str, settings: &Settings, file: &Path) -> Result<ExitCode, Failure
         .iter()
         .filter_map(|(key, value)| config::argument(&command, key, value));
     let words = ["tepui", name].map(String::from).into_iter().chain(flags);
-    let matches = cli::with_variables().try_get_matches_from(words);
+    let matches = cli::parser(name).try_get_matches_from(words);
     let arguments = matches
         .and_then(|matches| Arguments::from_arg_matches(&matches))
         .map_err(|error| Failure::usage(error.to_string()))?;

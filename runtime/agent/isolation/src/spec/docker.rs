@@ -285,8 +285,8 @@ const NEVER: &str = "_sysctl add_key afs_syscall bdflush create_module get_kerne
      pciconfig_write pivot_root putpmsg query_module request_key security swapoff swapon sysfs \
      tuxcall userfaultfd uselib ustat vm86 vm86old vserver";
 
-fn lists(names: &str, name: &str) -> bool {
-    names.split_ascii_whitespace().any(|one| one == name)
+fn set_of(names: &str) -> BTreeSet<&str> {
+    names.split_ascii_whitespace().collect()
 }
 
 impl Seccomp {
@@ -314,11 +314,18 @@ impl Seccomp {
             .iter()
             .flat_map(|abi| abi.calls().into_keys())
             .collect();
+        let never = set_of(NEVER);
+        let by_capability = BY_CAPABILITY
+            .iter()
+            .map(|(name, calls)| (name, set_of(calls)));
+        let by_capability: Vec<_> = by_capability.collect();
         for call in calls {
-            if lists(NEVER, call) || conditional.contains(&call) {
+            if never.contains(call) || conditional.contains(&call) {
                 continue;
             }
-            let needed = BY_CAPABILITY.iter().filter(|(_, calls)| lists(calls, call));
+            let needed = by_capability
+                .iter()
+                .filter(|(_, calls)| calls.contains(call));
             let mut scopes = needed.map(|(name, _)| with(name)).peekable();
             if scopes.peek().is_none() {
                 rules.add(call, RuleScope::ANY, &SeccompAction::Allow, &[])?;
