@@ -82,6 +82,8 @@ struct Started {
     test: Test,
     child: Child,
     began: Instant,
+    /// When the test is killed.
+    deadline: Instant,
     log: PathBuf,
 }
 
@@ -99,12 +101,13 @@ impl Started {
             test,
             child,
             began: Instant::now(),
+            deadline: Instant::now() + TIME_MAX,
             log,
         })
     }
 
     fn status(&mut self) -> io::Result<Option<ExitStatus>> {
-        if self.began.elapsed() > TIME_MAX {
+        if Instant::now() > self.deadline {
             self.child.kill()?;
         }
         self.child.try_wait()
@@ -112,6 +115,7 @@ impl Started {
 
     fn outcome(self, status: ExitStatus) -> io::Result<Outcome> {
         let time = self.began.elapsed();
+        let is_late = Instant::now() > self.deadline;
         let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
         let skips = output
             .lines()
@@ -123,7 +127,7 @@ impl Started {
         let cause = match status.success() {
             true if output.contains(self.test.success) => None,
             true => Some(String::from("it ended without a result")),
-            false if time > TIME_MAX => Some(format!("killed after {} s", time.as_secs())),
+            false if is_late => Some(format!("killed after {} s", time.as_secs())),
             false => Some(status.to_string()),
         };
         if cause.is_none() {
@@ -236,6 +240,12 @@ fn drive(mut lanes: [Lane; 2], directory: &Path) -> io::Result<Vec<Outcome>> {
                 let log = directory.join(format!("{}-{number}.log", std::process::id()));
                 lane.started.push(Started::new(test, log)?);
             }
+        }
+        // Pure tests may get no CPU time while other tests run, so their time limit starts later.
+        let [others, pure] = &mut lanes;
+        if !others.started.is_empty() {
+            let deadline = Instant::now() + TIME_MAX;
+            (pure.started.iter_mut()).for_each(|test| test.deadline = deadline);
         }
         for outcome in outcomes[known..].iter().filter(|one| one.failure.is_some()) {
             eprintln!("{erase}FAILED {}", outcome.name);
