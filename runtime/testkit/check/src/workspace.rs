@@ -10,8 +10,7 @@ use std::{env, fs};
 /// features and are built only once.
 const FEATURES: &str = "tepui-features";
 
-/// The build runs at a lower priority than the user's other programs, but not lower than the lints
-/// in `.ci/run`.
+/// The build runs at a lower priority than the user's other programs.
 const BUILD_NICENESS: u8 = 10;
 
 /// The script that leaves unit tests unoptimised.
