@@ -89,7 +89,7 @@ impl Expanded {
     /// Converts `cpus`, `mem` and `disk` in the object at `path`.
     pub(super) fn resources(&mut self, path: &str) {
         self.amount(&format!("{path}/cpus"), Unit::Cpus);
-        self.doubt_bytes(&format!("{path}/mem"));
+        self.warn_of_bytes(&format!("{path}/mem"));
         self.amount(&format!("{path}/mem"), Unit::Mib);
         self.amount(&format!("{path}/disk"), Unit::Mib);
     }
@@ -109,20 +109,20 @@ impl Expanded {
         list.map_or(0, Vec::len)
     }
 
-    /// Notes a doubt if the memory at `path` looks like a number of bytes, as Kubernetes and Docker
+    /// Warns if the memory at `path` looks like a number of bytes, as Kubernetes and Docker
     /// take it.
-    fn doubt_bytes(&mut self, path: &str) {
+    fn warn_of_bytes(&mut self, path: &str) {
         let Some(value) = self.definition.pointer(&pointer(path)) else {
             return;
         };
         let quoted = || value.as_str()?.trim().parse().ok();
         let number: Option<f64> = value.as_f64().or_else(quoted);
         if let Some(number) = number.filter(|number| (BYTES_LIKELY..1e18).contains(number))
-            && self.doubts.len() < PROBLEMS_MAX
+            && self.unlikely.len() < PROBLEMS_MAX
         {
             let meant = libm::ceil(number / f64::from(1 << 20));
             let message = format!("{number} is read as MiB, not as bytes. Did you mean {meant}Mi?");
-            self.doubts.push(Problem::new(path, message));
+            self.unlikely.push(Problem::new(path, message));
         }
     }
 

@@ -192,7 +192,7 @@ impl Expanded {
                 let place = format!("/{key}({index})");
                 let lists = [
                     (&mut self.ignored, member.ignored),
-                    (&mut self.doubts, member.doubts),
+                    (&mut self.unlikely, member.unlikely),
                     (&mut self.invalid, member.invalid),
                     (&mut self.bad_amounts, member.bad_amounts),
                 ];

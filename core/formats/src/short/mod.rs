@@ -41,7 +41,7 @@ pub struct Expanded {
     /// The short keys that have no effect, each with the reason.
     pub ignored: Vec<Problem>,
     /// The values that are valid, but probably not what was meant.
-    pub doubts: Vec<Problem>,
+    pub unlikely: Vec<Problem>,
     kind: Kind,
     /// Invalid short forms, other than amounts.
     pub(crate) invalid: Vec<Problem>,
@@ -98,7 +98,7 @@ impl Expanded {
         Expanded {
             definition: definition.clone(),
             ignored: Vec::new(),
-            doubts: Vec::new(),
+            unlikely: Vec::new(),
             kind,
             invalid: Vec::new(),
             bad_amounts: Vec::new(),

@@ -241,17 +241,21 @@ fn a_mistake_is_named_in_the_terms_of_the_file() {
 }
 
 #[test]
-fn memory_that_looks_like_bytes_is_doubted() {
-    for (mem, is_doubted) in [
+fn memory_that_looks_like_bytes_gets_a_warning() {
+    for (mem, is_unlikely) in [
         (json!(536_870_912), true),
         (json!("536870912"), true),
         (json!(1_048_576), false),
         (json!("32Ti"), false),
     ] {
         for kind in [Kind::App, Kind::Job] {
-            let doubts = expand(kind, &json!({ "cmd": "x", "mem": mem })).doubts;
-            let is_named = |doubt: &_| crate::short::describe(doubt).ends_with("mean 512Mi?");
-            assert_eq!(doubts.iter().any(is_named), is_doubted, "{mem}: {doubts:?}");
+            let unlikely = expand(kind, &json!({ "cmd": "x", "mem": mem })).unlikely;
+            let is_named = |one: &_| crate::short::describe(one).ends_with("mean 512Mi?");
+            assert_eq!(
+                unlikely.iter().any(is_named),
+                is_unlikely,
+                "{mem}: {unlikely:?}"
+            );
         }
     }
 }

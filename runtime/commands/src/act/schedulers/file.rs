@@ -106,7 +106,7 @@ impl File {
         self.definitions.iter().map(|one| one.change.clone())
     }
 
-    /// Warns about each ignored key and doubtful value, and fails if the file has a mistake. With
+    /// Warns about each ignored key and unlikely value, and fails if the file has a mistake. With
     /// `is_strict`, an ignored key is a mistake.
     pub(super) fn check(
         &self,
@@ -120,12 +120,12 @@ impl File {
         for line in self.located(session, &self.ignored) {
             session.hint(format_args!("WARNING: {line}"));
         }
-        let mut doubts = Vec::new();
+        let mut unlikely = Vec::new();
         for (index, one) in self.definitions.iter().enumerate() {
-            let own = one.expanded.doubts.iter();
-            doubts.extend(own.map(|doubt| Remark::of_problem(index, doubt)));
+            let own = one.expanded.unlikely.iter();
+            unlikely.extend(own.map(|one| Remark::of_problem(index, one)));
         }
-        for line in self.located(session, &doubts) {
+        for line in self.located(session, &unlikely) {
             session.hint(format_args!("WARNING: {line}"));
         }
         let mut mistakes = Vec::new();
