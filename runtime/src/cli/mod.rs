@@ -174,18 +174,18 @@ fn program() -> clap::Command {
     Arguments::command().mut_subcommands(spelling::with_dashes)
 }
 
-/// Builds the parser for a command line whose first word is `first`. If that is a command, the
-/// other commands are left unfinished, because finishing them would slow down every start.
+/// Builds the parser for a command line whose first word is `first`. If that is a command, only its
+/// flags get their variables and spellings: doing that for all commands would slow every start.
 fn parser(first: &str) -> clap::Command {
-    let finish = |command| {
+    let prepare = |command| {
         let command = spelling::with_dashes(with_variables(command));
         tepui_render::with_both_spellings(command)
     };
     let program = Arguments::command();
     if program.get_subcommands().any(|one| one.get_name() == first) {
-        program.mut_subcommand(first, finish)
+        program.mut_subcommand(first, prepare)
     } else {
-        program.mut_subcommands(finish)
+        program.mut_subcommands(prepare)
     }
 }
 

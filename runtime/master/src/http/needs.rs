@@ -32,7 +32,7 @@ fn web_ui_need(path: &str) -> Option<Need> {
     Some(match path {
         login::LOGIN | login::LOGOUT => Need::Anybody,
         _ if path.starts_with(assets::DIRECTORY) => Need::Anybody,
-        // These are for load balancers, and reveal no more than `/redirect` does.
+        // This is for load balancers, and reveals no more than `/redirect` does.
         "/tepui/v1/leads" => Need::Anybody,
         // Commands probe this without TLS, before they have chosen a master.
         "/tepui/v1/ready" => Need::Public,

@@ -3,8 +3,9 @@
 //! It has two halves. [`NodeLoop::handle`] is deterministic: it takes a time and an input, and
 //! passes the effects to the [`Ports`], which perform them, in the order in which the state machine
 //! emitted them. [`NodeLoop::run`] feeds it from a bounded queue, the disk's progress and one
-//! timer. A test passes recorded inputs of the simulator to the first half, and compares the
-//! effects byte for byte.
+//! timer; [`NodeLoop::run_replica`] adds a priority queue for the messages of other masters. A test
+//! passes recorded inputs of the simulator to the first half, and compares the effects byte for
+//! byte.
 
 use super::Clock;
 use std::fmt;

@@ -245,7 +245,9 @@ fn drive(mut lanes: [Lane; 2], directory: &Path) -> io::Result<Vec<Outcome>> {
         let [others, pure] = &mut lanes;
         if !others.started.is_empty() {
             let deadline = Instant::now() + TIME_MAX;
-            (pure.started.iter_mut()).for_each(|test| test.deadline = deadline);
+            for test in &mut pure.started {
+                test.deadline = deadline;
+            }
         }
         for outcome in outcomes[known..].iter().filter(|one| one.failure.is_some()) {
             eprintln!("{erase}FAILED {}", outcome.name);
