@@ -1,5 +1,6 @@
 use super::leading;
 use crate::ids::MasterId;
+use crate::message::replicated::default_ping_interval;
 use crate::model::MasterInfo;
 use crate::{log, registry};
 use alloc::vec::Vec;
@@ -27,6 +28,9 @@ pub struct Config {
     pub held_max: usize,
     /// How often the leader sends a heartbeat to agents and schedulers.
     pub alive_interval: Duration,
+    /// How often the instances of replicated schedulers ping. It must equal their own setting.
+    #[serde(default = "default_ping_interval")]
+    pub ping_interval: Duration,
 }
 
 /// Why a configuration is invalid.
@@ -66,6 +70,7 @@ impl Config {
             leading: leading::Config::default(),
             held_max: 1 << 16,
             alive_interval: Duration::from_secs(1),
+            ping_interval: default_ping_interval(),
         };
         config.validate()?;
         Ok(config)
@@ -97,6 +102,9 @@ impl Config {
         ];
         if self.alive_interval.is_zero() {
             return Err(ConfigError::Zero("alive_interval"));
+        }
+        if self.ping_interval.is_zero() {
+            return Err(ConfigError::Zero("ping_interval"));
         }
         match bounds.iter().find(|(_, bound)| *bound == 0) {
             Some((name, _)) => Err(ConfigError::Zero(name)),

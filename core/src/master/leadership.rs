@@ -99,7 +99,7 @@ impl MasterNode {
         self.state = MasterState::Leading(Box::new(Serving {
             registrar,
             leading,
-            elections: Elections::default(),
+            elections: Elections::new(self.config.ping_interval),
             alive: Alive::new(out.now.mono, self.config.alive_interval, masters),
             gc_at: out.now.mono + self.config.registry.gc_interval,
             held: held.into(),

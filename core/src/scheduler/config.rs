@@ -1,5 +1,6 @@
 //! The timeouts and limits of the scheduler driver.
 
+use crate::message::replicated::default_ping_interval;
 use alloc::string::String;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -92,6 +93,9 @@ pub struct Config {
     pub teardown_timeout: Duration,
     /// After this many records, a snapshot replaces the scheduler's log on disk, to keep it short.
     pub snapshot_after_writes: u64,
+    /// How often an instance of a replicated scheduler pings. It must equal the masters' setting.
+    #[serde(default = "default_ping_interval")]
+    pub ping_interval: Duration,
 }
 
 impl Default for Config {
@@ -113,6 +117,7 @@ impl Default for Config {
             completed_tasks_max: 1_000,
             teardown_timeout: Duration::from_secs(10),
             snapshot_after_writes: 1_000,
+            ping_interval: default_ping_interval(),
         }
     }
 }
@@ -131,6 +136,7 @@ impl Config {
         positive("connect_timeout", self.connect_timeout)?;
         positive("reconcile_backoff_factor", self.reconcile_backoff_factor)?;
         positive("reconcile_interval_factor", self.reconcile_interval_factor)?;
+        positive("ping_interval", self.ping_interval)?;
         positive("teardown_timeout", self.teardown_timeout)?;
         ordered(
             "detection_backoff_max",

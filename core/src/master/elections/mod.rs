@@ -22,7 +22,9 @@ use crate::access::{Action, Mode, Rights};
 use crate::ids::Peer;
 use crate::message::Reject;
 use crate::message::operator::{Refusal, Request};
-use crate::message::replicated::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, PING_INTERVAL, ToMaster};
+use crate::message::replicated::{
+    ADDRESS_BYTES_MAX, NAME_BYTES_MAX, ToMaster, default_ping_interval,
+};
 use crate::message::scheduler::{self, Call};
 use crate::registry::{self, Operation, SCHEDULERS_MAX, SchedulerChange};
 use crate::time::Time;
@@ -40,7 +42,7 @@ use serde::{Deserialize, Serialize};
 pub const LISTENS_WITHIN: Duration = Duration::from_millis(100);
 
 /// The instances of all replicated schedulers that are connected to this master.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Elections {
     by_name: BTreeMap<String, Election>,
     /// When the current interval is over, and each instance's count of intervals without a message
@@ -49,9 +51,20 @@ pub(super) struct Elections {
     /// The schedulers whose recorded leading instance did not accept a connection. A name is
     /// removed when an instance of that scheduler joins.
     not_listening: BTreeSet<String>,
+    #[serde(default = "default_ping_interval")]
+    ping_interval: Duration,
 }
 
 impl Elections {
+    pub(super) const fn new(ping_interval: Duration) -> Elections {
+        Elections {
+            by_name: BTreeMap::new(),
+            count_at: None,
+            not_listening: BTreeSet::new(),
+            ping_interval,
+        }
+    }
+
     /// Handles an input that concerns a replicated scheduler, and passes all others on to the
     /// leader's state machine.
     pub(super) fn handle(&mut self, input: leading::Input, cx: &mut Context<'_>) {
@@ -297,7 +310,8 @@ impl Elections {
             return Err(Reject::Busy(why));
         }
         election.on_join(peer, member, term, cx);
-        self.count_at.get_or_insert(cx.now().mono + PING_INTERVAL);
+        self.count_at
+            .get_or_insert(cx.now().mono + self.ping_interval);
         Ok(())
     }
 
@@ -331,7 +345,7 @@ impl Elections {
         if counts {
             let mut elections = self.by_name.values();
             let has_members = elections.any(|election| election.members().len() > 0);
-            self.count_at = has_members.then_some(now + PING_INTERVAL);
+            self.count_at = has_members.then_some(now + self.ping_interval);
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Decides when an instance pings the master, and counts the intervals since the master's last
 //! message.
 
-use crate::message::replicated::{PING_INTERVAL, SILENT_INTERVALS};
+use crate::message::replicated::SILENT_INTERVALS;
 use crate::time::Time;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// Tracks the pings that one process of a replicated scheduler sends to the master. The numbering
@@ -31,11 +32,11 @@ impl Pings {
 
     /// Starts the next ping interval if the current one is over, and returns whether it did. After
     /// a stall of the process, only one interval is counted, however many have passed.
-    pub(super) fn on_tick(&mut self, now: Time) -> bool {
+    pub(super) fn on_tick(&mut self, now: Time, interval: Duration) -> bool {
         if now < self.interval_ends {
             return false;
         }
-        self.interval_ends = now + PING_INTERVAL;
+        self.interval_ends = now + interval;
         self.silent = self.silent.saturating_add(1);
         self.silent_here = self.silent_here.saturating_add(1);
         true

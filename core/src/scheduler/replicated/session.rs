@@ -109,7 +109,8 @@ impl Session {
     pub(super) fn on_tick(&mut self, now: Now) -> bool {
         let (driver, mut cx) = self.drive(now);
         driver.on_tick(&mut cx);
-        if !self.pings.on_tick(now.mono) {
+        let interval = self.driver.config.ping_interval;
+        if !self.pings.on_tick(now.mono, interval) {
             return false;
         }
         if self.has_joined() && self.pings.is_connection_silent() {
