@@ -45,6 +45,7 @@ fn sim(arguments: Vec<OsString>) -> ExitCode {
     }
     match arguments.first().and_then(|word| word.to_str()) {
         Some("gather" | "replay") => tepui_replay::run(arguments),
+        Some("queue") => tepui_job_logs::run(arguments),
         Some("serve") => tepui_sim_server::run(arguments.into_iter().skip(1), &schedulers, watch),
         _ => tepui_sim::cli::run_described(arguments, &schedulers, watch, describe_sim),
     }
@@ -55,6 +56,7 @@ fn describe_sim(command: clap::Command) -> clap::Command {
     let real = real.help("Also run one file with one seed on real processes, and compare the runs");
     let real = real.action(clap::ArgAction::SetTrue);
     let command = command.mut_subcommand("run", |run| run.arg(real));
+    let command = command.subcommand(tepui_job_logs::command().display_order(100));
     let about = "Serve the scheduler API of a simulated cluster on a real port";
     tepui_replay::describe(command).subcommand(clap::Command::new("serve").about(about))
 }

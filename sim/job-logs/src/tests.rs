@@ -1,0 +1,119 @@
+use super::*;
+
+/// One line of a log.
+fn line(number: u32, submitted: u32, runs: i32, processors: u32, limit: i32, user: u32) -> String {
+    format!(
+        "{number} {submitted} 7 {runs} {processors} 1.5 -1 {processors} {limit} -1 1 {user} 1 -1 -1 \
+         -1 -1 -1\n"
+    )
+}
+
+fn waits(lines: &[String], hosts: u32, order: Order) -> Vec<u64> {
+    let log = Log::parse(&lines.concat()).unwrap();
+    let cluster = Cluster {
+        hosts,
+        processors_per_host: 4 / hosts,
+        order,
+    };
+    let waits = replay(&log.jobs, cluster, |_| ()).unwrap();
+    waits.into_iter().map(|wait| wait as u64).collect()
+}
+
+#[test]
+fn a_short_job_fills_the_gap_and_a_long_one_waits_for_the_large_one() {
+    let lines = [
+        line(1, 0, 1000, 3, 1000, 1),
+        line(2, 10, 500, 4, 500, 2),
+        line(3, 20, 2000, 1, 2000, 3),
+        line(4, 30, 100, 1, 900, 4),
+    ];
+    for hosts in [1, 2, 4] {
+        let expected = match hosts {
+            // Three processors become two tasks of two, which leave no gap.
+            2 => [0, 990, 1480, 1470],
+            _ => [0, 990, 1480, 0],
+        };
+        assert_eq!(waits(&lines, hosts, Order::Arrival), expected, "{hosts}");
+    }
+}
+
+#[test]
+fn in_the_fair_order_a_new_user_overtakes_a_heavy_one() {
+    let lines = [
+        line(1, 0, 1000, 4, 1000, 1),
+        line(2, 10, 100, 4, 100, 1),
+        line(3, 20, 100, 4, 100, 2),
+    ];
+    assert_eq!(waits(&lines, 1, Order::Arrival), [0, 990, 1080]);
+    assert_eq!(waits(&lines, 1, Order::Fair), [0, 1090, 980]);
+}
+
+#[test]
+fn a_job_without_a_limit_is_evicted_and_waits_until_its_last_start() {
+    let lines = [
+        line(1, 0, 1000, 3, 1000, 1),
+        line(2, 10, 500, 4, 500, 2),
+        line(3, 20, 5000, 1, -1, 3),
+    ];
+    assert_eq!(waits(&lines, 1, Order::Arrival), [0, 990, 1480]);
+}
+
+#[test]
+fn a_log_is_sorted_and_its_unusable_lines_are_counted() {
+    let partial = line(4, 130, 10, 1, 60, 1).replace("-1 1 1 1", "-1 2 1 1");
+    let lines = [
+        "; MaxNodes: 2\n;MaxProcs:  8 (4 each)\n\n".to_owned(),
+        line(2, 150, 90, 2, 60, 5),
+        line(1, 100, 10, 9, -1, 5),
+        line(3, 120, -1, 1, 60, 5),
+        partial,
+    ];
+    let mut log = Log::parse(&lines.concat()).unwrap();
+    for ending in ["\r\n", "\r", " ; a comment\n"] {
+        let text = lines.concat().replace('\n', ending).replace(' ', "\t");
+        assert_eq!(Log::parse(&text).unwrap().jobs, log.jobs, "{ending:?}");
+    }
+    assert_eq!(log.processors, Some(8));
+    log.skip_larger_than(8);
+    let job = Job {
+        number: 2,
+        submitted: 50,
+        logged_wait: Some(7),
+        runs: 60,
+        limit: Some(60),
+        processors: 2,
+        user: 5,
+    };
+    assert_eq!(log.jobs, [job]);
+    let skipped = Skipped {
+        incomplete: 1,
+        partial: 1,
+        too_large: 1,
+    };
+    assert_eq!(log.skipped, skipped);
+}
+
+#[test]
+fn a_bad_line_is_named() {
+    let error = |text: &str| Log::parse(text).unwrap_err().to_string();
+    let good = line(1, 0, 10, 1, 60, 1);
+    assert!(error(&format!("{good}1,0,7\n")).starts_with("line 2 has 1 fields"));
+    assert!(error(&good.replace("1.5", "NaN")).starts_with("line 1, field 6: 'NaN'"));
+    assert!(error("; MaxProcs: 4\n").contains("no job"));
+    let late = good.clone() + &line(2, 4_000_000_000, 10, 1, 60, 1);
+    assert!(error(&late).starts_with("job 2 "));
+}
+
+#[test]
+fn the_figures_follow_their_definitions() {
+    let lines = [line(1, 0, 2, 1, 60, 1), line(2, 0, 100, 3, 200, 1)];
+    let log = Log::parse(&lines.concat()).unwrap();
+    let expected = Waits {
+        mean_wait_s: 150.0,
+        mean_bounded_slowdown: 2.5,
+        longest_wait_s: 300.0,
+        mean_wait_of_large_s: Some(300.0),
+        used_percent: 18.875,
+    };
+    assert_eq!(Waits::of(&log.jobs, &[0.0, 300.0], 4), expected);
+}
