@@ -21,6 +21,10 @@ pub struct Agent {
     pub attributes: Vec<(String, String)>,
     /// The region and zone, if the operator configured them.
     pub domain: Option<Domain>,
+    /// Whether the agent is in another region than the masters. Only work with a constraint on
+    /// `@region` runs there. See [`Agent::seen_from`].
+    #[serde(default)]
+    pub is_remote: bool,
 }
 
 fn texts(attributes: &Attributes) -> Vec<(String, String)> {
@@ -39,6 +43,7 @@ impl Agent {
             port: offer.port,
             attributes: texts(&offer.attributes),
             domain: offer.domain.clone(),
+            is_remote: false,
         }
     }
 
@@ -51,7 +56,18 @@ impl Agent {
             port: info.port,
             attributes: texts(&info.attributes),
             domain: info.domain.clone(),
+            is_remote: false,
         }
+    }
+
+    /// The agent in a cluster whose masters are in `region`.
+    #[must_use]
+    pub fn seen_from(mut self, region: Option<&str>) -> Agent {
+        self.is_remote = match (region, &self.domain) {
+            (Some(region), Some(domain)) => domain.region != region,
+            _ => false,
+        };
+        self
     }
 
     /// The value of a constraint's field: `hostname`, `@hostname`, `@region`, `@zone`, or the first

@@ -5,7 +5,8 @@
 //! - `definition`: what a task consists of ([`TaskSpec`]), and its translation to `TaskInfo`.
 //! - `messages`: the parts of Mesos' messages that the core's model does not contain.
 //! - `constraint`: where instances may run ([`Constraint`]), and where they do ([`Census`]).
-//! - `pool`: the offers of one step, and the choice among them ([`Pool`]).
+//! - `pool`: the offers of one step, the choice among them, and claims for work that fits none
+//!   ([`Pool`]).
 //! - `why`: why work did not fit ([`Explanation`]).
 //! - `kills`: tasks that are killed until they have ended ([`Kills`]).
 //!
@@ -20,8 +21,10 @@
 //!             work.census.add(&placement.agent);
 //!             pool.launch(&placement, spec.into_task(task_id, &placement));
 //!         }
+//!         pool.keep_held(&work.name);
 //!     }
 //! }
+//! pool.claim(terms, &work.needs, work.missing, &work.census);    // for work that has changed
 //! pool.settle(now, is_work_left, &mut step.calls);    // at the end of every step
 //! ```
 #![no_std]
@@ -33,9 +36,12 @@ extern crate std;
 mod agent;
 mod constraint;
 mod definition;
+mod entries;
 mod kills;
 mod messages;
 mod pool;
+mod preemption;
+mod status;
 mod why;
 
 pub use agent::Agent;
@@ -47,10 +53,13 @@ pub use definition::{
     SERVICE_PORT_LABEL, SecretVersions, Secrets, SharedDirectory, TaskAmounts, TaskSpec, Volume,
     VolumeSource, command, port_variables, variable_name,
 };
+pub use entries::{entries_below, put_entry};
 pub use kills::Kills;
-pub use messages::{check_result, ip_addresses, with_roles};
+pub use messages::{check_result, ip_addresses, with_other_regions, with_roles};
 pub use pool::{
-    Demand, Fit, GROUP_BY_TIMEOUT, Needs, OfferedReservation, OfferedVolume, Placement, Pool,
-    is_maintenance_due, reservation_key,
+    CLAIM_AFTER, ClaimRank, ClaimTerms, Demand, Fit, GROUP_BY_TIMEOUT, Needs, OfferedReservation,
+    OfferedVolume, Placement, Pool, is_maintenance_due, reservation_key,
 };
+pub use preemption::was_preempted;
+pub use status::{command_exit, is_undelivered, short_message};
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

@@ -17,6 +17,11 @@ pub struct Census {
     by_agent: BTreeMap<AgentId, u32>,
     total: u32,
     one_per_agent: bool,
+    /// How often an instance was added or removed.
+    #[serde(default)]
+    changes: u64,
+    #[serde(default)]
+    in_any_region: bool,
 }
 
 impl Census {
@@ -38,6 +43,13 @@ impl Census {
         self
     }
 
+    /// Allows agents outside the masters' region, although no constraint names `@region`.
+    #[must_use]
+    pub fn in_any_region(mut self) -> Census {
+        self.in_any_region = true;
+        self
+    }
+
     /// Adds one task instance on `agent` to the counts.
     pub fn add(&mut self, agent: &Agent) {
         self.add_as(agent, false);
@@ -49,6 +61,7 @@ impl Census {
     pub fn add_as(&mut self, agent: &Agent, is_misplaced: bool) {
         *self.by_agent.entry(agent.id.clone()).or_default() += 1;
         self.total += 1;
+        self.changes += 1;
         self.counting(is_misplaced).for_each(|rule| rule.add(agent));
     }
 
@@ -73,6 +86,7 @@ impl Census {
             self.by_agent.remove(&agent.id);
         }
         self.total -= 1;
+        self.changes += 1;
         self.counting(is_misplaced)
             .for_each(|rule| rule.remove(agent));
     }
@@ -92,7 +106,41 @@ impl Census {
     /// Whether the agent satisfies the constraints if the other instances are ignored.
     #[must_use]
     pub fn matches(&self, agent: &Agent) -> bool {
-        self.rules.iter().all(|rule| rule.matches(agent))
+        self.allows_region_of(agent) && self.rules.iter().all(|rule| rule.matches(agent))
+    }
+
+    /// Whether instances may run outside the masters' region, because a constraint names `@region`.
+    #[must_use]
+    pub fn asks_for_regions(&self) -> bool {
+        let mut rules = self.rules.iter();
+        self.in_any_region || rules.any(|rule| rule.constraint.field == "@region")
+    }
+
+    pub(crate) fn allows_region_of(&self, agent: &Agent) -> bool {
+        !agent.is_remote || self.asks_for_regions()
+    }
+
+    /// Whether `later`, a later state of the same work, still equals this census. The time that
+    /// this takes does not depend on the number of instances.
+    pub(crate) fn is_unchanged_in(&self, later: &Census) -> bool {
+        let ours = self.rules.iter().map(|rule| &rule.constraint);
+        let theirs = later.rules.iter().map(|rule| &rule.constraint);
+        self.changes == later.changes
+            && self.total == later.total
+            && self.one_per_agent == later.one_per_agent
+            && ours.eq(theirs)
+    }
+
+    pub(super) fn rules(&self) -> &[Rule] {
+        &self.rules
+    }
+
+    pub(super) fn by_agent(&self) -> &BTreeMap<AgentId, u32> {
+        &self.by_agent
+    }
+
+    pub(super) fn is_one_per_agent(&self) -> bool {
+        self.one_per_agent
     }
 
     /// Whether another instance may run on the agent. For `GROUP_BY`, this only checks that the
@@ -100,7 +148,7 @@ impl Census {
     #[must_use]
     pub fn admits(&self, agent: &Agent) -> bool {
         let is_taken = self.one_per_agent && self.by_agent.contains_key(&agent.id);
-        !is_taken && self.violated(agent).is_none()
+        !is_taken && self.allows_region_of(agent) && self.violated(agent).is_none()
     }
 
     /// The first constraint that forbids another instance on the agent.

@@ -4,6 +4,7 @@
 //! `UNLIKE`.
 
 mod census;
+mod reach;
 mod rule;
 
 pub use census::Census;

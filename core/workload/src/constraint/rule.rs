@@ -161,6 +161,10 @@ impl Rule {
         }
     }
 
+    pub(super) fn is_about_hosts(&self) -> bool {
+        matches!(&*self.constraint.field, "hostname" | "@hostname")
+    }
+
     pub(super) fn value<'a>(&self, agent: &'a Agent) -> Option<&'a str> {
         agent.field(&self.constraint.field)
     }

@@ -73,6 +73,27 @@ pub fn with_roles(info: &FrameworkInfo, roles: &[Role]) -> FrameworkInfo {
     out
 }
 
+/// Returns the framework's description with the capability `REGION_AWARE`.
+///
+/// A scheduler adds it only after a master has named its region. Without that, the scheduler could
+/// not keep work out of other regions.
+#[must_use]
+pub fn with_other_regions(info: &FrameworkInfo) -> FrameworkInfo {
+    use v1::framework_info::{Capability, capability};
+    let mut out = info.clone();
+    out.capabilities.region_aware = true;
+    if !info.verbatim.is_empty() {
+        let more = protobuf::encode(&v1::FrameworkInfo {
+            capabilities: alloc::vec![Capability {
+                r#type: Some(capability::Type::RegionAware),
+            }],
+            ..Default::default()
+        });
+        out.verbatim = [&info.verbatim[..], &more].concat().into();
+    }
+    out
+}
+
 fn text(value: &str) -> Option<String> {
     Some(String::from(value))
 }

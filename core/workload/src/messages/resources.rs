@@ -31,6 +31,7 @@ pub(super) fn resource(item: &Resource) -> v1::Resource {
         }),
         provider_id: provider.map(|id| v1::ResourceProviderId { value: text(id) }),
         reservations: kind.reservations.iter().map(reservation).collect(),
+        revocable: kind.revocable.then(resource::RevocableInfo::default),
         ..Default::default()
     };
     out.r#type = Some(match &item.value {

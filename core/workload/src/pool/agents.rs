@@ -36,9 +36,20 @@ pub(super) struct Agents {
     /// still sends offers, both agents may be alive at that address, and both are kept.
     #[serde(default)]
     succeeded: BTreeSet<AgentId>,
+    /// The masters' region, if they have named one.
+    #[serde(default)]
+    region: Option<String>,
 }
 
 impl Agents {
+    pub(super) fn region(&self) -> Option<&str> {
+        self.region.as_deref()
+    }
+
+    pub(super) fn set_region(&mut self, region: Option<&str>) {
+        self.region = region.map(String::from);
+    }
+
     /// If `agent` is a host that has registered again under a new id, drops the host's previous id.
     /// This is needed because the master reports an agent's removal only to the frameworks that
     /// have tasks on it.
@@ -75,7 +86,7 @@ impl Agents {
 
     /// Records the agent of an offer, and returns its shared description.
     pub(super) fn see(&mut self, offer: &Offer) -> Arc<Agent> {
-        let agent = Agent::of(offer);
+        let agent = Agent::of(offer).seen_from(self.region());
         if let Some(seen) = self.seen.get(&agent.id).filter(|seen| *seen.agent == agent) {
             let known = Arc::clone(&seen.agent);
             let is_first_offer = seen.last.is_none();
@@ -129,6 +140,12 @@ impl Agents {
 
     pub(super) fn get(&self, agent_id: &AgentId) -> Option<&Arc<Agent>> {
         self.seen.get(agent_id).map(|seen| &seen.agent)
+    }
+
+    /// The unused part of the agent's last offer.
+    pub(super) fn last(&self, agent_id: &AgentId) -> Option<&Supply> {
+        let (supply, _) = self.seen.get(agent_id)?.last.as_ref()?;
+        Some(supply)
     }
 
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &Seen> {

@@ -8,10 +8,11 @@ use super::{Demand, Placement, Pool};
 use crate::why::{Findings, Reasons, Tally};
 use crate::{Census, Explanation, Reason, UnusedOffer, Waiting};
 use alloc::collections::BTreeSet;
-use alloc::string::ToString;
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use tepui_core::model::Offer;
+use tepui_core::model::{ClaimState, Offer};
 use tepui_core::placement::Shape;
 use tepui_core::time::{Now, Wall};
 
@@ -124,7 +125,11 @@ impl Pool {
                     }
                 };
                 let constraint = census.violated(&supply.agent).or_else(uneven);
-                constraint.map(ToString::to_string)
+                let region = || String::from("the masters' region (no constraint names @region)");
+                let is_remote = !census.allows_region_of(&supply.agent);
+                constraint
+                    .map(ToString::to_string)
+                    .or_else(|| is_remote.then(region))
             });
             if !reasons.is_empty() && offers.len() < LISTED_MAX {
                 offers.push(UnusedOffer {
@@ -138,6 +143,19 @@ impl Pool {
             }
         }
         let unexamined = self.agents.iter().len().saturating_sub(agents_max);
-        waiting.explanation(&tally, offers, findings.sentence(unexamined))
+        let mut sentence = findings.sentence(unexamined);
+        if let Some(progress) = demand.claim.and_then(|name| self.claim_progress(name)) {
+            sentence = format!("{sentence} {progress}");
+        }
+        waiting.explanation(&tally, offers, sentence)
+    }
+
+    /// Says what the master is doing for a claim, if it holds capacity for it.
+    #[must_use]
+    pub fn claim_progress(&self, name: &str) -> Option<String> {
+        match self.claim_status(name)?.state {
+            ClaimState::Holding | ClaimState::Preempting => self.explain_claim(name),
+            _ => None,
+        }
     }
 }

@@ -56,6 +56,9 @@ pub(super) struct Lots {
     /// Task sizes that were found to fit into no lot. A task that is at least as large can be
     /// rejected without a search.
     oversized: Vec<Shape>,
+    /// Whether any offer has revocable resources.
+    #[serde(default)]
+    has_revocable: bool,
 }
 
 impl Lots {
@@ -63,6 +66,7 @@ impl Lots {
     /// lot's index.
     pub(super) fn add(&mut self, agent: Arc<Agent>, offer: &Arc<Offer>) -> usize {
         self.oversized.clear();
+        self.has_revocable |= offer.resources.iter().any(|item| item.kind.revocable);
         let name = (offer.agent_id.clone(), offer.role.clone());
         if let Some(&index) = self.by_agent.get(&name) {
             let lot = &mut self.lots[index];
@@ -93,6 +97,10 @@ impl Lots {
         let first = (agent_id.clone(), role.cloned().unwrap_or_else(Role::any));
         let ((agent, own), lot) = self.by_agent.range(first..).next()?;
         (agent == agent_id && role.is_none_or(|role| role == own)).then_some(*lot)
+    }
+
+    pub(super) fn has_revocable(&self) -> bool {
+        self.has_revocable
     }
 
     pub(super) fn all(&self) -> &[Lot] {
@@ -159,6 +167,15 @@ impl Lots {
         let (resources, host_ports) = self.lots[index].supply.take(needs, rng)?;
         self.sort_in(index);
         Some(self.placement(index, resources, host_ports))
+    }
+
+    /// The reverse of [`Self::take`].
+    pub(super) fn give_back(&mut self, placement: &Placement) {
+        let left = self.supply(placement.lot).left();
+        if let Ok(sum) = left.checked_add(&placement.resources) {
+            self.oversized.clear();
+            self.set_left(placement.lot, sum);
+        }
     }
 
     pub(super) fn placement(&self, lot: usize, resources: Resources, ports: Vec<u16>) -> Placement {

@@ -5,6 +5,8 @@
 //! pool holds it.
 
 mod agents;
+mod claimed;
+mod claims;
 mod explain;
 mod interest;
 mod lots;
@@ -14,6 +16,8 @@ mod search;
 mod supply;
 mod volumes;
 
+pub use claimed::{ClaimRank, ClaimTerms};
+pub use claims::CLAIM_AFTER;
 pub use needs::{Demand, Needs, Placement};
 pub use resize::Fit;
 pub use supply::is_maintenance_due;
@@ -25,6 +29,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
+use claims::Claims;
 use core::time::Duration;
 use interest::Interest;
 use lots::Lots;
@@ -33,6 +38,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{ExecutorInfo, OfferOperation, TaskInfo};
+use tepui_core::placement::Capacity;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::time::{Now, Time};
@@ -61,6 +67,11 @@ pub struct Pool {
     launched_bytes: usize,
     agents: Agents,
     interest: Interest,
+    #[serde(default)]
+    claims: Claims,
+    /// Whether the scheduler has subscribed in this step.
+    #[serde(default)]
+    is_new_master: bool,
 }
 
 impl Pool {
@@ -75,7 +86,21 @@ impl Pool {
             launched_bytes: 0,
             agents: Agents::default(),
             interest: Interest::default(),
+            claims: Claims::default(),
+            is_new_master: false,
         }
+    }
+
+    /// Records the masters' region, as the master names it at each subscription.
+    pub fn set_region(&mut self, region: Option<&str>) {
+        self.agents.set_region(region);
+    }
+
+    /// Whether the masters' region is known. Only then may the scheduler ask for the offers of
+    /// other regions, with [`crate::with_other_regions`].
+    #[must_use]
+    pub fn has_region(&self) -> bool {
+        self.agents.region().is_some()
     }
 
     /// Updates the pool from an event of the scheduler driver. Call this for every event, before
@@ -83,8 +108,15 @@ impl Pool {
     pub fn on_event(&mut self, _now: Now, event: &Event) {
         self.agents.begin_event();
         match event {
-            Event::Subscribed { .. } => self.interest.set_subscribed(true),
-            Event::Disconnected => self.interest.set_subscribed(false),
+            Event::Subscribed { .. } => {
+                self.interest.set_subscribed(true);
+                self.claims.forget_statuses();
+                self.is_new_master = true;
+            }
+            Event::Disconnected => {
+                self.interest.set_subscribed(false);
+                self.claims.forget_statuses();
+            }
             Event::Offers(offers) => {
                 for offer in offers {
                     let lot = self.lots.add(self.agents.see(offer), offer);
@@ -127,23 +159,102 @@ impl Pool {
         }
         let mut placed = Vec::new();
         if self.lots.has_capacity(&demand.needs.shape()) {
-            let has_groups = census.groupings().next().is_some();
-            let mut search = Search::new(&mut self.lots, &mut self.rng, census, demand, now.wall);
-            search.start_cluster();
-            if has_groups {
-                let timeout_at = waiting.uneven_since.unwrap_or(now.mono) + GROUP_BY_TIMEOUT;
-                let agents = self.agents.iter().map(|seen| &*seen.agent);
-                if search.spread(agents, now.mono < timeout_at) {
-                    waiting.uneven_since.get_or_insert(now.mono);
-                    self.interest.wake_at(timeout_at);
-                }
-            } else {
-                search.pack();
-            }
-            placed = search.finish();
+            placed = self.search_ordinary(now, demand, census, waiting);
+        }
+        let may_borrow = demand.needs.accepts_revocable && self.lots.has_revocable();
+        if may_borrow && placed.len() < demand.count {
+            let rest = Demand {
+                count: demand.count - placed.len(),
+                ..*demand
+            };
+            placed.iter().for_each(|one| census.add(&one.agent));
+            let more = self.search(now, &rest, census, waiting);
+            placed.iter().for_each(|one| census.remove(&one.agent));
+            placed.extend(more);
         }
         self.record(now, demand, census, &placed, waiting);
         placed
+    }
+
+    /// Searches without revocable resources. They come last, because a task can lose them.
+    fn search_ordinary(
+        &mut self,
+        now: Now,
+        demand: &Demand<'_>,
+        census: &mut Census,
+        waiting: &mut Waiting,
+    ) -> Vec<Placement> {
+        if !demand.needs.accepts_revocable {
+            return self.search(now, demand, census, waiting);
+        }
+        let needs = &Needs {
+            accepts_revocable: false,
+            ..demand.needs.clone()
+        };
+        self.search(now, &Demand { needs, ..*demand }, census, waiting)
+    }
+
+    fn search(
+        &mut self,
+        now: Now,
+        demand: &Demand<'_>,
+        census: &mut Census,
+        waiting: &mut Waiting,
+    ) -> Vec<Placement> {
+        let has_groups = census.groupings().next().is_some();
+        let is_held = demand
+            .claim
+            .is_some_and(|name| self.has_complete_hold(name));
+        let mut search = Search::new(&mut self.lots, &mut self.rng, census, demand, now.wall);
+        search.start_cluster();
+        if has_groups {
+            let timeout_at = waiting.uneven_since.unwrap_or(now.mono) + GROUP_BY_TIMEOUT;
+            let agents = self.agents.iter().map(|seen| &*seen.agent);
+            // The claim has already chosen the groups, and tasks may have been stopped there.
+            if search.spread(agents, now.mono < timeout_at && !is_held) {
+                waiting.uneven_since.get_or_insert(now.mono);
+                self.interest.wake_at(timeout_at);
+            }
+        } else {
+            search.pack();
+        }
+        search.finish()
+    }
+
+    /// Like [`Self::place`], but takes nothing unless all tasks of the demand fit.
+    pub fn place_together(
+        &mut self,
+        now: Now,
+        demand: &Demand<'_>,
+        census: &mut Census,
+        waiting: &mut Waiting,
+    ) -> Vec<Placement> {
+        let placed = self.place(now, demand, census, waiting);
+        if placed.len() == demand.count {
+            return placed;
+        }
+        for placement in &placed {
+            self.lots.give_back(placement);
+        }
+        Vec::new()
+    }
+
+    /// Returns the resources of a placement that was not launched to the offers of this step.
+    ///
+    /// # Panics
+    /// May panic if the placement is from an earlier step.
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "the placement must not be launched afterwards"
+    )]
+    pub fn give_back(&mut self, placement: Placement) {
+        self.lots.give_back(&placement);
+    }
+
+    /// What is left of the ordinary resources in this step's offers, for each agent and role.
+    pub fn free(&self) -> impl Iterator<Item = (&Arc<Agent>, &Capacity)> {
+        let lots = self.lots.all().iter();
+        lots.map(|lot| (&lot.supply.agent, lot.supply.capacity()))
     }
 
     /// Like [`Self::place`], but only on `agents`, and without constraints. `agents` maps each
@@ -211,8 +322,8 @@ impl Pool {
     }
 
     /// Finishes a step: sends one `ACCEPT` for each agent that is used, declines all other offers,
-    /// and revives or suppresses offers. Set `wants_offers` if tasks are still waiting, or if the
-    /// caller needs offers to discover new agents or reservations to release.
+    /// sends the claims, and revives or suppresses offers. Set `wants_offers` if tasks are still
+    /// waiting, or if the caller needs offers to discover new agents or reservations to release.
     pub fn settle(&mut self, now: Now, wants_offers: bool, calls: &mut Vec<Call>) {
         let filters = self.interest.filters(now.mono);
         let mut unused = Vec::new();
@@ -234,6 +345,7 @@ impl Pool {
                 filters,
             });
         }
+        self.settle_claims(now.mono, calls);
         self.reserved.clear();
         self.examined = 0;
         self.launched_bytes = 0;
@@ -244,7 +356,8 @@ impl Pool {
     /// When [`Self::settle`] must be called next.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
-        self.interest.deadline()
+        let deadlines = [self.interest.deadline(), self.claims.deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Returns the agents that the pool knows, either from an offer or because the scheduler told

@@ -1,14 +1,14 @@
 //! The types that describe what tasks request from the offer pool, and the placements that the pool
 //! returns.
 
-use crate::{Agent, Condition, Constraint, PersistentVolume, Reason};
+use crate::{Agent, Condition, Constraint, DiskKind, PersistentVolume, Reason, TaskAmounts};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::FrameworkId;
 use tepui_core::placement::{Shape, WHOLE_GPU_MILLI};
-use tepui_core::resources::{Resources, Role, Scalar};
+use tepui_core::resources::{Quantities, Resources, Role, Scalar};
 
 /// The resources that one task needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,10 @@ pub struct Needs {
     /// Constraints on the directory of a volume's disk, each with the path of its volume.
     #[serde(default)]
     pub disk_constraints: Vec<(String, Constraint)>,
+    /// Whether the task may use revocable resources where the ordinary ones are too few. It is then
+    /// stopped when their owners need them. Tasks with volumes never use them.
+    #[serde(default)]
+    pub accepts_revocable: bool,
 }
 
 impl Needs {
@@ -43,8 +47,49 @@ impl Needs {
         compiled.collect()
     }
 
+    pub(super) fn fixed_ports(&self) -> impl Iterator<Item = u16> {
+        self.ports.iter().copied().filter(|port| *port != 0)
+    }
+
+    pub(super) fn amounts(&self) -> TaskAmounts {
+        TaskAmounts {
+            cpus: self.cpus,
+            mem: self.mem,
+            disk: self.disk,
+            gpus: self.gpus,
+        }
+    }
+
+    /// Whether the task cannot use the resources that are reserved for `role`.
+    pub(super) fn is_unreserved_only(&self, role: &Role) -> bool {
+        let is_restricted = !self.accepted_roles.is_empty() && !self.accepted_roles.contains(role);
+        is_restricted || !self.volumes.is_empty()
+    }
+
+    /// The amounts that a claim for one task asks for, with its new volumes. `None` if held or
+    /// preempted capacity would not let the task start: it accepts only reserved resources, or a
+    /// volume needs a particular disk.
+    #[must_use]
+    pub fn claimed_amounts(&self) -> Option<Quantities> {
+        let roles = &self.accepted_roles;
+        if !roles.is_empty() && !roles.iter().any(Role::is_any) && self.volumes.is_empty() {
+            return None;
+        }
+        let mut amounts = self.amounts();
+        for (path, volume) in &self.volumes {
+            let has_constraint = self.disk_constraints.iter().any(|(of, _)| of == path);
+            if volume.disk != DiskKind::Root || has_constraint {
+                return None;
+            }
+            let size = Scalar::from_units(u32::try_from(volume.size_mib).ok()?);
+            amounts.disk = amounts.disk.checked_add(size)?;
+        }
+        Some(amounts.plain()?.quantities())
+    }
+
     /// The needed amounts without the volumes, rounded up.
-    pub(super) fn shape(&self) -> Shape {
+    #[must_use]
+    pub fn shape(&self) -> Shape {
         let whole = |amount: Scalar| (amount.milli() + 999) / 1000;
         Shape {
             cpu_milli: self.cpus.milli(),
@@ -67,6 +112,8 @@ pub struct Demand<'a> {
     pub count: usize,
     /// Returns a reason for each agent that must not be used, such as one that is being drained.
     pub exclude: &'a dyn Fn(&Agent) -> Option<Reason>,
+    /// The name of the work's claim, if it makes one.
+    pub claim: Option<&'a str>,
 }
 
 impl<'a> Demand<'a> {
@@ -77,6 +124,7 @@ impl<'a> Demand<'a> {
             needs,
             count,
             exclude: &|_| None,
+            claim: None,
         }
     }
 }
@@ -96,4 +144,12 @@ pub struct Placement {
     pub host_ports: Vec<u16>,
     /// The index of the agent's offers in the pool.
     pub(super) lot: usize,
+}
+
+impl Placement {
+    /// Whether the task uses revocable resources.
+    #[must_use]
+    pub fn is_revocable(&self) -> bool {
+        self.resources.iter().any(|item| item.kind.revocable)
+    }
 }

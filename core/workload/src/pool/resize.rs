@@ -166,6 +166,32 @@ impl Pool {
         !supply.is_in_maintenance(now.wall) && rest.is_ok_and(fits)
     }
 
+    /// What the reservation `key` lacked for a task with `needs` in the agent's last offer. `None`
+    /// if that offer did not contain the reservation.
+    #[must_use]
+    pub fn shortfall(&self, key: &str, agent_id: &AgentId, needs: &Needs) -> Option<Needs> {
+        let is_part = |item: &Resource| key_of(item).is_some_and(|own| **own == *key);
+        let reserved = self.agents.last(agent_id)?.left().filter(is_part);
+        if reserved.is_empty() {
+            return None;
+        }
+        let held = plain(&reserved);
+        let mut disk = needs.disk.saturating_sub(held.scalar("disk"));
+        for (_, addition) in additions(&reserved, needs) {
+            if addition.kind.disk.is_none() {
+                disk = disk.saturating_add(addition.value.scalar()?);
+            }
+        }
+        let gpus = u32::try_from(held.scalar("gpus").milli() / 1000).ok()?;
+        Some(Needs {
+            cpus: needs.cpus.saturating_sub(held.scalar("cpus")),
+            mem: needs.mem.saturating_sub(held.scalar("mem")),
+            disk,
+            gpus: needs.gpus.saturating_sub(gpus),
+            ..Needs::default()
+        })
+    }
+
     /// Schedules a request for offers at the time `at`. The request is sent only if the scheduler
     /// still wants offers then.
     pub fn wake_at(&mut self, at: tepui_core::time::Time) {

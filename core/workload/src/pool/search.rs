@@ -27,6 +27,8 @@ pub(super) struct Search<'a> {
     demand: &'a Demand<'a>,
     now: Wall,
     shape: Shape,
+    /// The ordinary resources that a lot must have, whatever revocable ones it has.
+    least: Shape,
     /// An agent that already has this many tasks of the app is used only if no other agent has
     /// capacity.
     per_agent: u32,
@@ -52,8 +54,15 @@ impl<'a> Search<'a> {
         now: Wall,
     ) -> Search<'a> {
         let total = demand.count.saturating_add(census.total() as usize);
+        let shape = demand.needs.shape();
+        let mut least = shape;
+        if demand.needs.accepts_revocable {
+            least.cpu_milli = 0;
+            least.memory_mib = 0;
+        }
         Search {
-            shape: demand.needs.shape(),
+            shape,
+            least,
             per_agent: u32::try_from(total.div_ceil(AGENTS_MIN)).unwrap_or(u32::MAX),
             placed: Vec::new(),
             lots,
@@ -91,7 +100,7 @@ impl<'a> Search<'a> {
     }
 
     fn fitting(&self, after: Option<Key>) -> impl Iterator<Item = Key> {
-        let keys = self.lots.with_capacity(&self.shape, after);
+        let keys = self.lots.with_capacity(&self.least, after);
         keys.filter(|key| self.fits(key.lot))
     }
 

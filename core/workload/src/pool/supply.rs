@@ -3,7 +3,7 @@
 
 use super::Needs;
 use crate::why::Reasons;
-use crate::{Agent, Condition, DiskKind, PersistentVolume, Reason, TaskAmounts};
+use crate::{Agent, Condition, DiskKind, PersistentVolume, Reason};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,8 @@ use tepui_core::frameworks::Room;
 use tepui_core::model::{Offer, Unavailability};
 use tepui_core::placement::{Capacity, Shape};
 use tepui_core::resources::{
-    DiskSourceKind, Range, Ranges, Resource, ResourceKind, Resources, Role, Scalar, Value,
+    DiskSourceKind, Quantities, Range, Ranges, Resource, ResourceKind, Resources, Role, Scalar,
+    Value,
 };
 use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
@@ -66,6 +67,9 @@ impl Supply {
     /// Returns all reasons why a task with these `needs` does not fit. `shape` must be
     /// `needs.shape()`.
     pub(super) fn lacks(&self, needs: &Needs, shape: &Shape, now: Wall) -> Reasons {
+        if let Some((_, rest)) = self.borrow(needs) {
+            return self.lacks(&rest, &rest.shape(), now);
+        }
         let is_restricted = !needs.accepted_roles.is_empty() || !needs.volumes.is_empty();
         let usable = is_restricted.then(|| self.usable(needs));
         let mut reasons = match &usable {
@@ -103,6 +107,58 @@ impl Supply {
         reasons
     }
 
+    /// Covers each resource of which there is too little with revocable resources, if the task
+    /// accepts that. Returns those resources and the remaining needs, or `None` if there are none.
+    /// Mesos does not let a task mix revocable and ordinary resources of the same name.
+    fn borrow(&self, needs: &Needs) -> Option<(Resources, Needs)> {
+        if !needs.accepts_revocable || !needs.volumes.is_empty() || !self.has_revocable() {
+            return None;
+        }
+        let ordinary = self.usable(needs).filter(is_general);
+        let mut rest = Needs {
+            accepts_revocable: false,
+            ..needs.clone()
+        };
+        let mut borrowed = Resources::EMPTY;
+        for (name, amount) in [("cpus", &mut rest.cpus), ("mem", &mut rest.mem)] {
+            let is_enough = |item: &&Resource| {
+                item.kind.revocable && item.name() == name && item.value.scalar() >= Some(*amount)
+            };
+            if ordinary.scalar(name) < *amount
+                && let Some(item) = self.left.iter().find(is_enough)
+            {
+                let part = Resource::new(item.kind.clone(), Value::Scalar(*amount));
+                borrowed.include(&part).ok()?;
+                *amount = Scalar::ZERO;
+            }
+        }
+        (!borrowed.is_empty()).then_some((borrowed, rest))
+    }
+
+    pub(super) fn has_revocable(&self) -> bool {
+        self.left.iter().any(|item| item.kind.revocable)
+    }
+
+    /// Returns what is left without `amounts` of the resources that any task may use.
+    pub(super) fn without(&self, amounts: &Quantities) -> Resources {
+        let general = self.left.filter(is_general);
+        let mut room = Room::new(&general);
+        let mut left = self.left.clone();
+        for (name, milli) in amounts.iter() {
+            let amount = general
+                .scalar(name)
+                .min(Scalar::from_milli(milli).unwrap_or(Scalar::MAX));
+            let wanted = Resource::new(ResourceKind::plain(name), Value::Scalar(amount));
+            if let Ok(wanted) = Resources::new([wanted])
+                && let Some(taken) = room.take(&wanted)
+                && let Ok(rest) = left.checked_sub(&taken)
+            {
+                left = rest;
+            }
+        }
+        left
+    }
+
     pub(super) fn is_in_maintenance(&self, now: Wall) -> bool {
         self.offer
             .unavailability
@@ -127,21 +183,20 @@ impl Supply {
     /// Takes the resources of one task, and returns them with its host ports. Returns `None` and
     /// takes nothing if they do not fit.
     pub(super) fn take(&mut self, needs: &Needs, rng: &mut Rng) -> Option<(Resources, Vec<u16>)> {
+        if let Some((borrowed, rest)) = self.borrow(needs) {
+            let (ordinary, host_ports) = self.take(&rest, rng)?;
+            self.set_left(self.left.checked_sub(&borrowed).ok()?);
+            return Some((ordinary.checked_add(&borrowed).ok()?, host_ports));
+        }
         let (disks, rest) = split_disks(&self.usable(needs), needs)?;
         let mut room = Room::new(&rest.filter(is_general));
-        let amounts = TaskAmounts {
-            cpus: needs.cpus,
-            mem: needs.mem,
-            disk: needs.disk,
-            gpus: needs.gpus,
-        };
-        let mut taken = room.take(&amounts.plain()?)?;
+        let mut taken = room.take(&needs.amounts().plain()?)?;
         for disk in &disks {
             taken.include(disk).ok()?;
         }
         // Take the fixed ports first, so that a random choice cannot pick one of them.
-        for port in needs.ports.iter().filter(|port| **port != 0) {
-            taken = taken.checked_add(&take_port(&mut room, *port)?).ok()?;
+        for port in needs.fixed_ports() {
+            taken = taken.checked_add(&take_port(&mut room, port)?).ok()?;
         }
         let mut random = Vec::new();
         for _ in needs.ports.iter().filter(|port| **port == 0) {

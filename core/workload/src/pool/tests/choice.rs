@@ -143,6 +143,7 @@ fn roles_maintenance_and_exclusions_are_obeyed() {
         });
     }
     let demand = Demand {
+        claim: None,
         needs: &needs(1, &[]),
         count: 9,
         exclude: &|agent| (agent.hostname == "d").then_some(Reason::AgentMaintenance),
@@ -215,6 +216,7 @@ fn five_thousand_placements_visit_few_of_ten_thousand_offers() {
         let mut pool = offered.clone();
         let visits = core::cell::Cell::new(0);
         let demand = Demand {
+            claim: None,
             needs: &needs(1, &[0]),
             count,
             exclude: &|_| {

@@ -2,7 +2,9 @@
 //! subscribed to a master.
 
 mod choice;
+mod claims;
 mod interest;
+mod sharing;
 pub(crate) mod volumes;
 mod why;
 

@@ -36,6 +36,7 @@ fn add_task_and_failure(view: &mut AppView) {
             port: 5051,
             attributes: Vec::new(),
             domain: None,
+            is_remote: false,
         }),
         host_ports: vec![31000],
         ip_addresses: vec![String::from("10.0.0.1")],

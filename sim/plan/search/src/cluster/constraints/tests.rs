@@ -48,6 +48,7 @@ fn the_planner_allows_the_agents_that_a_scheduler_allows() {
                 port: 5051,
                 attributes: vec![("rack".to_owned(), offered)],
                 domain: None,
+                is_remote: false,
             })
         };
         let admitted: Vec<&str> = racks.into_iter().filter(admits).collect();

@@ -226,6 +226,7 @@ impl<'e> Obstacles<'e> {
             ports: _,
             volumes,
             disk_constraints: _,
+            accepts_revocable: _,
             accepted_roles,
         } = &app.needs;
         // Skip apps with volumes and apps that run on every agent, because their tasks never move

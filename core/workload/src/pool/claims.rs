@@ -1,0 +1,269 @@
+//! Claims: asks the master to hold or preempt capacity for work that fits no offer.
+//!
+//! Held capacity arrives as ordinary offers. A scheduler places its work in order, and calls
+//! [`Pool::keep_held`] for work that still waits, so that later work cannot take what has been
+//! gathered for it.
+
+use super::claimed::{ClaimRank, ClaimTerms, Claimed, Surroundings};
+use super::{GROUP_BY_TIMEOUT, Needs, Pool};
+use crate::Census;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{CLAIMS_MAX, Claim, ClaimState, ClaimStatus, Hold};
+use tepui_core::resources::Role;
+use tepui_core::time::Time;
+use tepui_core::timers::Timers;
+use tepui_core::words::counted;
+
+/// How long work waits for ordinary offers before its claim is sent. Most work has started by then,
+/// and costs the master nothing.
+pub const CLAIM_AFTER: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Claims {
+    /// The role of work that names none.
+    role: Option<Role>,
+    all: BTreeMap<Arc<str>, Claimed>,
+    /// The claims that were added in this step.
+    added: Vec<Arc<str>>,
+    /// When each claim becomes due, and after that, when its groups may become uneven.
+    timers: Timers<Arc<str>>,
+    due: BTreeSet<(ClaimRank, Arc<str>)>,
+    /// Whether `sent` may differ from the claims that are due.
+    has_changed: bool,
+    sent: Vec<Claim>,
+}
+
+impl Claims {
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.timers.next()
+    }
+
+    /// Forgets what the previous master has said.
+    pub(super) fn forget_statuses(&mut self) {
+        for claimed in self.all.values_mut() {
+            claimed.status = None;
+            // The next master may be in another region.
+            claimed.is_stale = true;
+            self.has_changed = true;
+        }
+    }
+
+    fn run_timers(&mut self, now: Time) {
+        for name in core::mem::take(&mut self.added) {
+            match self.all.get(&name) {
+                Some(claimed) if claimed.terms.hold_for.is_some() => self.timers.set(name, now),
+                Some(_) => self.timers.set(name, now + CLAIM_AFTER),
+                None => {}
+            }
+        }
+        while let Some(name) = self.timers.pop_due(now) {
+            let Some(claimed) = self.all.get_mut(&name) else {
+                continue;
+            };
+            self.has_changed = true;
+            if claimed.is_due {
+                claimed.may_be_uneven = true;
+                claimed.is_stale = true;
+                continue;
+            }
+            claimed.is_due = true;
+            self.due.insert((claimed.terms.rank, Arc::clone(&name)));
+            if claimed.has_groups() {
+                self.timers.set(name, now + GROUP_BY_TIMEOUT);
+            }
+        }
+    }
+
+    /// The names of the claims to send, in their order. If there are too many, those that can never
+    /// fit give way, so that they cannot keep other work from claiming.
+    fn chosen(&self) -> Vec<Arc<str>> {
+        let is_possible = |(_, name): &&(ClaimRank, Arc<str>)| {
+            self.all.get(name).and_then(Claimed::state) != Some(ClaimState::Impossible)
+        };
+        let possible = self.due.iter().filter(is_possible);
+        let impossible = self.due.iter().filter(|one| !is_possible(one));
+        let chosen: BTreeSet<_> = possible.chain(impossible).take(CLAIMS_MAX).collect();
+        chosen.iter().map(|(_, name)| Arc::clone(name)).collect()
+    }
+
+    /// Returns the call that replaces the scheduler's claims, if one is needed. With `must_repeat`,
+    /// unchanged claims are sent too.
+    pub(super) fn call(
+        &mut self,
+        now: Time,
+        around: &Surroundings<'_>,
+        must_repeat: bool,
+    ) -> Option<Call> {
+        self.run_timers(now);
+        let mut is_needed = must_repeat && !self.sent.is_empty();
+        if core::mem::take(&mut self.has_changed) {
+            let mut claims = Vec::new();
+            for name in self.chosen() {
+                let claim = self.all.get_mut(&name).and_then(|one| one.claim(around));
+                claims.extend(claim.cloned());
+            }
+            is_needed |= claims != self.sent;
+            self.sent = claims;
+        }
+        is_needed.then(|| Call::Claims(self.sent.clone()))
+    }
+}
+
+impl Pool {
+    /// Sets the role for the claims of work whose needs name none. Without it, such work makes no
+    /// claims.
+    pub fn set_role(&mut self, role: Role) {
+        self.claims.role = Some(role);
+    }
+
+    /// Claims capacity for `count` tasks, or replaces the claim with the same name. This is cheap
+    /// if nothing has changed. [`Pool::settle`] sends a new claim after [`CLAIM_AFTER`], or at once
+    /// if it has [`ClaimTerms::hold_for`].
+    ///
+    /// Lower the count in the step that launches a task. Otherwise the master would stop further
+    /// tasks for work that has already started.
+    pub fn claim(&mut self, terms: ClaimTerms, needs: &Needs, count: usize, census: &Census) {
+        if count == 0 {
+            return self.withdraw(&terms.name);
+        }
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        let claims = &mut self.claims;
+        let name = Arc::clone(&terms.name);
+        let Some(claimed) = claims.all.get_mut(&name) else {
+            claims.added.push(Arc::clone(&name));
+            let claimed = Claimed::new(terms, needs, count, census);
+            claims.all.insert(name, claimed);
+            return;
+        };
+        let is_same_census = claimed.census.is_unchanged_in(census);
+        let is_same_work = claimed.needs == *needs && claimed.count == count;
+        if is_same_census && is_same_work && claimed.terms == terms {
+            return;
+        }
+        if claimed.is_due {
+            claims.due.remove(&(claimed.terms.rank, Arc::clone(&name)));
+            claims.due.insert((terms.rank, name));
+            claims.has_changed = true;
+        }
+        if !is_same_census {
+            claimed.census.clone_from(census);
+        }
+        claimed.needs.clone_from(needs);
+        claimed.terms = terms;
+        claimed.count = count;
+        claimed.is_stale = true;
+    }
+
+    /// Ends the claim with this name, if there is one.
+    pub fn withdraw(&mut self, name: &str) {
+        let claims = &mut self.claims;
+        let Some((name, claimed)) = claims.all.remove_entry(name) else {
+            return;
+        };
+        claims.timers.cancel(&name);
+        claims.has_changed |= claims.due.remove(&(claimed.terms.rank, name));
+        if claimed.has_kept_offers {
+            // The offers that other work was kept from have been declined.
+            self.wake();
+        }
+    }
+
+    /// Records the master's report on the scheduler's claims.
+    pub fn on_claims(&mut self, statuses: &[ClaimStatus]) {
+        let claims = &mut self.claims;
+        for status in statuses {
+            let Some(claimed) = claims.all.get_mut(status.name.as_str()) else {
+                continue;
+            };
+            if !claimed.is_due {
+                // The status is about an earlier claim with the same name.
+                continue;
+            }
+            let is_still_held = |old: &Hold| {
+                let mut holds = status.holds.iter();
+                holds.any(|new| new.agent_id == old.agent_id && new.held.contains(&old.held))
+            };
+            if claimed.has_kept_offers
+                && let Some(before) = &claimed.status
+                && !before.holds.iter().all(is_still_held)
+            {
+                claimed.has_kept_offers = false;
+                self.interest.wake();
+            }
+            let is_new_state = claimed.state() != Some(status.state);
+            claimed.status = Some(status.clone());
+            if is_new_state && claimed.has_no_place() {
+                claimed.is_stale |= claimed.may_be_uneven;
+                claims.has_changed = true;
+            }
+        }
+    }
+
+    /// What the master has last reported about the claim with this name.
+    #[must_use]
+    pub fn claim_status(&self, name: &str) -> Option<&ClaimStatus> {
+        self.claims.all.get(name)?.status.as_ref()
+    }
+
+    /// Says in one sentence what the master does for the claim with this name. `None` if there is
+    /// nothing to say.
+    #[must_use]
+    pub fn explain_claim(&self, name: &str) -> Option<String> {
+        let status = self.claim_status(name)?;
+        let agents = counted(&status.holds.len(), "agent");
+        match status.state {
+            ClaimState::Pending | ClaimState::Waiting | ClaimState::Ready => None,
+            ClaimState::Holding => Some(format!(
+                "The master holds capacity for it on {agents}, as it becomes free."
+            )),
+            ClaimState::Preempting => Some(format!(
+                "The master is stopping {} for it on {agents}.",
+                counted(&status.victims, "preemptible task")
+            )),
+            state => Some(format!("It {state}.")),
+        }
+    }
+
+    /// Whether the master has gathered enough for a task of the claim with this name.
+    pub(super) fn has_complete_hold(&self, name: &str) -> bool {
+        let status = self.claim_status(name);
+        status.is_some_and(|status| status.holds.iter().any(|hold| hold.is_complete))
+    }
+
+    /// Removes the capacity that is held for the claim with this name from the offers of this step,
+    /// so that work which is placed later cannot use it.
+    pub fn keep_held(&mut self, name: &str) {
+        let Some(claimed) = self.claims.all.get_mut(name) else {
+            return;
+        };
+        let role = claimed.needs.role.as_ref().or(self.claims.role.as_ref());
+        for hold in claimed.status.iter().flat_map(|status| &status.holds) {
+            if let Some(lot) = self.lots.of_agent(&hold.agent_id, role) {
+                let left = self.lots.supply(lot).without(&hold.held);
+                self.lots.set_left(lot, left);
+                claimed.has_kept_offers = true;
+            }
+        }
+    }
+
+    /// Sends the claims if they have changed. Call this after the step's `ACCEPT` calls.
+    pub(super) fn settle_claims(&mut self, now: Time, calls: &mut Vec<Call>) {
+        // After a launch, the master waits for the claims that remain. After a subscription, it has
+        // rejected claims for roles that the scheduler had not added yet.
+        let must_repeat = self.launched_bytes > 0 || core::mem::take(&mut self.is_new_master);
+        let role = self.claims.role.clone();
+        let around = Surroundings {
+            role: role.as_ref(),
+            region: self.agents.region(),
+            agents: &self.agents,
+        };
+        calls.extend(self.claims.call(now, &around, must_repeat));
+    }
+}
