@@ -41,7 +41,7 @@ impl Services {
                 self.shared.timers.set(Timer::Reconciliation, end);
                 // A new subscription includes only the scheduler's own role, so tell the master
                 // about the roles of the app groups again.
-                self.roles.announce();
+                self.roles.announce(self.shared.pool.has_region());
                 self.forget_sent_deletions();
                 // Look for leftover reservations, if the scheduler's roles can have any.
                 if !self.shared.config.role.is_any() || self.roles.have_volumes() {

@@ -42,7 +42,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::Offer;
+use tepui_core::model::{ClaimStatus, Offer};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
@@ -387,6 +387,15 @@ impl Replicated for Services {
             ),
             other => matches!(other, Request::Subscribe(_) | Request::Spare(..)),
         }
+    }
+
+    fn on_region(&mut self, region: Option<&str>) {
+        self.shared.pool.set_region(region);
+    }
+
+    fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Writes) {
+        self.shared.pool.on_claims(statuses);
+        self.on_tick(now, step);
     }
 
     fn on_tick(&mut self, now: Now, step: &mut Writes) {

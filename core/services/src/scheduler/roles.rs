@@ -20,7 +20,7 @@ use tepui_core::message::scheduler::Call;
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
-use tepui_workload::with_roles;
+use tepui_workload::{with_other_regions, with_roles};
 
 const ROLES_MAX: usize = 1_000;
 
@@ -56,9 +56,9 @@ impl Roles {
     }
 
     /// Schedules the group roles to be sent to the master. Call this after each subscription, which
-    /// contains only the scheduler's own role.
-    pub fn announce(&mut self) {
-        self.is_outdated = !self.all.is_empty();
+    /// contains only the scheduler's own role, and does not accept other regions.
+    pub fn announce(&mut self, has_region: bool) {
+        self.is_outdated = has_region || !self.all.is_empty();
     }
 
     /// Formats the group roles as text, for [`Services::lasting_state`].
@@ -142,6 +142,9 @@ impl Services {
         };
         let roles: Vec<Role> = self.group_roles().cloned().collect();
         let mut framework = with_roles(info, &roles);
+        if self.shared.pool.has_region() {
+            framework = with_other_regions(&framework);
+        }
         framework.id.clone_from(&self.framework_id);
         // Suppress offers for all roles at first. Waking the offer pool below then revives the
         // roles that need offers.

@@ -107,10 +107,12 @@ impl Shared {
     pub fn new(config: &Config, term: u64, rng: &Rng) -> Shared {
         // Ids must differ from those of earlier leaders, even if the driver repeats its seed.
         let rng = rng.fork(&format!("term-{term}"));
+        let mut pool = Pool::new(rng.fork("pool"));
+        pool.set_role(config.role.clone());
         Shared {
             config: config.clone(),
             term,
-            pool: Pool::new(rng.fork("pool")),
+            pool,
             rng,
             kills: Kills::default(),
             balancers: Balancers::default(),

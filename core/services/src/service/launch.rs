@@ -5,13 +5,14 @@ use super::{Context, Service, Shared, pod, record, spec};
 use crate::api::{Event, Health, Task};
 use crate::definition::{App, Definition, Version};
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use tepui_core::ids::{TaskId, UpdateId};
+use tepui_core::ids::{AgentId, TaskId, UpdateId};
 use tepui_core::model::{Offer, TaskState};
 use tepui_core::time::Time;
 use tepui_workload::{Agent, Census, Demand, Fit, Needs, Placement, Reason, Waiting};
@@ -28,6 +29,9 @@ pub(super) struct Queued {
     config: Version,
     /// Since when no offer has fit the app.
     pub short_since: Option<Time>,
+    /// For an app that runs on every agent: the agents on which it claims capacity.
+    #[serde(default)]
+    pub agents_without_task: BTreeSet<AgentId>,
 }
 
 impl Service {
@@ -77,11 +81,20 @@ impl Service {
                 requested: 0,
                 config,
                 short_since: None,
+                agents_without_task: BTreeSet::new(),
             })
         });
         let queue_key = (queued.since, self.id.clone());
         let has_grown = self.missing > queued.requested;
         queued.requested = self.missing;
+        if is_new || is_woken {
+            self.find_agents_without_task(&active.app, &cx.shared.pool);
+        }
+        if can_start && !is_delayed {
+            self.update_claim(active, cx.shared);
+        } else {
+            cx.shared.pool.withdraw(self.id.as_str());
+        }
         // During a backoff, leave the offers to other apps, unless they are needed to keep
         // vacancies from expiring.
         if !can_start || (is_delayed && self.vacancies.is_empty()) {
@@ -97,6 +110,7 @@ impl Service {
     pub(super) fn dequeue(&mut self, shared: &mut Shared) {
         if let Some(queued) = self.queued.take() {
             shared.queue.remove(&(queued.since, self.id.clone()));
+            shared.pool.withdraw(self.id.as_str());
         }
     }
 
@@ -154,6 +168,12 @@ impl Service {
         let has_acted = *cx.budget < before || is_enlarged;
         Service::track_shortage(&mut queued, !has_acted, cx);
         self.queued = Some(queued);
+        self.note_offers_without_task(&active.app, offers, &cx.shared.pool);
+        // If the app has acted, it converges again, and only then knows what it still lacks.
+        if !has_acted {
+            self.update_claim(&active, cx.shared);
+        }
+        cx.shared.pool.keep_held(self.id.as_str());
         has_acted
     }
 
@@ -179,8 +199,10 @@ impl Service {
                 Some(Reason::UnfulfilledConstraint)
             }
         };
+        let id = self.id.clone();
         let demand = Demand {
             exclude: &exclude,
+            claim: Some(id.as_str()),
             ..Demand::new(&queued.needs, count.min(before))
         };
         let mut outdated_census = self.census_of_outdated(definition);
@@ -221,7 +243,7 @@ impl Service {
     /// when a task of an outdated version is launched, as happens while a rolling update waits for
     /// approval. That version has its own constraints, which count only the outdated tasks. Returns
     /// `None` if the app's normal census applies.
-    fn census_of_outdated(&self, definition: &Definition) -> Option<Census> {
+    pub(super) fn census_of_outdated(&self, definition: &Definition) -> Option<Census> {
         if !self.outdates(definition) || definition.app.is_resident() {
             return None;
         }

@@ -12,7 +12,7 @@ use core::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::time::Now;
-use tepui_workload::{check_result, ip_addresses};
+use tepui_workload::{check_result, ip_addresses, was_preempted};
 
 /// The maximum number of IP addresses that are stored for a task.
 const ADDRESSES_MAX: usize = 16;
@@ -142,6 +142,10 @@ impl Service {
     fn on_end(&mut self, status: &TaskStatus, cx: &mut Context<'_>) {
         use TaskState as S;
         assert!(status.state.is_over(), "the task must have ended");
+        let is_preempted = was_preempted(status);
+        if is_preempted {
+            self.excuse_preemption(&status.task_id);
+        }
         let Some(task) = self.remove_task(&status.task_id, status.state, cx) else {
             return;
         };
@@ -159,7 +163,8 @@ impl Service {
             self.remove_vacancy(&task.agent.id, cx);
         }
         let was_killed = status.state == S::Killed;
-        let by_agent_check = was_killed && task.kill.is_none() && status.healthy == Some(false);
+        let by_agent_check =
+            was_killed && !is_preempted && task.kill.is_none() && status.healthy == Some(false);
         let is_unhealthy = by_agent_check || task.kill == Some(KillCause::Unhealthy);
         if by_agent_check {
             // Emit the event only for a kill that the agent's health check caused. If one of the
@@ -174,7 +179,7 @@ impl Service {
             status.reason,
             Some(Reason::InvalidOffers | Reason::AgentDraining | Reason::MasterDisconnected)
         );
-        let is_unexpected = task.kill.is_none() && !is_blameless;
+        let is_unexpected = task.kill.is_none() && !is_blameless && !is_preempted;
         let has_failed = is_unexpected && !was_killed && status.state != S::Finished;
         let failure = if is_unhealthy {
             Some(why_killed(&task))

@@ -7,6 +7,7 @@ mod approval;
 mod autoscale;
 mod backoff;
 mod checks;
+mod claim;
 mod context;
 mod converge;
 mod data_wait;

@@ -30,6 +30,9 @@ const SHORT_FOR: Duration = Duration::from_secs(30);
 pub(super) struct ResizeState {
     enlarged: BTreeSet<Arc<str>>,
     cramped: BTreeSet<Arc<str>>,
+    /// The reservations whose growth was requested, but has not been seen in an offer yet.
+    #[serde(default)]
+    growing: BTreeSet<Arc<str>>,
 }
 
 /// Returns the space that an instance needs on the agent's root disk, for its sandbox and its
@@ -135,6 +138,9 @@ impl Service {
         // it was enlarged earlier, because that size no longer applies.
         if matches!(fit, Fit::Changed | Fit::Growing) {
             self.resize.enlarged.remove(key);
+            self.resize.growing.insert(Arc::clone(key));
+        } else if fit != Fit::Unoffered {
+            self.resize.growing.remove(key);
         }
         match fit {
             Fit::Cramped => {
@@ -264,6 +270,10 @@ impl Service {
         }
         self.queued.as_mut()?.short_since = None;
         Some(chosen)
+    }
+
+    pub(super) fn is_growing(&self, key: &str) -> bool {
+        self.resize.growing.contains(key)
     }
 
     /// Whether the agent of a reservation lacked the resources to grow it, at the last attempt.

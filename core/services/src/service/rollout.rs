@@ -14,6 +14,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Time};
 
 /// A deployment fails after this many task crashes, or after its canaries have stopped being ready
@@ -205,6 +207,27 @@ impl Service {
             && let Some(rollout) = &mut self.rollout_tracker
         {
             rollout.crashes += 1;
+        }
+    }
+
+    /// Keeps the preemption of a task from failing the current deployment: the deadline starts
+    /// again, and a lost canary is not held against the new version. Call this before the task is
+    /// removed.
+    pub(super) fn excuse_preemption(&mut self, task_id: &TaskId) {
+        let Some((task, rollout)) = self.tasks.get(task_id).zip(self.rollout_tracker.as_mut())
+        else {
+            return;
+        };
+        rollout.stalled_since = None;
+        if task.is_outdated {
+            return;
+        }
+        // The task's replacement counts as progress.
+        rollout.most_ready = rollout.most_ready.saturating_sub(1);
+        let were_canaries_ready = rollout.proven_since.take().is_some();
+        if !were_canaries_ready && task.reported == TaskState::Killing {
+            // The lapse was counted when the task's grace period began.
+            rollout.lapses = rollout.lapses.saturating_sub(1);
         }
     }
 

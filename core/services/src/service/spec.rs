@@ -84,6 +84,7 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
             .as_ref()
             .map(|_| app.group_role().unwrap_or(&config.role).clone()),
         disk_constraints: disk_constraints.clone(),
+        accepts_revocable: false,
         accepted_roles: if accepted_roles.is_empty() {
             config.accepted_roles.clone()
         } else {

@@ -60,6 +60,7 @@ impl Service {
         };
         let demand = Demand {
             exclude: &exclude,
+            claim: Some(self.id.as_str()),
             ..Demand::new(&queued.needs, count)
         };
         let mut explanation = pool.explain(now, &demand, census, &queued.waiting, agents_max);

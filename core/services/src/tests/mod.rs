@@ -6,6 +6,7 @@ mod backups;
 mod bench;
 mod certificates;
 mod changes;
+mod claims;
 mod data;
 mod data_rule;
 mod drain;

@@ -1,0 +1,131 @@
+//! Claims capacity for an app whose tasks fit no offer.
+//!
+//! An app has at most one claim, under its id. Instances with volumes cannot move, so what their
+//! reservations lack is claimed first, and on their own agents.
+
+use super::launch::Queued;
+use super::{Service, Shared};
+use crate::definition::{App, Definition};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::AgentId;
+use tepui_core::model::{CLAIM_AGENTS_MAX, Offer};
+use tepui_core::resources::Role;
+use tepui_workload::{Census, ClaimRank, ClaimTerms, Needs, Pool};
+
+impl Service {
+    /// Makes, changes or withdraws the claim for the missing tasks, which run `definition`. Call
+    /// this only while they may start.
+    pub(super) fn update_claim(&self, definition: &Definition, shared: &mut Shared) {
+        let Some((queued, census)) = self.queued.as_ref().zip(self.tasks.census()) else {
+            return shared.pool.withdraw(self.id.as_str());
+        };
+        let rank = ClaimRank {
+            class: 0,
+            since: queued.waiting.since(),
+        };
+        let mut terms = ClaimTerms::new(self.id.as_str(), rank);
+        let shortfalls = self.shortfalls(queued, census, &shared.pool);
+        if let Some((_, first)) = shortfalls.first() {
+            let equal = shortfalls.iter().filter(|(_, more)| more == first);
+            terms.only = equal.map(|(agent_id, _)| agent_id.clone()).collect();
+            terms.only.sort();
+            terms.only.dedup();
+            let needs = Needs {
+                role: queued.needs.role.clone(),
+                accepted_roles: alloc::vec![Role::any()],
+                ..first.clone()
+            };
+            let count = terms.only.len();
+            let anywhere = Census::default().one_per_agent().in_any_region();
+            return shared.pool.claim(terms, &needs, count, &anywhere);
+        }
+        let app = &definition.app;
+        let mut count = if app.every_agent {
+            terms.only = queued.agents_without_task.iter().cloned().collect();
+            terms.only.len()
+        } else if queued.needs.volumes.is_empty() {
+            // The replacement of a task that a user moves waits for its target agent.
+            self.missing.saturating_sub(self.move_targets().len())
+        } else {
+            self.missing - self.next_idle().len()
+        };
+        let prescribed = shared.prescribed.get(&self.id);
+        if prescribed.is_some_and(|agents| !agents.is_empty()) {
+            count = 0;
+        }
+        terms.avoid.extend(shared.excluded_agents(app));
+        terms.avoid.extend(self.move_sources());
+        let outdated = self.census_of_outdated(definition);
+        let census = outdated.as_ref().unwrap_or(census);
+        shared.pool.claim(terms, &queued.needs, count, census);
+    }
+
+    /// What the app's reservations lack for the next tasks on their volumes, with their agents.
+    fn shortfalls(&self, queued: &Queued, census: &Census, pool: &Pool) -> Vec<(AgentId, Needs)> {
+        let mut shortfalls = Vec::new();
+        for (key, agent, more) in self.undersized_reservations() {
+            if !self.is_growing(&key) {
+                shortfalls.push((agent.id.clone(), more));
+            }
+        }
+        if queued.needs.volumes.is_empty() {
+            return shortfalls;
+        }
+        for (key, agent) in self.next_idle() {
+            if self.lacks_capacity(&key)
+                && census.matches(&agent)
+                && let Some(more) = pool.shortfall(&key, &agent.id, &queued.needs)
+            {
+                shortfalls.push((agent.id.clone(), more));
+            }
+        }
+        shortfalls
+    }
+
+    /// For an app that runs on every agent: finds the known agents that lack its task.
+    pub(super) fn find_agents_without_task(&mut self, app: &App, pool: &Pool) {
+        if !app.every_agent {
+            return;
+        }
+        if self.vacancies.is_empty() {
+            let agents = pool.agents().map(|agent| &agent.id);
+            self.note_agents_without_task(agents, pool);
+        } else {
+            // A rolling update gets here for each task that it stops, so do not search the cluster.
+            let vacant = Vec::from_iter(self.vacancies.keys().cloned());
+            self.note_agents_without_task(vacant.iter(), pool);
+        }
+    }
+
+    /// For an app that runs on every agent: notes the agents of `offers` that still lack its task.
+    pub(super) fn note_offers_without_task(
+        &mut self,
+        app: &App,
+        offers: &[Arc<Offer>],
+        pool: &Pool,
+    ) {
+        if app.every_agent {
+            let agents = offers.iter().map(|offer| &offer.agent_id);
+            self.note_agents_without_task(agents, pool);
+        }
+    }
+
+    fn note_agents_without_task<'a>(
+        &mut self,
+        agents: impl Iterator<Item = &'a AgentId>,
+        pool: &Pool,
+    ) {
+        let Some((queued, census)) = self.queued.as_mut().zip(self.tasks.census()) else {
+            return;
+        };
+        let lacks_task = |agent_id: &AgentId| {
+            let agent = pool.agent(agent_id);
+            agent.is_some_and(|agent| census.admits(agent)) && !pool.may_be_previous_id(agent_id)
+        };
+        let lacking = &mut queued.agents_without_task;
+        lacking.retain(lacks_task);
+        let room = CLAIM_AGENTS_MAX.saturating_sub(lacking.len());
+        lacking.extend(agents.filter(|id| lacks_task(id)).take(room).cloned());
+    }
+}

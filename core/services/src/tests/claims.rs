@@ -1,0 +1,124 @@
+//! Tests the claims of apps, and apps whose tasks are preempted.
+
+use super::*;
+use tepui_core::ids::TaskId;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{Claim, ClaimState, ClaimStatus, Reason};
+use tepui_core::resources::Scalar;
+use tepui_core::scheduler::replicated::Replicated;
+
+fn with_cpus(app: &App, cpus: u32) -> App {
+    App {
+        cpus: Scalar::from_units(cpus),
+        ..app.clone()
+    }
+}
+
+/// The claims that the master has last received.
+fn claims(bench: &Bench) -> &[Claim] {
+    let last = bench.calls.iter().rev().find_map(|call| match call {
+        Call::Claims(claims) => Some(claims.as_slice()),
+        _ => None,
+    });
+    last.unwrap_or_default()
+}
+
+fn preempt(bench: &mut Bench, task_id: &TaskId) {
+    let reason = Some(Reason::ContainerPreempted);
+    bench.report(task_id, TaskState::Killing);
+    bench.report_fully(task_id, TaskState::Killed, None, reason);
+}
+
+#[test]
+fn an_app_claims_its_missing_tasks_until_they_are_launched() {
+    let mut bench = Bench::new();
+    bench.change(put(&with_cpus(&app("/web", 5), 60)));
+    bench.wait(SECOND);
+    let claim = &claims(&bench)[0];
+    assert_eq!((&*claim.name, claim.count), ("/web", 5));
+    assert_eq!(claim.role.as_str(), "services");
+    assert_eq!(bench.start().len(), 3);
+    assert_eq!(claims(&bench)[0].count, 2);
+    let status = ClaimStatus {
+        name: "/web".into(),
+        state: ClaimState::Preempting,
+        holds: Vec::new(),
+        victims: 2,
+        until: None,
+    };
+    let step = &mut Writes::default();
+    bench.services.on_claims(bench.now, &[status], step);
+    assert!(bench.why("/web").contains("stopping 2 preemptible tasks"));
+    bench.start();
+    assert_eq!(claims(&bench), []);
+}
+
+#[test]
+fn an_app_claims_nothing_during_its_backoff() {
+    let mut bench = Bench::new();
+    let mut web = app("/web", 1);
+    web.cpus = Scalar::from_units(1);
+    web.backoff.first = 10 * SECOND;
+    bench.deploy(&web);
+    bench.report(&bench.task_ids("/web")[0], TaskState::Failed);
+    bench.wait(5 * SECOND);
+    assert_eq!(claims(&bench), []);
+    bench.wait(20 * SECOND);
+    assert_eq!(claims(&bench).len(), 1);
+}
+
+#[test]
+fn a_reservation_that_must_grow_claims_the_difference_on_its_agent() {
+    let mut bench = Bench::new();
+    let db = with_cpus(&resident("/db", 1), 1);
+    bench.deploy(&db);
+    bench.change(put(&with_cpus(&db, 3)));
+    bench.wait(SECOND);
+    let claim = &claims(&bench)[0];
+    assert_eq!((claim.amounts.milli("cpus"), claim.count), (2_000, 1));
+    assert_eq!(claim.only, [bench.launched[0].agent_id.clone()]);
+    // No task starts on this offer, but the resources are reserved.
+    assert_eq!(bench.offer(), []);
+    assert_eq!(claims(&bench), []);
+}
+
+#[test]
+fn an_app_for_every_agent_claims_on_the_agents_that_lack_its_task() {
+    let mut bench = Bench::new();
+    let logs = App {
+        every_agent: true,
+        ..with_cpus(&app("/logs", 1), 1)
+    };
+    bench.change(put(&logs));
+    let started = bench.start();
+    bench.wait(2 * SECOND);
+    assert_eq!(claims(&bench), []);
+    preempt(&mut bench, &started[0]);
+    bench.wait(SECOND);
+    assert_eq!(claims(&bench)[0].only, [bench.launched[0].agent_id.clone()]);
+    assert_eq!(bench.start().len(), 1);
+    assert_eq!(claims(&bench), []);
+}
+
+#[test]
+fn preempted_canaries_cause_no_backoff_and_no_failed_deployment() {
+    let mut bench = Bench::new();
+    let web = App {
+        rollout: Rollout {
+            deadline: Some(60 * SECOND),
+            canaries: 1,
+            ..Rollout::default()
+        },
+        ..app("/web", 3)
+    };
+    bench.deploy(&web);
+    bench.change(put(&with_cmd(&web, "two")));
+    for _ in 0..5 {
+        let canaries = bench.start();
+        assert_eq!(canaries.len(), 1);
+        preempt(&mut bench, &canaries[0]);
+    }
+    let view = bench.view("/web");
+    assert!(view.failed_deployment.is_none() && view.last_failure.is_none());
+    assert_eq!(bench.services.deployments().len(), 1);
+}
