@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use tepui_core::access::{Action, Object, Secret, SharedMap};
 use tepui_core::ids::FrameworkId;
 use tepui_core::master::MasterNode;
-use tepui_core::master::leading::{self, AgentPart, FrameworkPart, Snapshot, TaskPart};
+use tepui_core::master::leading::{self, AgentPart, ClaimView, FrameworkPart, Snapshot, TaskPart};
 use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
 use tepui_core::registry::{OperatorState, SchedulerRecord, SchedulerRecords};
 use tepui_core::resources::{Resources, Role};
@@ -61,6 +61,7 @@ impl Viewer for Everything {
 #[derive(Debug)]
 pub struct Source {
     snapshot: Snapshot,
+    claims: Vec<ClaimView>,
     settings: leading::Config,
     operator: OperatorState,
     schedulers: SchedulerRecords,
@@ -88,6 +89,7 @@ impl Source {
         let registry = node.registry();
         Some(Source {
             snapshot: leading.snapshot(),
+            claims: crate::preemption::claims_of(leading),
             settings: leading.config().clone(),
             operator: registry.operator().clone(),
             schedulers: registry.schedulers().clone(),
@@ -159,6 +161,7 @@ impl Source {
         let sees_app = |id: &PathId| viewer.may(Action::ViewApps, &Object::app(id.as_str()));
         export.add_waiting_apps(&|_, id| !sees_app(id))?;
         export.retain_apps(&sees_app)?;
+        export.add_claims(&self.claims, viewer);
         export.redact()?;
         export.add_secrets(&self.secrets, viewer)?;
         export.hide_roles(viewer)?;
@@ -263,11 +266,12 @@ impl Export {
             self.gaps
                 .insert(Gap::SchedulerSettings(framework.name.clone()));
         }
+        self.add_waiting_members(all, &framework.roles);
         let mut jobs = Vec::new();
         for status in all.jobs() {
             let job = status.job();
             if status.activity() == Activity::Queued {
-                self.add_waiting(&job.needs(), 1);
+                self.add_waiting(&framework.roles, &job.needs(), 1);
             }
             if viewer.may(Action::ViewJobs, &Object::job(job.name.as_str())) {
                 jobs.push(without_program(job));
@@ -375,6 +379,7 @@ fn framework(
             id: one.executor_id.clone(),
             agent_id: agent.id.clone(),
             resources: one.resources.clone(),
+            is_default: one.command.value.is_empty(),
         }));
     }
     let tasks = part.tasks.iter().filter(|task| task.occupies);
@@ -397,6 +402,8 @@ fn task(part: &TaskPart) -> Task {
         executor_id: info.executor.as_ref().map(|one| one.executor_id.clone()),
         state: part.state,
         is_healthy: part.statuses().last().and_then(|status| status.healthy),
+        started_at: crate::preemption::started_at(part),
+        is_preempted: false,
     }
 }
 
@@ -423,6 +430,8 @@ pub fn without_program(job: &Job) -> Job {
         cpus,
         mem,
         disk,
+        gpus,
+        revocable,
         executor: _,
         executor_flags: _,
         task_data: _,
@@ -450,6 +459,8 @@ pub fn without_program(job: &Job) -> Job {
     bare.cpus = *cpus;
     bare.mem = *mem;
     bare.disk = *disk;
+    bare.gpus = *gpus;
+    bare.revocable = *revocable;
     bare.epsilon = *epsilon;
     bare.disabled = *disabled;
     bare.high_priority = *high_priority;

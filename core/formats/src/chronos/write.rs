@@ -84,6 +84,8 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         cpus: _,
         mem: _,
         disk: _,
+        gpus: _,
+        revocable: _,
         executor: _,
         executor_flags: _,
         task_data: _,
@@ -158,6 +160,13 @@ fn task(job: &Job, default_user: &str) -> Value {
     }
     if let Some(group) = &job.network_group {
         shown["networkGroup"] = json!(group);
+    }
+    // Chronos has neither of these keys, and some clients fail on unknown ones.
+    if job.gpus > 0 {
+        shown["gpus"] = json!(job.gpus);
+    }
+    if job.revocable {
+        shown["revocable"] = json!(true);
     }
     add_secrets(&mut shown, &job.secrets);
     shown

@@ -1,3 +1,4 @@
+mod jobs;
 mod network;
 mod routing;
 mod short;

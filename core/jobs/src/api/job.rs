@@ -252,6 +252,13 @@ pub struct Job {
     /// of that group, and `network` must be [`Network::Host`].
     #[serde(default)]
     pub network_group: Option<String>,
+    /// The GPUs of each run.
+    #[serde(default)]
+    pub gpus: u32,
+    /// Whether runs may use revocable resources where the ordinary ones are too few. A run that
+    /// loses them is queued again.
+    #[serde(default)]
+    pub revocable: bool,
 }
 
 impl Job {
@@ -300,6 +307,8 @@ impl Job {
             retry_delay_text: None,
             secrets: Secrets::default(),
             network_group: None,
+            gpus: 0,
+            revocable: false,
         }
     }
 

@@ -72,9 +72,17 @@ pub struct Run {
     /// per agent.
     pub(crate) counted_agent: Option<Agent>,
     pub(crate) round: Round,
+    /// How many attempts were preempted. They do not count as failures.
+    #[serde(default)]
+    pub preemptions: u32,
 }
 
 impl Run {
+    /// Whether an earlier attempt has ended, so that the run has already met its window.
+    pub(crate) fn is_repeated(&self) -> bool {
+        self.failures > 0 || self.preemptions > 0
+    }
+
     /// The attempt that is in progress; `None` while the run is queued.
     #[must_use]
     pub fn current(&self) -> Option<&Attempt> {
@@ -174,6 +182,8 @@ pub enum Ending {
     TimedOut,
     /// The task's agent is gone, or the task was given up on an unreachable agent.
     Lost,
+    /// Other work needed the task's resources. The run is queued again without using a retry.
+    Preempted,
 }
 
 /// The stored result of a run, or of consecutive scheduled times that did not run for the same

@@ -1,5 +1,6 @@
 //! Launches waiting runs on the offers of one step.
 
+use super::claims::claim_name;
 use super::queue::{Class, ClassKey, Ticket};
 use super::{Jobs, Step, edit};
 use alloc::vec::Vec;
@@ -12,7 +13,7 @@ const BATCH_MAX: usize = 256;
 const BATCHES_PER_STEP_MAX: usize = 100_000;
 /// How many constraint patterns one step compiles. A large one takes milliseconds, and a leader
 /// that is unresponsive for seconds is replaced.
-const PATTERNS_PER_STEP_MAX: usize = 64;
+pub(super) const PATTERNS_PER_STEP_MAX: usize = 64;
 
 impl Jobs {
     /// Launches waiting runs on the current offers, in queue order across all classes.
@@ -49,6 +50,7 @@ impl Jobs {
                 }
             }
             if placements.len() < tickets.len() {
+                self.keep_held(&key);
                 continue;
             }
             batches += 1;
@@ -81,6 +83,9 @@ impl Jobs {
         let mut demand = Demand::new(needs, count);
         let exclude = |agent: &Agent| is_slow(agent).then_some(Reason::UnfulfilledConstraint);
         demand.exclude = &exclude;
+        // Only the constraints that count a job's own runs depend on its claim.
+        let claim = key.owner.as_ref().map(claim_name);
+        demand.claim = claim.as_deref();
         let mut placed = self.pool.place(self.now, &demand, census, waiting);
         if placed.len() < count && tasks.has_slow_agents() {
             placed.iter().for_each(|one| census.add(&one.agent));

@@ -4,6 +4,7 @@
 //! not tried. So handling offers takes time proportional to the number of classes and launches, and
 //! a run that fits nowhere does not block other classes.
 
+use super::claims::claim_name;
 use crate::{Job, JobName, Run};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -12,7 +13,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::Scalar;
 use tepui_core::time::{Now, Wall};
-use tepui_workload::{Census, Constraint, Demand, Needs, Pool, SecretVersions, Waiting};
+use tepui_workload::{Census, ClaimRank, Constraint, Demand, Needs, Pool, SecretVersions, Waiting};
 
 /// The maximum number of agents that are examined to explain why a run is waiting.
 const EXPLAINED_AGENTS_MAX: usize = 200;
@@ -26,6 +27,15 @@ pub(super) struct Ticket {
     pub(super) run: u64,
 }
 
+impl Ticket {
+    pub(super) fn rank(&self) -> ClaimRank {
+        ClaimRank {
+            class: self.is_ordinary.into(),
+            since: self.due,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct ClassKey {
     amounts: [Scalar; 3],
@@ -34,6 +44,10 @@ pub(super) struct ClassKey {
     /// The job's name, if its constraints count the job's own tasks. The class then contains only
     /// this job.
     pub(super) owner: Option<JobName>,
+    #[serde(default)]
+    gpus: u32,
+    #[serde(default)]
+    revocable: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,6 +67,15 @@ pub(super) struct Queue {
     /// The existing secrets. The runs of a class are launched only while all secrets that they use
     /// exist.
     pub(super) secrets: SecretVersions,
+    /// The tickets that may claim: those with a high priority, and the first of each class.
+    #[serde(default)]
+    front: BTreeSet<Ticket>,
+    /// The jobs that have claims, by their classes.
+    #[serde(default)]
+    pub(super) claiming: BTreeMap<Arc<ClassKey>, Vec<JobName>>,
+    /// Whether the claims may no longer match the queue.
+    #[serde(default)]
+    has_changed: bool,
 }
 
 impl Queue {
@@ -79,7 +102,10 @@ impl Queue {
             constraints: job.constraints.clone(),
             secrets: job.secrets.names().into_iter().map(String::from).collect(),
             owner: job.counts_agents().then(|| job.name.clone()),
+            gpus: job.gpus,
+            revocable: job.revocable,
         });
+        self.has_changed = true;
         let old = self.by_job.remove(&job.name);
         let class = self.classes.entry(Arc::clone(&key));
         let class = class.or_insert_with(|| Class::new(job, now));
@@ -94,6 +120,9 @@ impl Queue {
             old_tickets.retain(|one| old_key != key || !tickets.contains(one));
             self.take_out(&old_key, &old_tickets);
         }
+        let urgent = tickets.iter().filter(|one| !one.is_ordinary);
+        self.front.extend(urgent.cloned());
+        self.mark_first(&key, tickets.len());
         self.by_job.insert(job.name.clone(), (key, tickets));
         added > 0
     }
@@ -115,6 +144,40 @@ impl Queue {
         if class.tickets.is_empty() {
             self.classes.remove(key);
         }
+        for ticket in tickets {
+            self.front.remove(ticket);
+        }
+        self.mark_first(key, 0);
+        self.has_changed = true;
+    }
+
+    /// Puts the first ticket of a class into `front`, in place of the previous one. At most `added`
+    /// tickets may have been put before that one.
+    fn mark_first(&mut self, key: &ClassKey, added: usize) {
+        let class = self.classes.get(key);
+        let mut tickets = class.into_iter().flat_map(|class| &class.tickets);
+        self.front.extend(tickets.next().cloned());
+        for ticket in tickets.take(added).filter(|one| one.is_ordinary) {
+            self.front.remove(ticket);
+        }
+    }
+
+    /// The tickets that may claim capacity, in launch order, with the keys of their classes.
+    pub(super) fn front(&self) -> impl Iterator<Item = (&Ticket, &Arc<ClassKey>)> {
+        let keyed = self.front.iter().filter_map(|ticket| {
+            let (key, _) = self.by_job.get(&ticket.name)?;
+            Some((ticket, key))
+        });
+        keyed.filter(|(_, key)| self.has_secrets(key))
+    }
+
+    pub(super) fn note_change(&mut self) {
+        self.has_changed = true;
+    }
+
+    /// Whether the waiting runs or the secrets have changed since the last call.
+    pub(super) fn take_change(&mut self) -> bool {
+        core::mem::take(&mut self.has_changed)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -167,7 +230,11 @@ impl Queue {
         let Some((class, census)) = class.zip(class.and_then(|one| one.census.as_ref())) else {
             return String::from("no offer was received in time");
         };
-        let demand = Demand::new(&class.needs, 1);
+        let claim = claim_name(name);
+        let demand = Demand {
+            claim: Some(&claim),
+            ..Demand::new(&class.needs, 1)
+        };
         let waiting = &class.waiting;
         pool.explain(now, &demand, census, waiting, EXPLAINED_AGENTS_MAX)
             .sentence

@@ -7,6 +7,7 @@ use alloc::string::{String, ToString};
 use tepui_core::ids::{ExecutorId, ID_BYTES_MAX, TaskId};
 use tepui_core::model::CommandInfo;
 use tepui_network::JOIN_NAME;
+use tepui_queue::{TaskKey, Template};
 use tepui_workload::{ContainerKind, Fetch, Needs, Network, TaskSpec};
 
 /// Builds the task id `ct:DUE:NUMBER:NAME:ARGUMENTS`. The arguments are reduced to the characters
@@ -36,6 +37,10 @@ fn without_logins(arguments: &str) -> String {
 
 /// Returns the name of the job in a task's id.
 pub(super) fn job_of(task_id: &TaskId) -> Option<JobName> {
+    // The name in the id of a queued task is that of its submission.
+    if TaskKey::of(task_id).is_some() {
+        return None;
+    }
     let rest = task_id.as_str().strip_prefix("ct:")?;
     JobName::new(rest.split(':').nth(2)?).ok()
 }
@@ -48,7 +53,26 @@ impl Job {
             cpus: self.cpus,
             mem: self.mem,
             disk: self.disk,
+            gpus: self.gpus,
+            accepts_revocable: self.revocable,
             ..Needs::default()
+        }
+    }
+
+    /// The job's task, for a submission to the queue.
+    #[must_use]
+    pub fn template(&self) -> Template {
+        let mut spec = self.outline();
+        set_network(self, &mut spec);
+        spec.command = CommandInfo {
+            user: self.user.clone(),
+            environment: self.environment.clone(),
+            ..own_command(self, "", &mut spec)
+        };
+        Template {
+            spec,
+            needs: self.needs(),
+            constraints: self.constraints.clone(),
         }
     }
 
@@ -88,7 +112,9 @@ fn bare(job: &Job) -> TaskSpec {
 pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> TaskSpec {
     let mut spec = bare(job);
     set_network(job, &mut spec);
-    spec.command = if !job.executor.is_empty() {
+    spec.command = if job.executor.is_empty() {
+        own_command(job, &run.arguments, &mut spec)
+    } else {
         // Give each task its own executor, because the environment variables differ between tasks.
         spec.executor = ExecutorId::new(task_id.as_str()).ok();
         spec.data = if job.task_data.is_empty() {
@@ -97,13 +123,6 @@ pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Task
             job.task_data.clone().into_bytes()
         };
         CommandInfo::shell(&joined(&job.executor, &job.executor_flags))
-    } else if let Some((file, line)) = download(&job.command) {
-        spec.fetch.push(file);
-        CommandInfo::shell(&joined(&line, &run.arguments))
-    } else if job.shell && !job.command.trim().is_empty() {
-        CommandInfo::shell(&joined(&job.command, &run.arguments))
-    } else {
-        program(job, run, &spec)
     };
     spec.command.user.clone_from(&job.user);
     let fixed = fixed_variables(job, run, task_id, hostname);
@@ -115,6 +134,19 @@ pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Task
         .environment
         .extend(fixed.map(|(name, value)| (name.to_string(), value)));
     spec
+}
+
+/// Builds the command of a job without a custom executor, with `arguments` added. A command that is
+/// a URL is added to the files of `spec`.
+fn own_command(job: &Job, arguments: &str, spec: &mut TaskSpec) -> CommandInfo {
+    if let Some((file, line)) = download(&job.command) {
+        spec.fetch.push(file);
+        CommandInfo::shell(&joined(&line, arguments))
+    } else if job.shell && !job.command.trim().is_empty() {
+        CommandInfo::shell(&joined(&job.command, arguments))
+    } else {
+        program(job, arguments, spec)
+    }
 }
 
 fn set_network(job: &Job, spec: &mut TaskSpec) {
@@ -161,7 +193,7 @@ fn download(command: &str) -> Option<(Fetch, String)> {
 }
 
 /// Builds the command for a program that runs without a shell, or for the image's entry point.
-fn program(job: &Job, run: &Run, spec: &TaskSpec) -> CommandInfo {
+fn program(job: &Job, arguments: &str, spec: &TaskSpec) -> CommandInfo {
     let value = job.command.trim();
     let is_docker = spec
         .container
@@ -173,7 +205,7 @@ fn program(job: &Job, run: &Run, spec: &TaskSpec) -> CommandInfo {
     let has_name = value.is_empty() || is_docker || job.arguments.first().is_some_and(is_name);
     let name = (!has_name).then(|| value.to_string());
     let own = name.into_iter().chain(job.arguments.iter().cloned());
-    let added = run.arguments.split_whitespace().map(String::from);
+    let added = arguments.split_whitespace().map(String::from);
     CommandInfo {
         value: value.to_string(),
         arguments: own.chain(added).collect(),

@@ -3,15 +3,12 @@
 use super::leftovers::Unwanted;
 use super::{Jobs, Step, spec};
 use crate::{AttemptEnd, Ending, Phase};
-use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_core::frameworks::execute::exit_code;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{Reason, TaskState, TaskStatus};
+use tepui_workload::{command_exit, is_undelivered, short_message, was_preempted};
 
-/// How many characters of a status update's message are stored.
-const MESSAGE_MAX: usize = 240;
 /// The maximum number of launched tasks that the scheduler asks about in its first reconciliation
 /// after subscribing. The driver reconciles the remaining tasks.
 const FIRST_RECONCILIATION_MAX: usize = 1_000;
@@ -54,9 +51,11 @@ impl Jobs {
                 S::Unreachable => return edit.on_unreachable(task_id),
                 _ if edit.is_of_removed_framework(task_id) => edit.on_framework_removed(task_id),
                 S::Dropped if status.reason == Some(Reason::MasterDisconnected) => {
-                    edit.on_not_started(task_id, &message(status));
+                    edit.on_not_started(task_id, &short_message(status));
                 }
-                _ if is_undelivered(status) => edit.on_not_delivered(task_id, &message(status)),
+                _ if is_undelivered(status) => {
+                    edit.on_not_delivered(task_id, &short_message(status));
+                }
                 _ => edit.on_task_end(task_id, end_of(status, task.is_overdue)),
             }
             false
@@ -148,40 +147,21 @@ impl Jobs {
     }
 }
 
-/// Whether the status proves that the agent never received the task. An agent keeps a task's
-/// updates until they are acknowledged, so it would still have a record of any task that ran.
-///
-/// `UNKNOWN` proves nothing: it is the master's response for an agent that no longer exists.
-fn is_undelivered(status: &TaskStatus) -> bool {
-    let is_not_on_agent = status.reason == Some(Reason::Reconciliation)
-        && status.message.ends_with("unknown to the agent");
-    status.state == TaskState::Dropped || (status.state == TaskState::Gone && is_not_on_agent)
-}
-
 fn end_of(status: &TaskStatus, is_overdue: bool) -> AttemptEnd {
     use TaskState as S;
     let how = match status.state {
         S::Finished => Ending::Succeeded,
         _ if status.reason == Some(Reason::MaxCompletionTimeReached) => Ending::TimedOut,
         S::Killed if is_overdue => Ending::TimedOut,
+        _ if was_preempted(status) => Ending::Preempted,
         S::Killed => Ending::Killed,
         S::Failed | S::Error => Ending::Failed,
         _ => Ending::Lost,
     };
-    let message_has_exit =
-        status.message.contains("with status ") || status.message.contains("with signal ");
-    // If the executor died, the message contains the executor's exit status, and the command's is
-    // unknown.
-    let is_of_command = status.reason != Some(Reason::ExecutorTerminated);
-    let has_exit = status.state == S::Finished || (message_has_exit && is_of_command);
     AttemptEnd {
         at: status.timestamp,
         how,
-        exit: has_exit.then(|| exit_code(status).into()),
-        message: message(status),
+        exit: command_exit(status),
+        message: short_message(status),
     }
-}
-
-fn message(status: &TaskStatus) -> String {
-    status.message.chars().take(MESSAGE_MAX).collect()
 }

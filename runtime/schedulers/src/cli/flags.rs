@@ -205,13 +205,18 @@ impl InstanceFlags {
 
     /// The `FrameworkInfo` that the instance at `address` subscribes with when it is the leader.
     pub(super) fn framework(&self, kind: Kind, address: &str) -> Result<FrameworkInfo, Failure> {
-        let capabilities = [
+        let is_for_apps = kind.command == super::SERVICE.command;
+        let mut capabilities = vec![
             "GPU_RESOURCES",
             "MULTI_ROLE",
             "PARTITION_AWARE",
             "RESERVATION_REFINEMENT",
             "TASK_KILLING_STATE",
         ];
+        if !is_for_apps {
+            capabilities.push("REVOCABLE_RESOURCES");
+        }
+        let capabilities = capabilities.iter().map(|name| json!({ "type": name }));
         let mut info = json!({
             "name": self.name(kind),
             "user": self.user()?,
@@ -220,7 +225,7 @@ impl InstanceFlags {
             "checkpoint": true,
             "hostname": self.host(),
             "webui_url": format!("{}://{address}", tepui_http::secure::scheme()),
-            "capabilities": capabilities.map(|name| json!({ "type": name })),
+            "capabilities": Vec::from_iter(capabilities),
         });
         if self.http_credentials.is_none() && exposure::is_open_at(self.ip()) {
             info["labels"] = json!({ "labels": [{ "key": exposure::LABEL, "value": "true" }] });
@@ -232,7 +237,9 @@ impl InstanceFlags {
         };
         let info = tepui_mesos::json::decode(info.to_string().as_bytes())
             .map_err(|error| invalid(error.to_string()))?;
-        framework::to_core(&info).map_err(|error| invalid(error.to_string()))
+        let mut info = framework::to_core(&info).map_err(|error| invalid(error.to_string()))?;
+        info.capabilities.long_running = is_for_apps;
+        Ok(info)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Hints about settings of a job that are accepted, as in Chronos, but have no effect or cannot
 //! work.
 
+use super::job::gpus;
 use super::{Fields, secrets};
 use crate::{Hints, short};
 use alloc::format;
@@ -41,6 +42,9 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
         && let Err(why) = Fields::of(posted, "it").and_then(|posted| secrets::add(posted, job))
     {
         say(&format!("it runs without its secrets: {why}"));
+    }
+    if let Err(why) = Fields::of(posted, "it").and_then(|posted| gpus(posted, job)) {
+        say(&format!("it runs without GPUs: {why}"));
     }
     let given = &posted["container"];
     let Some(container) = &job.container else {

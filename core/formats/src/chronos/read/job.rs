@@ -18,7 +18,7 @@ use tepui_core::time::Wall;
 use tepui_jobs::{Counters, DefaultSize, Job, JobName, Post, Schedule, Trigger};
 use tepui_jobs::{parse_duration, parse_time};
 use tepui_services::PathId;
-use tepui_workload::{Constraint, Fetch};
+use tepui_workload::{Constraint, ContainerKind, Fetch};
 
 /// The values of fields that a job leaves out, or sets to zero.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -82,7 +82,10 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
     if let Some(problem) = long.errors().next() {
         return Err(in_job(short::describe(problem)));
     }
-    let plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
+    let mut plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
+    // Earlier releases ignored `gpus`, so GPUs that the job cannot get are no error. `add_hints`
+    // reports them.
+    plain.gpus = gpus(fields, &plain).unwrap_or(0);
     // Invalid secret references are not an error. `add_hints` reports them.
     let with_secrets = secrets::add(fields, &plain).ok().flatten();
     Ok(Post {
@@ -133,7 +136,20 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         retry_delay_text: iso_text(fields, "retryDelay"),
         secrets: tepui_workload::Secrets::default(),
         network_group: fields.parsed("networkGroup", group)?,
+        gpus: 0,
+        revocable: fields.flag("revocable", false)?,
     })
+}
+
+/// Reads the GPUs of `job`, whose other fields have been read.
+pub(super) fn gpus(fields: Fields, job: &Job) -> Result<u32, String> {
+    let gpus = fields.whole("gpus")?.unwrap_or(0);
+    let kind = job.container.as_ref().map(|container| container.kind);
+    // On the cluster network, the agent's own runtime runs every container.
+    if gpus > 0 && kind == Some(ContainerKind::Docker) && job.network_group.is_none() {
+        return Err("GPUs need a container of type MESOS".into());
+    }
+    Ok(gpus)
 }
 
 /// Returns the absolute path of a group of apps.

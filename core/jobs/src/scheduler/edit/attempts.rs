@@ -102,7 +102,7 @@ impl Edit<'_> {
         if is_first {
             let due = run.due;
             let attempt = attempt.clone();
-            if run.failures == 0 {
+            if !run.is_repeated() {
                 self.metrics.add_start(due, self.context.now);
             }
             self.step.emit(Output::Started { job, due, attempt });
@@ -253,6 +253,9 @@ impl Edit<'_> {
         if how == Ending::Succeeded {
             return self.close(id, Outcome::Succeeded);
         }
+        if how == Ending::Preempted && !run.is_killed && !job.disabled {
+            return requeue(run);
+        }
         run.failures = run.failures.saturating_add(1);
         if run.failures > job.retries || run.is_killed || job.disabled {
             return self.close(id, Outcome::Failed);
@@ -302,4 +305,17 @@ impl Edit<'_> {
         let mut runs = self.status.state.runs.iter_mut();
         runs.find(|run| run.current().is_some_and(|one| one.task_id == *task_id))
     }
+}
+
+/// Queues a preempted run again. It keeps its place, which depends on its scheduled time.
+fn requeue(run: &mut Run) {
+    let not_before = if run.cause.is_scheduled() {
+        run.due
+    } else {
+        Wall(0)
+    };
+    run.phase = Phase::Queued { not_before };
+    run.preemptions = run.preemptions.saturating_add(1);
+    run.drops = 0;
+    run.counted_agent = None;
 }

@@ -29,7 +29,7 @@ fn epsilon(job: &Job) -> Duration {
 
 /// The last time at which the run may be launched; `None` if it waits without a limit.
 fn launch_deadline(status: &JobStatus, run: &Run) -> Option<Wall> {
-    if !run.cause.is_scheduled() || run.failures > 0 {
+    if !run.cause.is_scheduled() || run.is_repeated() {
         return None;
     }
     let job = &status.job;
@@ -172,7 +172,7 @@ impl Edit<'_> {
 
     fn why_not_launched(&self, run: &Run) -> Outcome {
         let job = &self.status.job;
-        if run.failures > 0 {
+        if run.is_repeated() {
             Outcome::Failed
         } else if run.is_killed {
             Outcome::Skipped(Skipped::Cancelled)
@@ -204,7 +204,7 @@ impl Edit<'_> {
     /// Returns the outcome that explains why the job cannot start another run.
     fn obstacle(&self) -> Outcome {
         let runs = self.status.runs();
-        let has_begun = |run: &Run| !run.is_queued() || run.failures > 0;
+        let has_begun = |run: &Run| !run.is_queued() || run.is_repeated();
         if self.status.has_unreachable_run() {
             Outcome::Skipped(Skipped::Unreachable)
         } else if self.context.is_blocked || runs.iter().any(has_begun) {

@@ -173,6 +173,7 @@ impl Edit<'_> {
             reached_agent: false,
             counted_agent: None,
             round,
+            preemptions: 0,
         });
         state.runs.last_mut().expect("a run was just added")
     }

@@ -6,7 +6,9 @@ mod network;
 mod parents;
 mod placement;
 mod requests;
+mod sharing;
 mod stored;
+mod submissions;
 
 use super::{Jobs, Step};
 use crate::*;
@@ -19,7 +21,7 @@ use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
 use tepui_core::invariant::{Cost, check};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{
-    MasterInfo, Offer, OfferOperation, Reason, Source, TaskInfo, TaskState, TaskStatus,
+    Claim, MasterInfo, Offer, OfferOperation, Reason, Source, TaskInfo, TaskState, TaskStatus,
 };
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
@@ -64,6 +66,8 @@ struct Bench {
     entries: Entries,
     launched: Vec<Arc<TaskInfo>>,
     killed: Vec<TaskId>,
+    /// The claims that the master has last received.
+    claims: Vec<Claim>,
     steps_with_writes: usize,
 }
 
@@ -84,6 +88,7 @@ impl Bench {
             entries,
             launched: Vec::new(),
             killed: Vec::new(),
+            claims: Vec::new(),
             steps_with_writes: 0,
         };
         bench.fail_over(0);
@@ -129,6 +134,7 @@ impl Bench {
         for call in step.calls {
             match call {
                 Call::Kill { task_id, .. } => self.killed.push(task_id),
+                Call::Claims(claims) => self.claims = claims,
                 Call::Accept { operations, .. } => {
                     let tasks = operations.iter().flat_map(OfferOperation::tasks);
                     self.launched.extend(tasks.cloned());

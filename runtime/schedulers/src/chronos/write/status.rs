@@ -163,6 +163,7 @@ fn run(run: &Run) -> Value {
         "phase": phase,
         "arguments": run.arguments,
         "failures": run.failures,
+        "preemptions": run.preemptions,
         "killed": run.is_killed,
         "attempts": Value::from_iter(run.attempts.iter().map(attempt)),
     })
@@ -202,6 +203,7 @@ fn attempt(attempt: &Attempt) -> Value {
         Ending::Killed => "killed",
         Ending::TimedOut => "timedOut",
         Ending::Lost => "lost",
+        Ending::Preempted => "preempted",
     });
     json!({
         "taskId": attempt.task_id.as_str(),

@@ -1,0 +1,31 @@
+//! Tests the keys of jobs that Chronos does not have.
+
+use serde_json::{Value, json};
+use tepui_core::time::Wall;
+
+fn job_with(key: &str, value: Value) -> Value {
+    let mut posted = json!({ "name": "a", "command": "true", "manual": true });
+    posted[key] = value;
+    posted
+}
+
+#[test]
+fn gpus_and_revocable_are_read_back_and_shown_only_if_set() {
+    for (key, value) in [("gpus", json!(2)), ("revocable", json!(true))] {
+        let (job, _) = crate::job(&job_with(key, value.clone()), Wall(0)).unwrap();
+        assert_eq!(crate::write_job(&job)[key], value);
+        let (plain, _) = crate::job(&job_with(key, Value::Null), Wall(0)).unwrap();
+        assert_eq!(crate::write_job(&plain).get(key), None);
+    }
+}
+
+#[test]
+fn gpus_that_a_job_cannot_get_are_no_error() {
+    let mut in_docker = job_with("gpus", json!(1));
+    in_docker["container"] = json!({ "type": "DOCKER", "image": "alpine" });
+    for posted in [job_with("gpus", json!(0.5)), in_docker] {
+        let (job, hints) = crate::job(&posted, Wall(0)).unwrap();
+        assert_eq!(job.gpus, 0);
+        assert!(hints.concat().contains("it runs without GPUs"));
+    }
+}
