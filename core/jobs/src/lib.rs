@@ -1,7 +1,8 @@
 //! The scheduler that runs jobs on time, as a pure state machine.
 //!
 //! [`Jobs`] implements [`tepui_core::scheduler::replicated::Replicated`]. Users send it
-//! [`Request`]s, and read a [`JobStatus`] for each [`Job`].
+//! [`Request`]s, and read a [`JobStatus`] for each [`Job`]. It also hosts the
+//! [queue](tepui_queue) of submitted work, which gets the offers that the jobs leave.
 //!
 //! # Guarantees
 //! The *window* of a scheduled time lasts from that time until the job's epsilon and 5 s have

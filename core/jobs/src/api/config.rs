@@ -2,12 +2,13 @@
 
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
+use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Scalar;
 use tepui_workload::DefaultUser;
 
 /// The settings of a scheduler instance. All instances of one scheduler should have the same
 /// settings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Config {
     /// The time between two attempts, for jobs without [`crate::Job::retry_delay`].
     pub retry_delay: Duration,
@@ -29,6 +30,12 @@ pub struct Config {
     pub jobs_max: usize,
     /// The user for jobs that specify none.
     pub user: DefaultUser,
+    /// The framework info of the subscription. Without it, waiting work makes no claims.
+    #[serde(default)]
+    pub framework: Option<FrameworkInfo>,
+    /// The settings of the queue of submitted work.
+    #[serde(default)]
+    pub queue: tepui_queue::Config,
 }
 
 /// The default resources of a job. The API fills them in.
@@ -53,6 +60,8 @@ impl Default for Config {
             open_runs_max: 100,
             jobs_max: 250_000,
             user: DefaultUser::Framework,
+            framework: None,
+            queue: tepui_queue::Config::default(),
         }
     }
 }

@@ -43,6 +43,8 @@ pub enum Request {
     /// Stores the flags of the leader of `term`, so that the masters can export them. The driver
     /// sends this to each new leader.
     StoreSettings { term: u64, size: DefaultSize },
+    /// A request to the queue of submitted work.
+    Queue(tepui_queue::Request),
 }
 
 impl Request {
@@ -100,6 +102,8 @@ pub enum Done {
     Killed { runs: usize },
     /// The success, the result or the progress was stored.
     Recorded,
+    /// The queue has accepted the request.
+    Queue(tepui_queue::Done),
 }
 
 /// Why a request was rejected.
@@ -148,6 +152,8 @@ pub enum Error {
     NotAsynchronous(JobName),
     #[error("job '{0}' does not count elements: set dataProcessingJobType")]
     NotDataProcessing(JobName),
+    #[error(transparent)]
+    Queue(#[from] tepui_queue::Error),
 }
 
 /// An event for logs, notifications and subscribers. It is published once the state change that
@@ -179,4 +185,6 @@ pub enum Output {
     /// build has. Those times are kept, but later ones follow this build's rules, so this instance
     /// should be upgraded.
     OlderZoneRules { stored: String, jobs: usize },
+    /// An event of the queue of submitted work.
+    Queue(tepui_queue::Output),
 }

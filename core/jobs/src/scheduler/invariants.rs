@@ -96,6 +96,24 @@ pub(super) const INVARIANTS: &[Invariant<Jobs>] = &[
         cost: Cost::Linear,
         holds: tasks_have_runs,
     },
+    Invariant {
+        id: "queue.one-state",
+        why: "Each member of a submission is in one state, and fails when its retries are used up.",
+        cost: Cost::Linear,
+        holds: |jobs| jobs.submissions.member_violation().map_or(Ok(()), Err),
+    },
+    Invariant {
+        id: "queue.all-or-none",
+        why: "Each running member has tasks. If its attempt has an outcome, all are being killed.",
+        cost: Cost::Linear,
+        holds: |jobs| jobs.submissions.task_violation().map_or(Ok(()), Err),
+    },
+    Invariant {
+        id: "queue.never-stuck",
+        why: "Each submission that may start is in the order, and the queue's totals are right.",
+        cost: Cost::Linear,
+        holds: |jobs| jobs.submissions.index_violation().map_or(Ok(()), Err),
+    },
 ];
 
 fn each_job(jobs: &Jobs, what: &str, holds: impl Fn(&JobStatus) -> bool) -> Result<(), String> {

@@ -4,8 +4,12 @@
 //! [`Jobs::edit`], which writes what changed and updates the indices: when each job needs attention
 //! (`agenda`), which runs wait for offers (`queue`), and which tasks exist (`tasks`). A new leader
 //! builds the same indices from the stored state, so it needs nothing from the old one.
+//!
+//! The queue of submitted work (`submissions`) shares the framework, the offers and the store. It
+//! sees each event after the jobs, so scheduled jobs go first.
 
 mod agenda;
+mod claims;
 mod early;
 mod edit;
 mod graph;
@@ -39,6 +43,7 @@ use serde::{Deserialize, Serialize};
 use tasks::Tasks;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
+use tepui_core::model::ClaimStatus;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
@@ -72,6 +77,7 @@ pub struct Jobs {
     queue: Queue,
     tasks: Tasks,
     leftovers: Leftovers,
+    submissions: tepui_queue::Queue,
     pool: Pool,
     kills: Kills,
     metrics: Metrics,
@@ -109,6 +115,7 @@ impl Replicated for Jobs {
             queue: Queue::default(),
             tasks: Tasks::default(),
             leftovers: Leftovers::default(),
+            submissions: tepui_queue::Queue::restore(&config.queue, &config.user, now, entries)?,
             pool: Pool::new(rng),
             kills: Kills::default(),
             metrics: Metrics::default(),
@@ -123,23 +130,29 @@ impl Replicated for Jobs {
         self.begin_step(now, step);
         self.pool.on_event(now, event);
         self.kills.on_event(event);
+        if matches!(event, Event::Offers(_)) {
+            self.place(step);
+        }
+        let is_of_submission = self.submissions.on_event(now, event, &mut self.pool);
         match event {
             Event::Subscribed { framework_id, .. } => {
                 self.subscribed = Some(now.wall);
                 self.framework_id = Some(framework_id.clone());
+                self.prepare_claims(step);
                 self.reconcile_launches(step);
             }
             Event::Disconnected => self.subscribed = None,
-            Event::Offers(_) => self.place(step),
-            Event::Update { status } => self.on_update(status, step),
+            Event::Update { status } if !is_of_submission => self.on_update(status, step),
             Event::LaunchDropped { task_ids } => {
                 for task_id in task_ids {
                     self.on_dropped(task_id, step);
                 }
             }
-            // Ignore these events. `Reconciled` does not matter, because the scheduler stores each
-            // launch before it sends it, and so knows all its tasks without reconciliation.
+            // Nothing is left to do. `Reconciled` does not matter, because the scheduler stores
+            // each launch before it sends it, and so knows all its tasks without reconciliation.
             Event::Reconciled
+            | Event::Offers(_)
+            | Event::Update { .. }
             | Event::Rescind { .. }
             | Event::Message { .. }
             | Event::Failure { .. }
@@ -147,6 +160,16 @@ impl Replicated for Jobs {
             | Event::RescindInverseOffer { .. }
             | Event::Operation { .. } => {}
         }
+        self.end_step(step);
+    }
+
+    fn on_region(&mut self, region: Option<&str>) {
+        self.pool.set_region(region);
+    }
+
+    fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Step) {
+        self.begin_step(now, step);
+        self.pool.on_claims(statuses);
         self.end_step(step);
     }
 
@@ -160,7 +183,10 @@ impl Replicated for Jobs {
     }
 
     fn grows_state(request: &Request) -> bool {
-        matches!(request, Request::Post(_))
+        matches!(
+            request,
+            Request::Post(_) | Request::Queue(tepui_queue::Request::Submit(_))
+        )
     }
 
     fn on_tick(&mut self, now: Now, step: &mut Step) {
@@ -178,6 +204,7 @@ impl Replicated for Jobs {
             self.on_overdue(&task_id, step);
         }
         self.leftovers.expire(now.mono, step);
+        self.submissions.on_tick(now, &mut self.pool);
         self.end_step(step);
     }
 
@@ -188,6 +215,7 @@ impl Replicated for Jobs {
             self.agenda.deadline(self.now),
             self.tasks.deadline(),
             self.leftovers.deadline(),
+            self.submissions.deadline(),
             self.pool.deadline(),
             self.kills.deadline(),
         ];
@@ -195,7 +223,8 @@ impl Replicated for Jobs {
     }
 
     fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {
-        self.tasks.live().chain(self.leftovers.tasks()).collect()
+        let of_jobs = self.tasks.live().chain(self.leftovers.tasks());
+        of_jobs.chain(self.submissions.tasks()).collect()
     }
 
     const INVARIANTS: &'static [Invariant<Jobs>] = invariants::INVARIANTS;
@@ -217,7 +246,13 @@ impl Jobs {
                 self.edit(&child, step, |edit| edit.mark(&result));
             }
         }
-        let wants_offers = self.queue.wants_offers();
+        let mut of_queue = self.submissions.settle(self.now, &mut self.pool);
+        step.writes.extend(of_queue.writes);
+        step.calls.append(&mut of_queue.calls);
+        step.outputs
+            .extend(of_queue.outputs.into_iter().map(Output::Queue));
+        self.update_claims();
+        let wants_offers = self.queue.wants_offers() || self.submissions.wants_offers();
         self.pool.settle(self.now, wants_offers, &mut step.calls);
         self.kills.settle(self.now, &mut step.calls);
     }

@@ -8,6 +8,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
+use tepui_queue::{Queue, SubmissionId, Wait};
 use tepui_workload::SecretVersions;
 
 /// Metrics for all jobs. The event counters restart at zero with each leader.
@@ -65,6 +66,18 @@ impl Jobs {
     #[must_use]
     pub fn job_of_task(&self, task_id: &TaskId) -> Option<&Arc<JobStatus>> {
         self.table.get(&self.tasks.get(task_id)?.name)
+    }
+
+    /// The queue of submitted work.
+    #[must_use]
+    pub fn queue(&self) -> &Queue {
+        &self.submissions
+    }
+
+    /// Why the waiting members of a submission do not start. `None` if it has none.
+    #[must_use]
+    pub fn why_submission_waits(&self, id: SubmissionId) -> Option<Wait> {
+        self.submissions.why(id, &self.pool)
     }
 
     /// The masters' secrets, as of the last [`crate::Request::Secrets`].

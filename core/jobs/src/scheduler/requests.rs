@@ -28,6 +28,7 @@ impl Jobs {
             Request::Run { name, arguments } => self.check_run(name, arguments),
             Request::MarkSuccess { name } | Request::Kill { name } => self.find(name).map(drop),
             Request::KillAll | Request::Secrets(_) | Request::StoreSettings { .. } => Ok(()),
+            Request::Queue(request) => Ok(self.submissions.check(request)?),
             Request::Complete { task_id, .. } => {
                 let job = self.job_of(task_id)?;
                 // Accept the report if the run waits for one, even if the job was changed to not be
@@ -126,6 +127,9 @@ impl Jobs {
                 let (run, due) = opened.expect("the check has found the job");
                 return Done::Queued { run, due };
             }
+            Request::Queue(request) => {
+                return Done::Queue(self.submissions.apply(self.now, request));
+            }
             Request::Kill { name } => return self.kill([name], step),
             Request::KillAll => {
                 let busy = self.table.values().filter(|one| !one.runs().is_empty());
@@ -133,7 +137,9 @@ impl Jobs {
                 return self.kill(names, step);
             }
             Request::Secrets(versions) => {
+                self.submissions.set_secrets(self.now, versions.clone());
                 self.queue.secrets = versions;
+                self.queue.note_change();
                 if self.queue.wants_offers() {
                     self.pool.wake();
                 }

@@ -8,6 +8,7 @@
 //! | `unwanted/TASK` | a task that must be killed |
 //! | `deleted/NAME` | the task ids that a deleted job has used |
 //! | `settings` | a term, and the [`DefaultSize`] of its leader |
+//! | `queue/...` | the entries of the [queue](tepui_queue) of submitted work |
 //!
 //! Names and task ids contain no `/`.
 
@@ -20,21 +21,20 @@ use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
-use core::ops::Bound;
-use serde::Serialize;
 use tepui_core::ids::TaskId;
 use tepui_core::message::replicated::cost;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
+use tepui_workload::{entries_below, put_entry};
 
 const SETTINGS: &str = "settings";
 
 pub(super) fn put_job(job: &Job, step: &mut Step) {
-    put(format!("job/{}", job.name), Some(job), step);
+    put_entry(format!("job/{}", job.name), Some(job), step);
 }
 
 pub(super) fn put_settings(term: u64, size: DefaultSize, step: &mut Step) {
-    put(SETTINGS.into(), Some(&(term, size)), step);
+    put_entry(SETTINGS.into(), Some(&(term, size)), step);
 }
 
 /// Returns the default size that the leader of `term` stored with
@@ -49,11 +49,11 @@ pub fn stored_default_size(entries: &Entries, term: u64) -> Option<DefaultSize> 
 
 pub(super) fn put_state(status: &JobStatus, step: &mut Step) {
     let key = format!("state/{}", status.job.name);
-    put(key, Some(&status.state), step);
+    put_entry(key, Some(&status.state), step);
 }
 
 pub(super) fn put_record(name: &JobName, number: u64, record: &Record, step: &mut Step) {
-    put(record_key(name, number), Some(record), step);
+    put_entry(record_key(name, number), Some(record), step);
 }
 
 /// Returns the approximate size of a record, as counted against the store's limit.
@@ -71,11 +71,11 @@ pub(super) fn delete_record(name: &JobName, number: u64, step: &mut Step) {
 }
 
 pub(super) fn put_unwanted(task_id: &TaskId, task: Option<&Unwanted>, step: &mut Step) {
-    put(format!("unwanted/{task_id}"), task, step);
+    put_entry(format!("unwanted/{task_id}"), task, step);
 }
 
 pub(super) fn put_used_ids(name: &JobName, ids: Option<&UsedIds>, step: &mut Step) {
-    put(format!("deleted/{name}"), ids, step);
+    put_entry(format!("deleted/{name}"), ids, step);
 }
 
 pub(super) fn delete_job(status: &JobStatus, step: &mut Step) {
@@ -94,19 +94,6 @@ fn record_key(name: &JobName, number: u64) -> String {
     format!("result/{name}/{digits}{number}")
 }
 
-fn put<T: Serialize>(key: String, value: Option<&T>, step: &mut Step) {
-    match value {
-        Some(value) => step.put(key, wire::encode(value)),
-        None => step.delete(key),
-    }
-}
-
-/// The entries whose keys start with `prefix`. Each key is returned without that prefix.
-fn below<'a>(entries: &'a Entries, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
-    let from = entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-    from.map_while(move |(key, value)| Some((key.strip_prefix(prefix)?, &**value)))
-}
-
 fn malformed(why: &impl ToString) -> DecodeError {
     DecodeError::Malformed {
         expected: "state of jobs",
@@ -116,7 +103,7 @@ fn malformed(why: &impl ToString) -> DecodeError {
 
 impl Jobs {
     pub(super) fn load(&mut self, entries: &Entries) -> Result<(), DecodeError> {
-        for (key, value) in below(entries, "unwanted/") {
+        for (key, value) in entries_below(entries, "unwanted/") {
             let task_id = TaskId::new(key).map_err(|error| malformed(&error))?;
             let task: Unwanted = wire::decode(value)?;
             if task.is_reachable {
@@ -125,17 +112,17 @@ impl Jobs {
             }
             self.leftovers.load_task(task_id, task);
         }
-        for (key, value) in below(entries, "deleted/") {
+        for (key, value) in entries_below(entries, "deleted/") {
             let name = JobName::new(key).map_err(|error| malformed(&error))?;
             self.leftovers
                 .load_ids(name, wire::decode(value)?, self.now.mono);
         }
-        let mut states = below(entries, "state/");
-        for (key, value) in below(entries, "job/") {
+        let mut states = entries_below(entries, "state/");
+        for (key, value) in entries_below(entries, "job/") {
             let state = states.next().filter(|(name, _)| *name == key);
             let (_, state) = state.ok_or_else(|| malformed(&format!("'{key}' has no state")))?;
             let mut history = VecDeque::new();
-            for (_, record) in below(entries, &format!("result/{key}/")) {
+            for (_, record) in entries_below(entries, &format!("result/{key}/")) {
                 history.push_back(Arc::new(wire::decode(record)?));
             }
             self.load_job(wire::decode(value)?, early::decode_state(state)?, history);

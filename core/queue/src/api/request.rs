@@ -1,0 +1,97 @@
+//! The requests that the queue accepts, its answers to them, and the events that it emits.
+
+use super::status::{Counts, Ending, MemberState};
+use super::submission::{Submission, SubmissionId};
+use alloc::string::String;
+use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
+use tepui_core::time::Wall;
+use thiserror::Error;
+
+/// A request to the queue. A rejected request changes nothing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Request {
+    /// Adds a submission, unless its owner already has one with the same key.
+    Submit(Arc<Submission>),
+    /// Kills the running members of a submission, and starts no others.
+    Cancel(SubmissionId),
+    /// Queues the failed and the cancelled members again, each with all its retries.
+    Retry(SubmissionId),
+    /// Deletes a finished submission and its results. Its key can then be used again.
+    Forget(SubmissionId),
+}
+
+/// What an accepted request did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Done {
+    /// The submission is stored. If `is_repeat` is set, an earlier request has stored it.
+    Submitted { id: SubmissionId, is_repeat: bool },
+    /// This many members will not start, or are being killed.
+    Cancelled { members: u32 },
+    /// This many members wait again.
+    Retried { members: u32 },
+    /// The submission was deleted.
+    Forgotten,
+}
+
+/// Why a request was rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
+    #[error("the submission has an invalid {field}: {why}")]
+    Invalid { field: String, why: String },
+    #[error("submission {0} does not exist, or is no longer kept")]
+    Unknown(SubmissionId),
+    #[error(
+        "the key is already used by submission {0}, which has other content: use another key, or \
+         none"
+    )]
+    KeyInUse(SubmissionId),
+    #[error("submission {0} has not finished: cancel it, and wait until its members have ended")]
+    Unfinished(SubmissionId),
+    #[error("the members of submission {0} are still being killed: try again when they have ended")]
+    Cancelling(SubmissionId),
+    #[error(
+        "the queue has reached its limit of {max} {what}: wait for submissions to finish, or \
+         cancel some"
+    )]
+    Limit { what: String, max: u64 },
+}
+
+impl Error {
+    pub(crate) fn invalid(field: &str, why: String) -> Error {
+        Error::Invalid {
+            field: field.into(),
+            why,
+        }
+    }
+}
+
+/// An event for logs and subscribers. It is published once its cause has been stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Output {
+    /// A submission was accepted.
+    Submitted { id: SubmissionId },
+    /// The tasks of one attempt were launched. `passed` is the first submission, if the member
+    /// starts ahead of it.
+    Launched {
+        id: SubmissionId,
+        index: u32,
+        attempt: u32,
+        at: Wall,
+        passed: Option<SubmissionId>,
+        is_evictable: bool,
+    },
+    /// All tasks of an attempt have ended. `state` is what the member is now.
+    Ended {
+        id: SubmissionId,
+        index: u32,
+        attempt: u32,
+        how: Ending,
+        state: MemberState,
+    },
+    /// Each member of a submission has a result.
+    Finished { id: SubmissionId, counts: Counts },
+}

@@ -1,0 +1,252 @@
+//! The queue's picture of the cluster: what each agent last offered, and what members use there.
+//!
+//! Offers last for one step, and the master does not repeat declined ones for a while. Promised
+//! starts and gangs depend on all agents, so the queue remembers the offers. The picture can be
+//! outdated, because other frameworks take capacity. So it only decides what to wait for: tasks are
+//! always placed on real offers.
+
+use super::MemberKey;
+use super::amounts::Amounts;
+use crate::SubmissionId;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::time::{Time, Wall};
+use tepui_workload::Agent;
+
+/// How many hosts one search of the picture examines. The master offers the others again anyway,
+/// only later.
+const EXAMINED_MAX: usize = 1_000;
+
+/// A task that has not ended. Each one is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Task {
+    pub(super) id: TaskId,
+    pub(super) agent: Arc<Agent>,
+    /// The task's resources, without revocable ones.
+    pub(super) amounts: Amounts,
+}
+
+/// The attempt of a running member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Run {
+    /// The tasks that have not ended, by rank.
+    pub(super) tasks: BTreeMap<u32, Task>,
+    pub(super) launched: Wall,
+    /// When the time limit ends the run.
+    pub(super) ends: Option<Wall>,
+    /// The run may be evicted for submissions with an id up to this one.
+    pub(super) evictable_up_to: Option<SubmissionId>,
+    /// Whether the tasks are about to end. Their amounts then count in [`Host::ending`].
+    pub(super) is_ending: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Host {
+    pub(super) agent: Arc<Agent>,
+    /// What was left of the last offer.
+    pub(super) free: Amounts,
+    /// What tasks have released since the last offer.
+    released: Amounts,
+    /// What tasks use that are about to end.
+    pub(super) ending: Amounts,
+    /// Whether the last offer announced maintenance.
+    pub(super) is_closed: bool,
+    pub(super) tasks: usize,
+    /// When `free` or `released` was last set.
+    seen: Time,
+}
+
+impl Host {
+    /// What is free, or will be in a moment.
+    pub(super) fn room(&self) -> Amounts {
+        self.free + self.released + self.ending
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Cluster {
+    /// The agents that have room, or tasks of the queue.
+    hosts: BTreeMap<AgentId, Host>,
+    /// The hosts that have room, by its CPUs.
+    by_room: BTreeSet<(i64, AgentId)>,
+    runs: BTreeMap<MemberKey, Run>,
+    /// The runs with a time limit that are not ending yet.
+    by_end: BTreeSet<(Wall, MemberKey)>,
+    /// The evictable runs that are not ending yet, by their launches.
+    evictable: BTreeSet<(Wall, MemberKey)>,
+    tasks: usize,
+}
+
+impl Cluster {
+    fn edit_host(&mut self, agent: &Arc<Agent>, change: impl FnOnce(&mut Host)) {
+        let host = self.hosts.entry(agent.id.clone()).or_insert_with(|| Host {
+            agent: Arc::clone(agent),
+            free: Amounts::default(),
+            released: Amounts::default(),
+            ending: Amounts::default(),
+            is_closed: false,
+            tasks: 0,
+            seen: Time::ZERO,
+        });
+        self.by_room
+            .remove(&(host.room().cpu_milli, agent.id.clone()));
+        change(host);
+        if !host.room().is_zero() {
+            self.by_room
+                .insert((host.room().cpu_milli, agent.id.clone()));
+        } else if host.tasks == 0 {
+            self.hosts.remove(&agent.id);
+        }
+    }
+
+    /// Records an agent's offer. Returns whether it has more than the previous one.
+    pub(super) fn see(
+        &mut self,
+        agent: &Arc<Agent>,
+        free: Amounts,
+        is_closed: bool,
+        now: Time,
+    ) -> bool {
+        let mut has_grown = false;
+        self.edit_host(agent, |host| {
+            has_grown = !host.free.covers(free);
+            host.agent = Arc::clone(agent);
+            host.free = free;
+            host.released = Amounts::default();
+            host.is_closed = is_closed;
+            host.seen = now;
+        });
+        has_grown
+    }
+
+    /// Assumes that an agent has nothing free, until its next offer.
+    pub(super) fn forget(&mut self, agent_id: &AgentId) {
+        let Some(agent) = self.hosts.get(agent_id).map(|host| Arc::clone(&host.agent)) else {
+            return;
+        };
+        self.edit_host(&agent, |host| {
+            host.free = Amounts::default();
+            host.released = Amounts::default();
+        });
+    }
+
+    /// Calls [`Self::forget`] for the agents that have sent no offer after `time`.
+    pub(super) fn forget_until(&mut self, time: Time) {
+        let ids = self.by_room.iter().map(|(_, agent_id)| agent_id);
+        let silent = ids.filter(|agent_id| self.hosts[*agent_id].seen <= time);
+        for agent_id in silent.cloned().collect::<Vec<_>>() {
+            self.forget(&agent_id);
+        }
+    }
+
+    pub(super) fn add_run(&mut self, key: MemberKey, run: Run) {
+        assert!(!run.is_ending, "a new run is not ending");
+        for task in run.tasks.values() {
+            self.edit_host(&task.agent, |host| {
+                host.free = host.free - task.amounts;
+                host.tasks += 1;
+            });
+        }
+        self.tasks += run.tasks.len();
+        self.by_end.extend(run.ends.map(|ends| (ends, key)));
+        if run.evictable_up_to.is_some() {
+            self.evictable.insert((run.launched, key));
+        }
+        let earlier = self.runs.insert(key, run);
+        assert!(earlier.is_none(), "a member has one attempt at a time");
+    }
+
+    pub(super) fn set_end(&mut self, key: MemberKey, ends: Wall) {
+        let Some(run) = self.runs.get_mut(&key).filter(|run| !run.is_ending) else {
+            return;
+        };
+        if let Some(earlier) = run.ends.replace(ends) {
+            self.by_end.remove(&(earlier, key));
+        }
+        self.by_end.insert((ends, key));
+    }
+
+    /// Counts the run's resources as free in a moment.
+    pub(super) fn set_ending(&mut self, key: MemberKey) {
+        let Some(run) = self.runs.get_mut(&key).filter(|run| !run.is_ending) else {
+            return;
+        };
+        run.is_ending = true;
+        if let Some(ends) = run.ends {
+            self.by_end.remove(&(ends, key));
+        }
+        self.evictable.remove(&(run.launched, key));
+        for task in run.tasks.values().cloned().collect::<Vec<_>>() {
+            self.edit_host(&task.agent, |host| host.ending = host.ending + task.amounts);
+        }
+    }
+
+    /// Removes a task that has ended, and its run if it was the last one. The other tasks of a gang
+    /// end with it, so they count as ending.
+    pub(super) fn remove_task(&mut self, key: MemberKey, rank: u32, now: Time) -> Option<Task> {
+        self.set_ending(key);
+        let run = self.runs.get_mut(&key)?;
+        let task = run.tasks.remove(&rank)?;
+        if run.tasks.is_empty() {
+            self.runs.remove(&key);
+        }
+        self.tasks -= 1;
+        self.edit_host(&task.agent, |host| {
+            host.ending = host.ending - task.amounts;
+            host.released = host.released + task.amounts;
+            host.tasks -= 1;
+            host.seen = now;
+        });
+        Some(task)
+    }
+
+    pub(super) fn host(&self, agent_id: &AgentId) -> Option<&Host> {
+        self.hosts.get(agent_id)
+    }
+
+    pub(super) fn hosts(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.values()
+    }
+
+    /// Hosts whose room has at least `cpu_milli`, the largest first.
+    pub(super) fn with_room(&self, cpu_milli: i64) -> impl Iterator<Item = &Host> {
+        let largest = self.by_room.iter().rev().take(EXAMINED_MAX);
+        let enough = largest.take_while(move |(room, _)| *room >= cpu_milli);
+        enough.map(|(_, agent_id)| &self.hosts[agent_id])
+    }
+
+    pub(super) fn hosts_with_room(&self) -> usize {
+        self.by_room.len()
+    }
+
+    pub(super) fn run(&self, key: MemberKey) -> Option<&Run> {
+        self.runs.get(&key)
+    }
+
+    pub(super) fn runs(&self) -> impl ExactSizeIterator<Item = (&MemberKey, &Run)> {
+        self.runs.iter()
+    }
+
+    /// The runs that their time limits will end, the earliest first.
+    pub(super) fn by_end(&self) -> impl Iterator<Item = (Wall, MemberKey)> {
+        self.by_end.iter().copied()
+    }
+
+    /// The runs that may be evicted for a submission, the youngest first.
+    pub(super) fn evictable_for(&self, id: SubmissionId) -> impl Iterator<Item = MemberKey> {
+        let keys = self.evictable.iter().rev().map(|(_, key)| *key);
+        keys.filter(move |key| self.is_evictable_for(*key, id))
+    }
+
+    pub(super) fn is_evictable_for(&self, key: MemberKey, id: SubmissionId) -> bool {
+        let up_to = self.runs.get(&key).and_then(|run| run.evictable_up_to);
+        key.id != id && up_to.is_some_and(|up_to| id <= up_to)
+    }
+
+    pub(super) fn tasks(&self) -> usize {
+        self.tasks
+    }
+}

@@ -1,0 +1,329 @@
+//! The state machine.
+//!
+//! Every change to a submission goes through [`Queue::edit`], which stores its progress and updates
+//! the indices. A new leader builds the same indices from the stored state.
+
+mod amounts;
+mod backfill;
+mod cluster;
+mod entry;
+mod invariants;
+mod launch;
+mod line;
+mod outlook;
+mod pass;
+mod reads;
+mod requests;
+mod storage;
+#[cfg(test)]
+mod tests;
+mod updates;
+mod users;
+
+use crate::{Config, Metrics, Output, SubmissionId, TaskKey};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use cluster::Cluster;
+use core::time::Duration;
+use entry::Entry;
+use line::Line;
+use pass::Plan;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::scheduler::Event;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::{Now, Time, Wall};
+use tepui_core::timers::Timers;
+use tepui_core::wire::DecodeError;
+use tepui_workload::{DefaultUser, Kills, Pool, SecretVersions};
+use users::Users;
+
+type Step = tepui_core::scheduler::replicated::Step<Output>;
+
+/// How many timers or deletions one step handles. If more are due, the next tick follows at once.
+const CHORES_PER_STEP: usize = 1_000;
+/// A finished submission is kept for at least this long, so that its owner can read the result,
+/// and a repeated request finds its key.
+const KEPT_MIN: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct MemberKey {
+    id: SubmissionId,
+    index: u32,
+}
+
+impl MemberKey {
+    fn of(task: TaskKey) -> MemberKey {
+        MemberKey {
+            id: task.id,
+            index: task.index,
+        }
+    }
+}
+
+/// The queue. See the [crate's documentation](crate) for its guarantees, and for how a scheduler
+/// hosts it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Queue {
+    config: Config,
+    default_user: DefaultUser,
+    /// The time of the current or the last step.
+    now: Now,
+    is_subscribed: bool,
+    next_id: SubmissionId,
+    table: BTreeMap<SubmissionId, Entry>,
+    /// The submissions by their owners and keys.
+    keys: BTreeMap<(String, String), SubmissionId>,
+    /// The finished submissions, the oldest first.
+    history: BTreeSet<(Wall, SubmissionId)>,
+    /// The records of forgotten submissions that are still in the store.
+    garbage: Vec<MemberKey>,
+    users: Users,
+    line: Line,
+    cluster: Cluster,
+    plan: Plan,
+    /// When the queue stops members that their agents have not stopped at their time limits.
+    limits: Timers<MemberKey>,
+    kills: Kills,
+    secrets: SecretVersions,
+    metrics: Metrics,
+    /// The writes, calls and outputs of the current step.
+    step: Step,
+}
+
+impl Queue {
+    /// Builds the queue from a scheduler's stored entries. It reads the keys below `queue/`.
+    ///
+    /// # Errors
+    /// If an entry cannot be decoded.
+    pub fn restore(
+        config: &Config,
+        default_user: &DefaultUser,
+        now: Now,
+        entries: &Entries,
+    ) -> Result<Queue, DecodeError> {
+        let mut queue = Queue {
+            config: config.clone(),
+            default_user: default_user.clone(),
+            now,
+            is_subscribed: false,
+            next_id: 1,
+            table: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            history: BTreeSet::new(),
+            garbage: Vec::new(),
+            users: Users::new(config, now.wall),
+            line: Line::default(),
+            cluster: Cluster::default(),
+            plan: Plan::default(),
+            limits: Timers::default(),
+            kills: Kills::default(),
+            secrets: SecretVersions::default(),
+            metrics: Metrics::default(),
+            step: Step::default(),
+        };
+        queue.load(entries)?;
+        Ok(queue)
+    }
+
+    /// Handles an event of the scheduler driver, after `pool` has seen it, and after more urgent
+    /// work has used its offers. Returns whether the event is a status update with which the caller
+    /// has nothing more to do. The caller must kill the tasks of other updates, unless it has
+    /// launched them itself.
+    pub fn on_event(&mut self, now: Now, event: &Event, pool: &mut Pool) -> bool {
+        self.now = now;
+        self.kills.on_event(event);
+        match event {
+            Event::Subscribed { .. } => {
+                self.is_subscribed = true;
+                self.reconcile_launches();
+                self.plan.restart(now.mono);
+            }
+            Event::Disconnected => self.is_subscribed = false,
+            Event::Offers(offers) => self.on_offers(offers, pool),
+            Event::Update { status } => return self.on_update(status),
+            Event::LaunchDropped { task_ids } => {
+                for task_id in task_ids {
+                    self.on_dropped(task_id);
+                }
+            }
+            Event::Failure {
+                agent_id,
+                executor_id: None,
+                ..
+            } => self.cluster.forget(agent_id),
+            _ => {}
+        }
+        false
+    }
+
+    /// Sets the masters' secrets. Members start only while all their secrets exist.
+    pub fn set_secrets(&mut self, now: Now, secrets: SecretVersions) {
+        self.now = now;
+        self.secrets = secrets;
+        let entries = self.table.values();
+        let users = entries.filter(|entry| !entry.submission().template.spec.secrets.is_empty());
+        for id in users.map(|entry| entry.id).collect::<Vec<_>>() {
+            self.edit(id, |_, _| ());
+        }
+    }
+
+    /// Call this when [`Self::deadline`] is reached. An earlier call is harmless.
+    pub fn on_tick(&mut self, now: Now, pool: &mut Pool) {
+        self.now = now;
+        for _ in 0..CHORES_PER_STEP {
+            let Some(key) = self.limits.pop_due(now.mono) else {
+                break;
+            };
+            self.on_overdue(key);
+        }
+        self.review(pool);
+    }
+
+    /// Finishes a step, and returns its writes, calls and outputs. Call this before
+    /// [`Pool::settle`], and store the writes before the pool's calls are sent.
+    pub fn settle(&mut self, now: Now, pool: &mut Pool) -> Step {
+        self.now = now;
+        if self.history_deadline().is_some_and(|at| at <= now.mono)
+            && let Some((_, id)) = self.history.first().copied()
+        {
+            self.forget(id);
+        }
+        let rest = self.garbage.len().saturating_sub(CHORES_PER_STEP);
+        for key in self.garbage.drain(rest..) {
+            storage::put_member(key, None, &mut self.step);
+        }
+        self.settle_plan(pool);
+        self.kills.settle(now, &mut self.step.calls);
+        core::mem::take(&mut self.step)
+    }
+
+    /// Whether members wait for offers.
+    #[must_use]
+    pub fn wants_offers(&self) -> bool {
+        self.line.ready() > 0 && self.reached_limit().is_none()
+    }
+
+    /// When [`Self::on_tick`] must be called next.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Time> {
+        let deadlines = [
+            (!self.garbage.is_empty()).then_some(self.now.mono),
+            self.history_deadline(),
+            self.limits.next(),
+            self.kills.deadline(),
+            self.plan.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// All tasks that may be running.
+    pub fn tasks(&self) -> impl Iterator<Item = (TaskId, Option<AgentId>)> {
+        let tasks = self.cluster.runs().flat_map(|(_, run)| run.tasks.values());
+        tasks.map(|task| (task.id.clone(), Some(task.agent.id.clone())))
+    }
+
+    /// When the oldest finished submission is dropped. `None` while there is space for it.
+    fn history_deadline(&self) -> Option<Time> {
+        let is_short = self.metrics.bytes > self.config.bytes_max / 4 * 3;
+        if self.history.len() <= self.config.history && !is_short {
+            return None;
+        }
+        let (finished, _) = self.history.first()?;
+        Some(self.now.mono + between(self.now.wall, after(*finished, KEPT_MIN)))
+    }
+
+    /// The limit that keeps members from starting, if any: what it counts, and its value.
+    fn reached_limit(&self) -> Option<(&'static str, u64)> {
+        if self.metrics.bytes >= self.config.bytes_max {
+            Some(("stored bytes", self.config.bytes_max))
+        } else if self.cluster.tasks() >= self.config.tasks_max {
+            Some(("running tasks", self.config.tasks_max as u64))
+        } else {
+            None
+        }
+    }
+
+    /// Adds a submission to the table and the indices.
+    fn insert(&mut self, entry: Entry) {
+        let id = entry.id;
+        let submission = entry.submission();
+        if let Some(key) = &submission.key {
+            self.keys
+                .insert((submission.owner.clone(), key.clone()), id);
+        }
+        self.history
+            .extend(entry.progress.finished.map(|at| (at, id)));
+        self.metrics.bytes += entry.bytes;
+        self.metrics.waiting += u64::from(entry.counts().waiting);
+        self.table.insert(id, entry);
+        self.index(id);
+    }
+
+    /// Changes a submission, stores its progress, and updates the indices.
+    fn edit<T>(&mut self, id: SubmissionId, change: impl FnOnce(&mut Entry, &mut Step) -> T) -> T {
+        let now = self.now.wall;
+        let entry = self.table.get_mut(&id).expect("the submission exists");
+        let before = entry.progress;
+        self.metrics.bytes -= entry.bytes;
+        self.metrics.waiting -= u64::from(entry.counts().waiting);
+        let value = change(entry, &mut self.step);
+        let counts = entry.counts();
+        self.metrics.bytes += entry.bytes;
+        self.metrics.waiting += u64::from(counts.waiting);
+
+        let owner = &entry.accepted.submission.owner;
+        match before.finished {
+            None if counts.is_finished() => {
+                entry.progress.finished = Some(now);
+                self.history.insert((now, id));
+                self.users.user(owner).open -= 1;
+                self.step.emit(Output::Finished { id, counts });
+            }
+            Some(at) if !counts.is_finished() => {
+                entry.progress.finished = None;
+                self.history.remove(&(at, id));
+                self.users.open(owner, now, &mut self.step);
+            }
+            _ => {}
+        }
+        if entry.progress != before {
+            storage::put_progress(id, Some(&entry.progress), &mut self.step);
+        }
+        self.index(id);
+        value
+    }
+
+    fn index(&mut self, id: SubmissionId) {
+        let entry = &self.table[&id];
+        if entry.progress.finished.is_some() {
+            return self.line.remove(id);
+        }
+        if self.line.set(entry, self.may_start(entry), self.now) {
+            self.plan.request_offers(self.now.mono);
+        }
+    }
+
+    fn may_start(&self, entry: &Entry) -> bool {
+        let names = entry.submission().template.spec.secrets.names();
+        entry.startable() > 0 && self.secrets.has_all(names)
+    }
+}
+
+fn after(time: Wall, duration: Duration) -> Wall {
+    let millis = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+    Wall(time.0.saturating_add(millis))
+}
+
+/// Zero if `end` is not after `start`.
+fn between(start: Wall, end: Wall) -> Duration {
+    Duration::from_millis(end.0.saturating_sub(start.0).max(0).unsigned_abs())
+}
+
+/// When a time limit ends an attempt that starts at `start`. The result is rounded up to a second,
+/// so that attempts that start together also count as ending together.
+fn end_of_limit(start: Wall, limit: Duration) -> Wall {
+    let end = after(start, limit).0;
+    Wall(end.saturating_add(999).div_euclid(1000) * 1000)
+}

@@ -1,0 +1,53 @@
+//! Members with several hosts.
+
+use super::*;
+use tepui_core::model::Reason;
+
+#[test]
+fn gangs_start_whole_and_one_after_the_other() {
+    let mut world = World::new(&[1, 1, 1]);
+    let first = world.submit(gang("ann", 2, Some(100)));
+    let second = world.submit(gang("ann", 3, Some(100)));
+    let third = world.submit(gang("ann", 2, Some(100)));
+    assert_eq!(world.tasks.len(), 2);
+    assert_eq!(world.claims[0].name, "submission 2");
+    assert!(world.claims[0].together && world.claims[0].count == 3);
+    world.finish(first);
+    assert_eq!((world.running(), world.tasks.len()), (vec![second], 3));
+    world.finish(second);
+    assert_eq!(world.running(), [third]);
+    assert!(world.claims.is_empty());
+}
+
+#[test]
+fn one_loss_ends_all_tasks_before_the_next_attempt() {
+    let mut world = World::new(&[2, 2, 2]);
+    let id = world.submit(gang("ann", 3, None));
+    let tasks = world.tasks_of(id);
+    let preempted = Some(Reason::ContainerPreempted);
+    world.report(&tasks[1], TaskState::Killed, preempted);
+    assert_eq!(world.killed.len(), 2);
+    world.killed.clear();
+    world.fail_over();
+    assert_eq!((world.killed.len(), world.tasks.len()), (2, 2));
+    world.end(&tasks[0], TaskState::Failed);
+    world.obey_kills();
+    let member = world.queue.member(id, 0).unwrap();
+    assert_eq!((member.attempts, member.failures), (2, 0));
+    assert_eq!(member.task_ids, world.tasks_of(id));
+}
+
+#[test]
+fn the_first_task_decides_the_result() {
+    let mut world = World::new(&[1, 1, 1]);
+    let id = world.submit(gang("ann", 3, None));
+    let tasks = world.tasks_of(id);
+    world.end(&tasks[2], TaskState::Finished);
+    world.fail_over();
+    assert!(world.killed.is_empty());
+    world.end(&tasks[0], TaskState::Finished);
+    assert_eq!(world.counts(id).running, 1);
+    world.wait(seconds(3));
+    world.obey_kills();
+    assert_eq!(world.counts(id).succeeded, 1);
+}
