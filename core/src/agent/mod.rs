@@ -10,6 +10,7 @@
 //! - `tasks`, `executors` and `containers` execute the leader's commands; `status` is the status
 //!   update manager, and [`updates`] its data.
 //! - `compatibility` decides whether an agent may continue after its description has changed.
+//! - [`gang`] has the names that the tasks of a job on several hosts use.
 //! - `oversubscription` offers resources that tasks have requested but do not use.
 //! - `operations` changes the agent's resources: reservations and volumes.
 //! - [`Checkpoint`] is the state that survives a restart; `replay` rebuilds it from the journal's
@@ -28,6 +29,7 @@ mod executor_run;
 mod executors;
 mod fatal;
 mod former;
+pub mod gang;
 mod handle;
 mod input;
 mod invariants;

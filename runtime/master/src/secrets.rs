@@ -14,11 +14,14 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 use std::time::Duration;
 use tepui_core::access::{
     Access, Action, Change, Mode, Object, SECRET_BYTES_MAX, SECRET_HISTORY_MAX,
     SECRET_VERSION_LABEL, Sealed, Secret, check_secret_name,
 };
+use tepui_core::agent::gang;
+use tepui_core::ids::FrameworkId;
 use tepui_core::model::TaskInfo;
 use tepui_http::secure::Name;
 use tepui_http::server::Routes;
@@ -27,7 +30,7 @@ use tepui_mesos::{protobuf, v1};
 use tepui_node::access::{Caller, Need};
 use tepui_node::http::refusal::IntoAnswer;
 use tepui_node::http::reply::{Parameters, empty, json, text};
-use tepui_security::seal::secret_context;
+use tepui_security::seal::{ClusterKey, secret_context};
 use tepui_security::secrets::{self as api, Delete, Fetch, List, Listed, Set, Value, Values};
 
 /// The maximum body size, enough for the largest value in Base64.
@@ -241,6 +244,19 @@ fn pinned<'a>(task: &TaskInfo, name: &str, secret: &'a Secret) -> Option<&'a Sea
     secret.history.get(&version)
 }
 
+/// The key of the gang whose secret has this name. It differs for each framework, so no framework
+/// can get the keys of another one by naming them.
+fn gang_key(framework_id: &FrameworkId, name: &str) -> Value {
+    /// It exists only in this process's memory. So all members must get their key from one leader.
+    static SEED: LazyLock<ClusterKey> = LazyLock::new(ClusterKey::generate);
+    let key = SEED.derive(framework_id.as_str()).derive(name);
+    Value(key.reveal().into_bytes())
+}
+
+fn is_gang_key(name: &str) -> bool {
+    name.starts_with(gang::SECRET_PREFIX)
+}
+
 async fn fetch(
     State(master): State<MasterHttp>,
     caller: Caller,
@@ -276,8 +292,10 @@ async fn fetch(
         };
         let task = of(host)?;
         let launched = |id| leading.launched_on_host(None, &asked.framework_id, id);
+        // Even in an insecure cluster, only the leader that launched a gang has its key.
+        let needs_launch = task.is_none() || asked.names.iter().any(|name| is_gang_key(name));
         let is_inherited =
-            task.is_none() && of(None)?.is_some_and(|one| launched(&one.task_id).is_none());
+            needs_launch && of(None)?.is_some_and(|one| launched(&one.task_id).is_none());
         // Only the built-in schedulers may pin a previous value with a label. Other frameworks may
         // pass on labels from their users, who must not get access to old values.
         let mut schedulers = node.registry().schedulers().values();
@@ -305,7 +323,10 @@ async fn fetch(
     let access = master.security.access();
     let mut values = Values::new();
     for name in wanted.names {
-        if let Some(secret) = access.secrets.get(&name) {
+        if is_gang_key(&name) {
+            let key = gang_key(&wanted.framework_id, &name);
+            values.insert(name, key);
+        } else if let Some(secret) = access.secrets.get(&name) {
             let previous = match &task {
                 Some(task) if may_pin => pinned(task, &name, secret),
                 _ => None,
@@ -316,4 +337,18 @@ async fn fetch(
         }
     }
     Ok(json(&values, None))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_gang_of_each_framework_has_its_own_key() {
+        let key = |framework, name| gang_key(&FrameworkId::new(framework).unwrap(), name).0;
+        assert_eq!(key("a", "gang:1"), key("a", "gang:1"));
+        assert_ne!(key("a", "gang:1"), key("a", "gang:2"));
+        assert_ne!(key("a", "gang:1"), key("b", "gang:1"));
+        assert!(check_secret_name("gang:1").is_err());
+    }
 }

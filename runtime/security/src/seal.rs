@@ -2,6 +2,7 @@
 
 use crate::bytes::{digest, hex, id_of, random, unhex};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
 use std::fmt;
 use tepui_core::access::Sealed;
 
@@ -34,6 +35,15 @@ impl ClusterKey {
     #[must_use]
     pub fn id(&self) -> u64 {
         id_of(&digest(&self.0))
+    }
+
+    /// A key for one purpose, which `context` describes. It reveals nothing about this key, or
+    /// about the keys for other contexts. Do not use this key for sealing as well.
+    #[must_use]
+    pub fn derive(&self, context: &str) -> ClusterKey {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
+        let tag = hmac::sign(&key, context.as_bytes());
+        ClusterKey(std::array::from_fn(|index| tag.as_ref()[index]))
     }
 
     fn cipher(&self) -> LessSafeKey {

@@ -119,6 +119,12 @@ pub fn main() -> ExitCode {
         let result = name_server::run().map_err(Failure::run);
         return finish(result.map(|()| ExitCode::SUCCESS));
     }
+    if first == Some(tepui_gang::MEMBER) {
+        return tepui_gang::member(&Vec::from_iter(arguments));
+    }
+    if first == Some(tepui_gang::SHELL) {
+        return tepui_gang::shell(&Vec::from_iter(arguments));
+    }
     let result = match parse_arguments().command {
         Command::Init(flags) => host::init(&flags),
         Command::Join(flags) => host::join(&flags),

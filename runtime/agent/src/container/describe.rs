@@ -9,7 +9,7 @@ use super::pid_file::Fields;
 use super::roots::RootFs;
 use super::start::{Order, Parts};
 use super::user::User;
-use super::{gpus, name_servers, recipe, volumes};
+use super::{gang, gpus, name_servers, recipe, volumes};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -134,6 +134,7 @@ impl Containers {
             }
         }
         spec.is_process_1 = is_process_1(&spec);
+        gang::add_member(&mut spec, &self.place(order, has_root))?;
         isolation.shorten_filter(&mut spec);
         let common = Common {
             has_root,

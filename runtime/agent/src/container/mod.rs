@@ -7,7 +7,7 @@
 //!   additional programs in a container.
 //! - `describe` builds a container's spec. [`isolation`] and `privileges` add the common settings,
 //!   `recipe` and `mounts` what the task requests, [`roots`] the image, and [`networks`] the
-//!   networks.
+//!   networks. `gang` provides the program for jobs on several hosts.
 //! - [`claims`] rejects features that this agent lacks. [`disk`] deletes old sandboxes and images.
 //!   [`oversubscription`] offers unused resources as revocable.
 //! - In a secure cluster, `privacy` hides other tasks' files from a container, and executors are
@@ -28,6 +28,7 @@ pub mod docker;
 mod end;
 pub mod environment;
 pub mod fetcher;
+mod gang;
 pub mod gpus;
 pub mod host_paths;
 pub mod isolation;
