@@ -1,7 +1,7 @@
 //! Flags for oversubscription: offering allocated but unused resources as revocable.
 
 use crate::container::oversubscription::{Options, Thresholds};
-use clap::{Args, ValueEnum};
+use clap::{ArgAction, ArgGroup, Args, ValueEnum};
 use std::time::Duration;
 use tepui_mesos::duration;
 
@@ -22,7 +22,15 @@ pub(crate) enum QosController {
 /// How revocable resources are estimated, and when they are revoked.
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
+#[command(group = ArgGroup::new("controller").multiple(true))]
 pub(crate) struct OversubscriptionFlags {
+    /// Lend what tasks have requested but do not use to jobs that accept revocable resources, and
+    /// stop those jobs when memory is low. Short for --resource_estimator=usage with
+    /// --qos_controller=pressure.
+    #[arg(long, env = "TEPUI_OVERSUBSCRIBE", num_args = 0..=1, action = ArgAction::Set,
+          default_value_t = false, default_missing_value = "true", require_equals = true,
+          group = "controller")]
+    pub(super) oversubscribe: bool,
     /// Offer resources that tasks have requested but do not use as revocable resources. The usage
     /// estimator measures all containers [default: no oversubscription].
     #[arg(long, env = "TEPUI_RESOURCE_ESTIMATOR")]
@@ -38,7 +46,7 @@ pub(crate) struct OversubscriptionFlags {
     /// Kill tasks with revocable resources when the host needs them back. The pressure controller
     /// kills one task at a time while memory is low or a load threshold is exceeded [default: never
     /// kill them].
-    #[arg(long, env = "TEPUI_QOS_CONTROLLER")]
+    #[arg(long, env = "TEPUI_QOS_CONTROLLER", group = "controller")]
     pub(super) qos_controller: Option<QosController>,
     /// The minimum time between killing two tasks with revocable resources, at least 5 s.
     #[arg(
@@ -49,10 +57,10 @@ pub(crate) struct OversubscriptionFlags {
     )]
     pub(super) qos_correction_interval_min: Duration,
     /// With --qos_controller: the maximum 5-minute load average [default: any].
-    #[arg(long, env = "TEPUI_LOAD_THRESHOLD_5MIN", requires = "qos_controller")]
+    #[arg(long, env = "TEPUI_LOAD_THRESHOLD_5MIN", requires = "controller")]
     pub(super) load_threshold_5min: Option<f64>,
     /// With --qos_controller: the maximum 15-minute load average [default: any].
-    #[arg(long, env = "TEPUI_LOAD_THRESHOLD_15MIN", requires = "qos_controller")]
+    #[arg(long, env = "TEPUI_LOAD_THRESHOLD_15MIN", requires = "controller")]
     pub(super) load_threshold_15min: Option<f64>,
     /// With --qos_controller: the minimum fraction of memory, from 0.0 to 1.0, that must be
     /// available.
@@ -77,9 +85,11 @@ impl OversubscriptionFlags {
 
     pub(super) fn options(&self) -> Options {
         let interval = self.oversubscribed_resources_interval;
+        let lends = self.oversubscribe || self.resource_estimator.is_some();
+        let protects = self.oversubscribe || self.qos_controller.is_some();
         Options {
-            estimates: self.resource_estimator.map(|_| interval),
-            thresholds: self.qos_controller.map(|_| Thresholds {
+            estimates: lends.then_some(interval),
+            thresholds: protects.then_some(Thresholds {
                 memory_pressure: MEMORY_PRESSURE,
                 memory_available: self.min_available_memory,
                 load_5min: self.load_threshold_5min,

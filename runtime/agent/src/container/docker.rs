@@ -471,6 +471,8 @@ fn resources(containers: &Containers, share: &Share) -> tepui_docker::Resources 
         host_memory_bytes: host.totalram * u64::from(host.mem_unit),
         processes_max: limits.processes_max.and_then(|most| most.try_into().ok()),
         ports: share.ports(),
+        is_revocable: share.is_revocable(),
+        has_revocable_cpus: limits.revocable,
     }
 }
 

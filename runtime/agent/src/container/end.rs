@@ -6,6 +6,7 @@ use super::reaper::{Child, ExitStatus};
 use super::sweeper;
 use super::tree::Tree;
 use std::time::Duration;
+use tepui_core::ids::ContainerId;
 use tepui_core::model::{Reason, Termination};
 use tepui_isolation::cgroup::{Group, Limitation, OutOfMemory};
 use tepui_mesos::{protobuf, v1};
@@ -94,8 +95,20 @@ impl Containers {
         let limit = groups.iter().find_map(|group| group.limitation());
         Ended {
             status: status.or_else(|| self.settings().run_dir.status(id)),
-            limit: limit.map(|limit| termination(&limit)),
+            limit: limit.map(|limit| self.reason_for(id, &limit)),
         }
+    }
+
+    fn reason_for(&self, id: &str, limit: &Limitation) -> Termination {
+        let share = ContainerId::new(id).ok();
+        let share = share.and_then(|id| self.table().granted(&id));
+        if !limit.is_own && share.is_some_and(|share| share.is_revocable()) {
+            // The kernel was faster than the QoS controller. The task did nothing wrong.
+            self.settings().history.lock().counts.preempted += 1;
+            let message = "Container preempted: the host ran out of memory";
+            return Termination::new(Reason::ContainerPreempted, message);
+        }
+        termination(limit)
     }
 }
 

@@ -17,6 +17,9 @@ use tepui_isolation::cgroup::{Controller, Group, Groups, Limits};
 use tepui_isolation::launch::{Helper, ImagePlaces, Part, Support, host_support};
 use tepui_isolation::spec::{self, Capabilities, ContainerSpec, Namespace, Seccomp};
 
+/// The highest value, so that the kernel kills containers with revocable resources first.
+const REVOCABLE_OOM_SCORE_ADJ: i16 = 1_000;
+
 /// One protection of a container. All are on by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Isolator {
@@ -369,6 +372,9 @@ impl Isolation {
     /// The `oom_score_adj` for a container with the resources in `share`. `None` means that the
     /// container keeps the default score.
     pub(super) fn oom_score_adj(&self, share: &Share) -> Option<i16> {
+        if share.is_revocable() {
+            return Some(REVOCABLE_OOM_SCORE_ADJ);
+        }
         let host = rustix::system::sysinfo();
         let limits = self.has(Isolator::Memory).then(|| self.limits(share))?;
         limits.oom_score_adj(host.totalram * u64::from(host.mem_unit))

@@ -67,6 +67,11 @@ impl Share {
         }
     }
 
+    /// Whether any of the container's resources is revocable.
+    pub(super) fn is_revocable(&self) -> bool {
+        self.requested.iter().any(|item| item.kind.revocable)
+    }
+
     /// The host ports that the container may use.
     pub(super) fn ports(&self) -> Vec<RangeInclusive<u32>> {
         let items = self.requested.iter().filter(|item| item.name() == "ports");

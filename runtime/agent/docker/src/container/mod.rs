@@ -69,6 +69,11 @@ pub struct Resources {
     pub processes_max: Option<u32>,
     /// The ports of the host that are allocated to the task.
     pub ports: Vec<RangeInclusive<u32>>,
+    /// Whether any resource is revocable. The kernel then kills the container first if the host
+    /// runs out of memory.
+    pub is_revocable: bool,
+    /// Whether the CPUs are revocable. They then get about a hundredth of the normal weight.
+    pub has_revocable_cpus: bool,
 }
 
 /// What the agent's operator allows Docker tasks to do. The default allows none of these things.

@@ -7,6 +7,10 @@ use std::collections::HashMap;
 /// The CPU shares for one CPU, and the smallest number of shares that the kernel accepts.
 const SHARES_PER_CPU: f64 = 1_024.0;
 const SHARES_MIN: f64 = 2.0;
+const SHARES_PER_REVOCABLE_CPU: f64 = 10.0;
+
+/// The `oom_score_adj` of the containers that the kernel kills first.
+const OOM_SCORE_ADJ_MAX: i64 = 1_000;
 
 /// The period of the kernel's CFS scheduler, in microseconds. `QUOTA_MICROS_MIN` is the smallest
 /// CPU quota per period.
@@ -17,7 +21,11 @@ const QUOTA_MICROS_MIN: f64 = 1_000.0;
 const MEMORY_BYTES_MIN: u64 = 32 << 20;
 
 pub(super) fn apply(resources: &Resources, host: &mut HostConfig) {
-    let shares = (resources.cpus * SHARES_PER_CPU).max(SHARES_MIN);
+    let shares_per_cpu = match resources.has_revocable_cpus {
+        true => SHARES_PER_REVOCABLE_CPU,
+        false => SHARES_PER_CPU,
+    };
+    let shares = (resources.cpus * shares_per_cpu).max(SHARES_MIN);
     host.cpu_shares = Some(shares as i64);
     if let Some(cpus) = resources.cpus_max {
         let quota = (cpus * PERIOD_MICROS as f64).max(QUOTA_MICROS_MIN);
@@ -33,6 +41,9 @@ pub(super) fn apply(resources: &Resources, host: &mut HostConfig) {
     if resources.memory_max_bytes.is_none_or(exceeds) {
         host.memory_reservation = Some(bytes(resources.memory_bytes));
         host.oom_score_adj = Some(oom_score_adj(resources));
+    }
+    if resources.is_revocable {
+        host.oom_score_adj = Some(OOM_SCORE_ADJ_MAX);
     }
     host.pids_limit = resources.processes_max.map(i64::from);
     host.log_config = Some(log_config("local"));

@@ -194,6 +194,16 @@ fn limits_have_the_numbers_of_mesos() {
     );
     assert_eq!(burstable["MemoryReservation"], 256 << 20);
     assert_eq!(burstable["OomScoreAdj"], 750);
+    let borrower = limits(Resources {
+        cpus: 2.0,
+        memory_bytes: 256 << 20,
+        memory_max_bytes: Some(256 << 20),
+        is_revocable: true,
+        has_revocable_cpus: true,
+        ..Resources::default()
+    });
+    assert_eq!(borrower["CpuShares"], 20);
+    assert_eq!(borrower["OomScoreAdj"], 1_000);
 }
 
 #[test]

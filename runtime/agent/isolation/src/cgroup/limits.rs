@@ -28,8 +28,8 @@ const QUOTA_MICROS_MIN: f64 = 1_000.0;
 pub struct Limits {
     /// The requested CPUs, which set the container's CPU weight under load.
     pub cpus: f64,
-    /// Whether the CPUs are revocable. The container then gets about a hundredth of the normal CPU
-    /// weight.
+    /// Whether the CPUs are revocable. The container then runs only on CPUs that are otherwise
+    /// idle, or, before Linux 5.15, with about a hundredth of the normal CPU weight.
     pub revocable: bool,
     /// The CPU limit, which applies even if other CPUs are idle. `None` for no limit.
     pub cpus_max: Option<f64>,
@@ -114,17 +114,28 @@ impl Limits {
             // The quota files are missing if the kernel does not support CPU quotas.
             None => write_if_exists,
         };
+        // The kernel interrupts an idle cgroup as soon as another one wakes up. With a low weight,
+        // it may first let the running process finish its time slice.
+        let is_idle = self.revocable && path("cpu.idle").exists();
+        if is_idle || !is_new {
+            write_if_exists(&path("cpu.idle"), if is_idle { "1" } else { "0" })?;
+        }
+        // The kernel refuses a weight for an idle cgroup.
+        let write_weight: fn(&Path, &str) -> Result<(), String> = match is_idle {
+            true => |_, _| Ok(()),
+            false => write,
+        };
         match directory.version {
             Version::One => {
                 let shares = (self.cpus * weight_1).clamp(2.0, 262_144.0) as u64;
-                write(&path("cpu.shares"), &shares.to_string())?;
+                write_weight(&path("cpu.shares"), &shares.to_string())?;
                 let quota = quota.map_or(String::from("-1"), |quota| quota.to_string());
                 write_quota(&path("cpu.cfs_period_us"), &PERIOD_MICROS.to_string())?;
                 write_quota(&path("cpu.cfs_quota_us"), &quota)
             }
             Version::Two => {
                 let weight = (self.cpus * weight_2).clamp(1.0, 10_000.0) as u64;
-                write(&path("cpu.weight"), &weight.to_string())?;
+                write_weight(&path("cpu.weight"), &weight.to_string())?;
                 let quota = quota.map_or(String::from("max"), |quota| quota.to_string());
                 write_quota(&path("cpu.max"), &format!("{quota} {PERIOD_MICROS}"))
             }

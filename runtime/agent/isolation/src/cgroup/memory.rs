@@ -23,6 +23,8 @@ pub struct Limitation {
     /// The container's peak memory usage. The task's status reports it as the limited resource
     /// `mem`.
     pub memory_bytes: u64,
+    /// Whether the container reached its own limit. Otherwise memory ran out outside of it.
+    pub is_own: bool,
 }
 
 /// Sets the memory limits of a directory. As in Mesos, later changes only raise the hard limit,
@@ -110,6 +112,7 @@ fn limitation_1(directory: &Path) -> Option<Limitation> {
     Some(Limitation {
         message: format!("{summary}\nMEMORY STATISTICS: \n{statistics}\n"),
         memory_bytes: used,
+        is_own,
     })
 }
 
@@ -143,6 +146,7 @@ fn limitation_2(directory: &Path) -> Option<Limitation> {
             values.concat()
         ),
         memory_bytes: used,
+        is_own,
     })
 }
 

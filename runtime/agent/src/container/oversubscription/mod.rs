@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use tepui_core::agent::{AgentNode, Input};
 use tepui_core::ids::ContainerId;
 use tepui_core::model::{Reason, Termination};
-use tepui_core::resources::{Resource, Resources};
+use tepui_core::resources::Resources;
 use tepui_node::driver::Handle;
 
 /// How often containers are measured, unless estimates are wanted more often.
@@ -60,8 +60,8 @@ pub async fn run(options: Options, containers: Containers, node: Handle<AgentNod
 async fn lend(interval: Duration, containers: &Containers, node: &Handle<AgentNode>) {
     if let Some(why) = containers.settings().isolation.unmeasured() {
         tracing::warn!(
-            "--resource_estimator=usage ignores the agent's own containers, because their memory \
-             is not measured: {why}. Run 'tepui doctor' to see how to fix this"
+            "oversubscription ignores the agent's own containers, because their memory is not \
+             measured: {why}. Run 'tepui doctor' to see how to fix this"
         );
     }
     let mut estimator = Estimator::new(interval * WARM_UP_INTERVALS);
@@ -102,16 +102,12 @@ async fn protect(mut controller: Controller, containers: &Containers, node: &Han
     }
 }
 
-fn is_revocable(item: &Resource) -> bool {
-    item.kind.revocable
-}
-
 impl Containers {
     /// The containers that have revocable resources.
     fn revocable(&self) -> Vec<ContainerId> {
         let is_lent = |id: &ContainerId| {
             let granted = self.table().granted(id);
-            granted.is_some_and(|share| share.requested.iter().any(is_revocable))
+            granted.is_some_and(|share| share.is_revocable())
         };
         let ids = self.table().ids().into_iter();
         ids.filter(is_lent).collect()
@@ -127,7 +123,7 @@ impl Containers {
             .filter_map(|(name, used)| {
                 let id = ContainerId::new(name.first()?).ok()?;
                 let requested = self.table().granted(&id)?.requested;
-                let own: Resources = requested.filter(|item| !is_revocable(item));
+                let own: Resources = requested.filter(|item| !item.kind.revocable);
                 let seconds = [used.cpus_user_time_secs, used.cpus_system_time_secs];
                 let sample = Sample {
                     cpus: own.scalar("cpus").to_f64(),
