@@ -102,6 +102,8 @@ pub enum Action {
     ViewCluster,
     KillTasks,
     RescindOffers,
+    /// Lets the master hold capacity, and preempt tasks, for a framework in a role.
+    ClaimResources,
     ViewApps,
     UpdateApps,
     /// Deletes, replaces, detaches or copies the volumes or backups of an app, also by a change of
@@ -218,6 +220,7 @@ impl Action {
             | A::UpdateMaintenanceSchedules
             | A::StartMaintenances
             | A::StopMaintenances
+            | A::ClaimResources
             | A::RescindOffers => &[Operate],
             A::LaunchStandaloneContainers
             | A::KillStandaloneContainers

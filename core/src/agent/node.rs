@@ -105,6 +105,9 @@ pub struct AgentNode {
     pub(super) total: Resources,
     pub(super) timers: Timers,
     pub(super) drain: Option<Drain>,
+    /// The live tasks that a leader has preempted, with the messages for their statuses.
+    #[serde(default)]
+    pub(super) preempted: BTreeMap<(FrameworkId, TaskId), String>,
     /// Whether the disk has too little free space for new tasks.
     pub(super) full: bool,
     /// The revocable resources that were last reported to the leader.
@@ -170,6 +173,7 @@ impl AgentNode {
             total,
             timers,
             drain: None,
+            preempted: BTreeMap::new(),
             full: false,
             revocable: Resources::EMPTY,
             last: now.mono,

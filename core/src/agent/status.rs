@@ -1,6 +1,7 @@
 //! The status update manager: stores updates, and sends each until the scheduler acknowledges it.
 //! [`super::updates`] decides which state may follow which.
 
+use super::checkpoint::TaskRecord;
 use super::executor_run::{ExecutorRun, ExecutorState};
 use super::node::{AgentNode, Stage, Timer};
 use super::updates::Verdict;
@@ -95,6 +96,7 @@ impl AgentNode {
         cx: &mut Context<'_>,
     ) {
         let status = self.with_drain_reason(status);
+        let status = self.with_preemption_reason(framework_id, status);
         let task_id = status.task_id.clone();
         let state = status.state;
         let write = Write::UpdateReceived {
@@ -111,6 +113,34 @@ impl AgentNode {
         if state.is_terminal() {
             self.expect_command_executor_to_exit(cx.now, framework_id, &task_id);
         }
+    }
+
+    /// Remembers that the kill that follows is a preemption.
+    pub(super) fn on_preempt(&mut self, framework_id: FrameworkId, task: TaskId, message: String) {
+        self.preempted.insert((framework_id, task), message);
+        // Drop the entries of tasks that are unknown, or were removed without a terminal status.
+        let checkpoint = &self.checkpoint;
+        self.preempted.retain(|(framework_id, task_id), _| {
+            let record = checkpoint.task(framework_id, task_id);
+            record.is_some_and(TaskRecord::is_live)
+        });
+    }
+
+    fn with_preemption_reason(
+        &mut self,
+        framework_id: &FrameworkId,
+        status: Arc<TaskStatus>,
+    ) -> Arc<TaskStatus> {
+        if self.preempted.is_empty() {
+            return status;
+        }
+        let key = (framework_id.clone(), status.task_id.clone());
+        let message = self.preempted.get(&key);
+        let preempted = message.and_then(|message| status.as_preempted(message));
+        if status.state.is_terminal() {
+            self.preempted.remove(&key);
+        }
+        preempted.map_or(status, Arc::new)
     }
 
     /// While the agent is drained, the reason in `TASK_KILLING` and `TASK_KILLED` updates is always

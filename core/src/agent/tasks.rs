@@ -75,6 +75,11 @@ impl AgentNode {
                 }
             }
             ToAgent::Drain { config } => self.on_drain(config, cx),
+            ToAgent::Preempt {
+                framework_id,
+                task_id,
+                message,
+            } => self.on_preempt(framework_id, task_id, message),
             ToAgent::Operate {
                 uuid,
                 operation_id,

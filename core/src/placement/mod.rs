@@ -4,6 +4,7 @@
 //! how much of that is of no use to typical tasks, and a [`Policy`] scores the machines on which a
 //! task fits. The allocator orders agents by these scores and the planner places tasks by them, so
 //! plans match what the cluster does.
+//! [`choose`] finds the agents for work that fits nowhere, and the tasks that must stop there.
 
 mod amounts;
 mod classes;
@@ -14,6 +15,7 @@ mod measure;
 mod mix;
 mod outlook;
 mod policy;
+mod preemption;
 mod rank;
 mod shape;
 
@@ -25,5 +27,10 @@ pub use measure::Measure;
 pub use mix::Mix;
 pub use outlook::{Outlook, Room, SHAPES_MAX};
 pub use policy::{Policy, UnknownPolicy, best_devices};
+pub use preemption::{
+    Choice, Need, Placed, Site, Victim, amounts_of, choose, is_marked, is_protected, may_preempt,
+    parts_guaranteed, parts_in, parts_within, reduced, set_limit, slack,
+};
+pub(crate) use preemption::{capped, shortfall};
 pub use rank::Rank;
 pub use shape::{Models, Shape, WHOLE_GPU_MILLI};

@@ -25,6 +25,7 @@ impl CallKind {
                 | CallKind::Suppress
                 | CallKind::Reconcile
                 | CallKind::UpdateFramework
+                | CallKind::Claims
         )
     }
 }
@@ -43,7 +44,10 @@ impl SchedulerDriver {
             ),
             "{kind:?} is the driver's own call"
         );
-        self.call(call, cx);
+        match call {
+            Call::Claims(claims) => self.set_claims(claims, cx),
+            call => self.call(call, cx),
+        }
     }
 
     /// Sends `call` once all writes issued so far are durable. Drops it if the scheduler is not
@@ -95,6 +99,8 @@ impl SchedulerDriver {
             | Call::AcknowledgeOperationStatus { .. }
             | Call::ReconcileOperations { .. }
             | Call::Request
+            | Call::Claims(_)
+            | Call::RequestResources(_)
             | Call::Replicated(_) => {}
         }
     }

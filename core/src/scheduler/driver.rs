@@ -1,5 +1,6 @@
 //! The driver's state, its connection to the leader, and its deadlines.
 
+use super::claims::Claims;
 use super::reconcile::Reconciler;
 use super::updates::Updates;
 use super::{Config, Context, Effect, Event, Exit, LinkEnd, Notice};
@@ -119,6 +120,8 @@ pub struct SchedulerDriver {
     /// Events that the framework's logic has yet to handle.
     pub(super) events: Outbox<Event>,
     pub(super) counters: Counters,
+    #[serde(default)]
+    pub(super) claims: Claims,
 }
 
 impl SchedulerDriver {
@@ -160,6 +163,7 @@ impl SchedulerDriver {
             reconciler: Reconciler::default(),
             stopping: None,
             counters: Counters::default(),
+            claims: Claims::default(),
         }
     }
 

@@ -81,6 +81,7 @@ impl SchedulerDriver {
         self.updates = Updates::new(self.config.completed_tasks_max);
         self.outgoing = Parked::default();
         self.suppressed.clear();
+        self.claims.wanted.clear();
         self.events.drain().for_each(drop);
     }
 

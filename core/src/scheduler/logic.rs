@@ -5,7 +5,7 @@ use super::{Exit, Notice};
 use crate::ids::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId};
 use crate::invariant::Invariant;
 use crate::message::scheduler::Call;
-use crate::model::{InverseOffer, MasterInfo, Offer, OperationStatus, TaskStatus};
+use crate::model::{ClaimStatus, InverseOffer, MasterInfo, Offer, OperationStatus, TaskStatus};
 use crate::outbox::Outbox;
 use crate::time::{Now, Time};
 use crate::wire::DecodeError;
@@ -117,6 +117,12 @@ pub enum Action {
 pub trait Logic: Sized + 'static {
     /// Handles one event.
     fn on_event(&mut self, now: Now, event: &Event, out: &mut Outbox<Action>);
+
+    /// Handles the states of all claims that the logic has made with [`Call::Claims`]. They are
+    /// valid until the next ones, or until [`Event::Disconnected`].
+    fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], out: &mut Outbox<Action>) {
+        let _ = (now, statuses, out);
+    }
 
     /// Called when [`Self::deadline`] is reached, and possibly earlier.
     fn on_tick(&mut self, now: Now, out: &mut Outbox<Action>) {

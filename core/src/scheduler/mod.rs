@@ -13,6 +13,7 @@
 //!   live, until the master has reported on it.
 
 mod calls;
+mod claims;
 mod config;
 mod driver;
 mod effect;

@@ -137,6 +137,11 @@ impl<F: Logic> FrameworkNode<F> {
     /// Passes the driver's events to the logic, and the logic's actions to the driver, until
     /// neither has any left.
     fn settle(&mut self, cx: &mut Context<'_>) {
+        if let Some(statuses) = self.driver.claims.news.take() {
+            self.logic.on_claims(cx.now, &statuses, &mut self.actions);
+            let outcome = self.act(cx);
+            self.finish(outcome, cx);
+        }
         for _ in 0..SETTLE_ROUNDS_MAX {
             if self.driver.events.is_empty() {
                 self.snapshot_when_due(cx);

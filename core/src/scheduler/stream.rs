@@ -42,7 +42,10 @@ impl SchedulerDriver {
                 self.detector.learn(&masters);
                 self.watch.expect_alive(cx.now.mono, interval);
             }
-            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) => {}
+            ToScheduler::Claims(statuses) if self.is_subscribed() && self.stopping.is_none() => {
+                self.claims.news = Some(statuses);
+            }
+            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) | ToScheduler::Claims(_) => {}
             ToScheduler::Reply { id, result } => {
                 let ends = self.stopping.as_ref().is_some_and(|s| s.call == Some(id));
                 match result {
@@ -173,6 +176,7 @@ impl SchedulerDriver {
             Some(_) => {}
             None => {
                 self.correct_suppression(cx);
+                self.repeat_claims(cx);
                 self.events.push(Event::Subscribed {
                     framework_id,
                     master,

@@ -228,7 +228,7 @@ impl Counters {
                 C::AcknowledgeOperation
             }
             Call::ReconcileOperations { .. } => C::ReconcileOperations,
-            Call::Request => C::Request,
+            Call::Request | Call::RequestResources(_) => C::Request,
             _ => return,
         };
         self.count(counter);
@@ -264,7 +264,7 @@ impl Counters {
                     self.statistics().accepting = None;
                 }
             }
-            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) => {}
+            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) | ToScheduler::Claims(_) => {}
         }
     }
 

@@ -1,6 +1,6 @@
 use super::bench::*;
 use crate::agent::{Effect, Input};
-use crate::message::agent::ToMaster;
+use crate::message::agent::{ToAgent, ToMaster};
 use crate::model::{Reason, TaskState, Termination};
 use crate::resources::Resources;
 use alloc::sync::Arc;
@@ -74,4 +74,26 @@ fn a_preempted_task_is_gone_not_failed() {
     };
     assert_eq!(update.status.state, TaskState::Gone);
     assert_eq!(update.status.reason, Some(Reason::ContainerPreempted));
+}
+
+#[test]
+fn a_task_that_a_leader_preempts_says_so_when_it_is_killed() {
+    let (mut bench, peer) = Bench::registered();
+    let (executor, _) = bench.running(peer, "t");
+    let preempt = |name| ToAgent::Preempt {
+        framework_id: framework_id(),
+        task_id: task_id(name),
+        message: "for /shop".into(),
+    };
+    bench.master(peer, preempt("t"));
+    bench.master(peer, preempt("unknown"));
+    bench.kill(peer, "t");
+    let said = bench.update(executor, "t", status("t", TaskState::Killed, 9));
+    let [update] = &updates(&said)[..] else {
+        panic!("{said:?}");
+    };
+    assert_eq!(update.status.state, TaskState::Killed);
+    assert_eq!(update.status.reason, Some(Reason::ContainerPreempted));
+    assert_eq!(update.status.message, "for /shop");
+    assert!(bench.node.preempted.is_empty());
 }

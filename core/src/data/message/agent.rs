@@ -314,4 +314,14 @@ pub enum ToAgent {
         #[serde(default)]
         is_duplicate: bool,
     },
+    /// Announces that the next [`ToAgent::Kill`] of this task is a preemption, so that the task's
+    /// last status says so even under another leader. An earlier release ignores this message.
+    Preempt {
+        /// The task's framework.
+        framework_id: FrameworkId,
+        /// The task.
+        task_id: TaskId,
+        /// The message for the task's status.
+        message: String,
+    },
 }

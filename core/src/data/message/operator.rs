@@ -177,6 +177,14 @@ pub enum Request {
     /// Changes hosts, principals, tokens or secrets: all of these changes, or none. All masters
     /// must be of this release.
     ChangeAccess(Vec<access::Change>),
+    /// Sets whether claims may stop the tasks of a role and of its sub-roles. All masters must be
+    /// of this release.
+    SetPreemptible {
+        /// The role.
+        role: String,
+        /// Whether the role is preemptible.
+        preemptible: bool,
+    },
 }
 
 /// A successful answer. Changes that must survive a failover are stored durably.

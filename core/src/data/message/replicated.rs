@@ -145,6 +145,12 @@ pub enum ToInstance {
         /// The sequence number of the last part of the scheduler's writes that the masters have
         /// stored in this term.
         stored: u64,
+        /// Whether the master reads claims.
+        #[serde(default)]
+        reads_claims: bool,
+        /// The masters' region, if they have one.
+        #[serde(default)]
+        region: Option<String>,
     },
     /// The answer to a ping. For the leading instance, it also confirms that the instance was still
     /// the leader when the ping arrived.

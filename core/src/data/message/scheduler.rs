@@ -4,8 +4,8 @@ use super::{Reject, replicated};
 use crate::ids::{AgentId, ExecutorId, FrameworkId, OfferId, OperationId, TaskId, UpdateId};
 use crate::log::Ballot;
 use crate::model::{
-    Filters, FrameworkInfo, InverseOffer, MalformedTask, MasterInfo, Offer, OfferOperation,
-    OperationStatus, Reason, TaskState, TaskStatus,
+    Claim, ClaimStatus, Filters, FrameworkInfo, InverseOffer, MalformedTask, MasterInfo, Offer,
+    OfferOperation, OperationStatus, Reason, ResourceRequest, TaskState, TaskStatus,
 };
 use crate::resources::Role;
 use alloc::boxed::Box;
@@ -145,6 +145,11 @@ pub enum Call {
     /// A message of an instance of a replicated scheduler. It needs no subscription, and is
     /// answered with a reply only if it is rejected.
     Replicated(Box<replicated::ToMaster>),
+    /// Replaces the framework's claims. They end with its subscription.
+    Claims(Vec<Claim>),
+    /// Like [`Call::Request`], with its content. If the framework has the capability
+    /// `requests_are_claims`, the call replaces its claims, and each claim ends with its launch.
+    RequestResources(Vec<ResourceRequest>),
 }
 
 impl Call {
@@ -293,4 +298,7 @@ pub enum ToScheduler {
     },
     /// A message to an instance of a replicated scheduler. Other schedulers never receive it.
     Replicated(Box<replicated::ToInstance>),
+    /// The states of all claims of the framework, after one has changed. Sent only to frameworks
+    /// that use [`Call::Claims`], and before the offers that result from the change.
+    Claims(Vec<ClaimStatus>),
 }

@@ -28,6 +28,12 @@ pub struct Capabilities {
     pub shared_resources: bool,
     /// Accepts offers of agents in other regions.
     pub region_aware: bool,
+    /// Whether the framework's tasks never end by themselves, so that no claim waits for them.
+    #[serde(default)]
+    pub long_running: bool,
+    /// Whether the master treats the framework's `REQUEST` calls as claims.
+    #[serde(default)]
+    pub requests_are_claims: bool,
 }
 
 /// A framework's description, sent when it subscribes.

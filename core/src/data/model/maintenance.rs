@@ -65,6 +65,20 @@ pub struct Unavailability {
     pub duration_nanos: Option<i64>,
 }
 
+impl Unavailability {
+    /// Whether the maintenance begins within 15 minutes, or has begun. The machine then gets no
+    /// holds and no preemptions: schedulers leave it, and a hold needs time to complete.
+    #[must_use]
+    pub fn excludes_claims(self, now: Wall) -> bool {
+        const AHEAD_NANOS: i64 = 15 * 60 * 1_000_000_000;
+        let now = now.0.saturating_mul(1_000_000);
+        let start = self.start_nanos;
+        let length = self.duration_nanos;
+        let is_over = length.is_some_and(|nanos| start.saturating_add(nanos) <= now);
+        start.saturating_sub(AHEAD_NANOS) <= now && !is_over
+    }
+}
+
 /// Machines that will be unavailable at the same time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {

@@ -5,6 +5,7 @@
 //! messages, checkpoints and views without being copied.
 
 mod agent;
+mod claim;
 mod command;
 mod convert;
 mod drain;
@@ -20,6 +21,10 @@ mod task;
 mod wants;
 
 pub use agent::{AgentInfo, Domain};
+pub use claim::{
+    CLAIM_AGENTS_MAX, CLAIM_NAME_MAX, CLAIMS_MAX, Claim, ClaimError, ClaimState, ClaimStatus,
+    HOLD_FOR_MAX, Hold, ResourceRequest,
+};
 pub use command::CommandInfo;
 pub use convert::{OperationError, check_resources};
 pub use drain::{AgentMark, DrainConfig, DrainInfo, DrainState};

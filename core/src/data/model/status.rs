@@ -81,7 +81,7 @@ pub enum Reason {
     ContainerLimitationDisk,
     /// The container exceeded its memory limit.
     ContainerLimitationMemory,
-    /// The container was preempted by another one.
+    /// The task was stopped for a claim, or lost its revocable resources.
     ContainerPreempted,
     /// The container's resource limits could not be changed.
     ContainerUpdateFailed,
@@ -190,6 +190,22 @@ pub struct TaskStatus {
     /// original.
     #[serde(with = "crate::wire::bytes")]
     pub verbatim: Arc<[u8]>,
+}
+
+impl TaskStatus {
+    /// The status of a preempted task: `TASK_KILLING` and `TASK_KILLED` get the reason for
+    /// preemptions and `message`. Returns `None` for other states, which stay as they are.
+    #[must_use]
+    pub fn as_preempted(&self, message: &str) -> Option<TaskStatus> {
+        if !matches!(self.state, TaskState::Killing | TaskState::Killed) {
+            return None;
+        }
+        Some(TaskStatus {
+            reason: Some(Reason::ContainerPreempted),
+            message: message.into(),
+            ..self.clone()
+        })
+    }
 }
 
 /// A status on its way from an agent to a scheduler.

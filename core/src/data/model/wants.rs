@@ -98,6 +98,21 @@ impl AgentRule {
                 Some(_) => return self.test != Test::Missing,
             },
         };
+        self.passes(found)
+    }
+
+    /// Like `holds_of`, but compares attributes that are numbers or ranges as text.
+    pub(super) fn holds_as_text(&self, agent: &AgentInfo) -> bool {
+        if let Property::Attribute(name) = &self.of
+            && let Some(value) = agent.attributes.find(name)
+            && !matches!(value, AttributeValue::Text(_))
+        {
+            return self.passes(Some(&value.to_string()));
+        }
+        self.holds_of(agent)
+    }
+
+    fn passes(&self, found: Option<&str>) -> bool {
         match &self.test {
             Test::Exists => found.is_some(),
             Test::Missing => found.is_none(),

@@ -52,6 +52,7 @@ mod frameworks;
 mod hierarchical;
 mod invariants;
 mod order;
+mod prospects;
 mod quota;
 mod quota_cycle;
 mod quotas;

@@ -346,6 +346,8 @@ impl Election {
             term: *number,
             framework_id: record.term().framework_id.clone(),
             stored: record.stored(),
+            reads_claims: true,
+            region: cx.leading.config().region.clone(),
         };
         cx.send(peer, lead);
     }

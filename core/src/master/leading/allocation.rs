@@ -9,7 +9,7 @@ use crate::placement::{Mix, Shape};
 use crate::resources::{Conversion, Quantities, Resources, Role, Scalar};
 use crate::rng::Rng;
 use crate::time::Time;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,12 @@ pub struct Allocation {
     /// The tasks that use resources, counted by shape.
     mix: Mix,
     now: Time,
+    /// Counts the changes after which the plan for a claim may be different.
+    #[serde(default)]
+    changes: u64,
+    /// The revocable resources that are allocated to each top-level role.
+    #[serde(default)]
+    borrowed: BTreeMap<Role, Quantities>,
 }
 
 impl Allocation {
@@ -56,12 +62,59 @@ impl Allocation {
             pause: None,
             mix: Mix::default(),
             now: Time::ZERO,
+            changes: 0,
+            borrowed: BTreeMap::new(),
         }
     }
 
     /// Sets the current time, which later method calls use until it is set again.
     pub fn advance(&mut self, now: Time) {
         self.now = now;
+    }
+
+    /// The time of the current input.
+    pub const fn now(&self) -> Time {
+        self.now
+    }
+
+    /// A number that grows whenever tasks, agents or quotas change. Declined offers do not count.
+    pub const fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// What a top-level role consumes, without revocable resources.
+    pub fn consumed(&self, role: &Role) -> Quantities {
+        let consumed = self.allocator.consumed(role);
+        match self.borrowed.get(role) {
+            Some(borrowed) => consumed.saturating_sub(borrowed),
+            None => consumed,
+        }
+    }
+
+    fn borrow(&mut self, role: &Role, resources: &Resources) {
+        if let Some(amounts) = revocable(resources) {
+            self.borrowed.entry(role.top()).or_default().add(&amounts);
+        }
+    }
+
+    fn repay(&mut self, role: &Role, resources: &Resources) {
+        if let Some(amounts) = revocable(resources)
+            && let Some(before) = self.borrowed.remove(&role.top())
+            && !amounts.contains(&before)
+        {
+            let left = before.saturating_sub(&amounts);
+            self.borrowed.insert(role.top(), left);
+        }
+    }
+
+    /// See [`Allocator::is_behind`].
+    pub fn is_behind(
+        &mut self,
+        framework: FrameworkIndex,
+        role: &Role,
+        is_rival: impl Fn(FrameworkIndex) -> bool,
+    ) -> bool {
+        self.allocator.is_behind(framework, role, is_rival)
     }
 
     /// When the next allocation cycle is due, but not before `soon`. This delay lets one cycle
@@ -171,11 +224,13 @@ impl Allocation {
 
     pub fn change_agent_total(&mut self, agent: AgentIndex, total: &Resources) -> bool {
         self.may_exceed_limits = true;
+        self.changes += 1;
         let updated = self.allocator.update_agent_total(agent, total.clone());
         updated.is_ok()
     }
 
     pub fn set_agent_active(&mut self, agent: AgentIndex, active: bool) {
+        self.changes += 1;
         let _ = if active {
             self.allocator.activate_agent(agent)
         } else {
@@ -188,6 +243,7 @@ impl Allocation {
     }
 
     pub fn remove_agent(&mut self, agent: AgentIndex) {
+        self.changes += 1;
         let _ = self.allocator.remove_agent(agent);
     }
 
@@ -202,6 +258,9 @@ impl Allocation {
     ) -> bool {
         let claimed = self.allocator.claim(framework, role, agent, resources);
         self.may_exceed_limits = true;
+        if claimed.is_ok() {
+            self.borrow(role, resources);
+        }
         claimed.is_ok()
     }
 
@@ -217,6 +276,7 @@ impl Allocation {
         let done = self.allocator.convert(agent, holder, conversions);
         // Reserved resources count towards quota limits.
         self.may_exceed_limits = true;
+        self.changes += 1;
         done.is_ok()
     }
 
@@ -232,6 +292,10 @@ impl Allocation {
     ) {
         let refuse = filters.map(|filters| filters.refuse);
         let now = self.now;
+        self.repay(role, &resources);
+        if filters.is_none() {
+            self.changes += 1;
+        }
         self.allocator
             .recover_resources(now, framework, role, agent, resources, refuse)
             .expect("only allocated resources are recovered");
@@ -241,6 +305,7 @@ impl Allocation {
     /// Adds a task to the count of tasks by shape. Call this when the task starts to use resources.
     pub fn add_to_mix(&mut self, task: &Resources) {
         self.mix.add(Shape::of(task));
+        self.changes += 1;
     }
 
     /// Removes a task that no longer uses resources from the mix, which counts tasks by their
@@ -277,6 +342,7 @@ impl Allocation {
     }
 
     pub fn set_quotas(&mut self, quotas: &[(Role, Quota)]) {
+        self.changes += 1;
         let set = self.allocator.set_quotas(quotas);
         set.expect("the registry holds only quotas that a role may have");
         if !self.allocator.has_quota() {
@@ -310,6 +376,17 @@ impl Allocation {
         self.freed = false;
         self.allocator.update_typical(&self.mix);
         self.allocator.allocate(self.now, &mut offered);
+        for grant in &offered {
+            self.borrow(&grant.role, &grant.resources);
+        }
         offered
     }
+}
+
+/// The amounts of the revocable ones among `resources`, if there are any.
+fn revocable(resources: &Resources) -> Option<Quantities> {
+    if !resources.iter().any(|item| item.kind.revocable) {
+        return None;
+    }
+    Some(resources.filter(|item| item.kind.revocable).quantities())
 }

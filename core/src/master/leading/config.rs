@@ -74,6 +74,9 @@ pub struct Config {
     /// If more than half of the agents stop answering, the leader waits this long before it marks
     /// any of them unreachable.
     pub mass_failure_timeout: Option<Duration>,
+    /// How long capacity is held, as it becomes free, for a claim that cannot preempt and names no
+    /// time of its own. With `None`, nothing is gathered for such claims.
+    pub hold_timeout: Option<Duration>,
 }
 
 impl Config {
@@ -116,6 +119,7 @@ impl Default for Config {
             region: None,
             agent_failover_timeout: None,
             mass_failure_timeout: None,
+            hold_timeout: None,
         }
     }
 }

@@ -64,7 +64,8 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     },
     Invariant {
         id: "master.no-double-offer",
-        why: "For each agent, total == free + offered + used, so nothing is offered or used twice.",
+        why: "For each agent, total == free + held + offered + used, so nothing is offered or used \
+              twice.",
         cost: Cost::Linear,
         holds: books_balance,
     },
@@ -147,6 +148,20 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
               machine.",
         cost: Cost::Linear,
         holds: agents_follow_the_schedule,
+    },
+    Invariant {
+        id: "master.holds-are-sound",
+        why: "Each hold for a claim is on an agent that can be offered, has at most what it needs, \
+              obeys its role's limits, and has a running timeout.",
+        cost: Cost::Linear,
+        holds: super::claims::holds_are_sound,
+    },
+    Invariant {
+        id: "master.victims-are-preemptible",
+        why: "No task is preempted that has a volume, is in a role without the mark, or is within \
+              its role's guarantee.",
+        cost: Cost::Linear,
+        holds: super::claims::victims_are_preemptible,
     },
 ];
 
@@ -252,6 +267,7 @@ fn agent_books_balance(leading: &Leading, index: AgentIndex, agent: &Agent) -> R
     for number in leading.offers.of_agent(index) {
         include(&leading.offers[*number].offer.resources)?;
     }
+    include(&leading.claims.held_on(index))?;
     for task in leading.tasks.on_agent(index) {
         let task = &leading.tasks[*task];
         if task.charged {
@@ -265,7 +281,7 @@ fn agent_books_balance(leading: &Leading, index: AgentIndex, agent: &Agent) -> R
     // If an agent returned with fewer resources, its tasks may use more than it has.
     let balanced = sum == *total || agent.shrank && sum.contains(total);
     require(balanced, || {
-        format!("free, offered and used are {sum}, total is {total}")
+        format!("free, held, offered and used are {sum}, total is {total}")
     })
 }
 

@@ -13,6 +13,7 @@
 //! - `agents`: how agents register, return, and are lost; their executors.
 //! - `frameworks`: how schedulers subscribe, fail over and stay absent; their calls.
 //! - `offers`: how offers are made, rescinded and accepted.
+//! - `claims`: how capacity is held, and tasks are preempted, for work that fits no offer.
 //! - `tasks`: how tasks change; status updates, kills and reconciliation.
 //! - `operations`: reservations and volumes.
 //! - `maintenance`: machines on the schedule, and inverse offers.
@@ -23,6 +24,7 @@
 
 mod agents;
 mod allocation;
+mod claims;
 mod config;
 mod effect;
 mod frameworks;
@@ -49,8 +51,9 @@ pub use notice::{Notice, Probe};
 pub use offers::{OfferMemory, OfferOutcome, PAST_OFFERS_MAX, PastOffer};
 pub use operator::Whitelist;
 pub use read::{
-    AgentPart, EndedPart, EndedTaskPart, FrameworkFigures, FrameworkPart, KnownTask, LostPart,
-    MaintenanceStatus, RoleView, Snapshot, Summary, TaskPart, Waiting,
+    AgentPart, ClaimView, EndedPart, EndedTaskPart, FrameworkFigures, FrameworkPart,
+    HOARDING_AFTER, Hoarder, KnownTask, LostPart, MaintenanceStatus, RoleView, Snapshot, Summary,
+    TaskPart, VictimView, Waiting,
 };
 
 use crate::access::{Access, Mode};
@@ -71,6 +74,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use allocation::Allocation;
+use claims::Claims;
 use frameworks::Frameworks;
 use maintenance::InverseOffers;
 use offers::Offers;
@@ -112,6 +116,8 @@ enum Timer {
     Maintenance,
     /// When this timer fires, the leader removes outdated records of duplicate agents.
     Duplicates,
+    /// Claims are planned, and their overdue holds end.
+    Claims,
 }
 
 /// The state of a leading master. It exists only while the master leads.
@@ -147,6 +153,8 @@ pub struct Leading {
     pub(super) launch_reader: Option<LaunchReader>,
     /// The hosts whose agents may be offered. `None` allows all agents.
     pub(super) whitelist: Option<Whitelist>,
+    #[serde(default)]
+    claims: Claims,
 }
 
 /// The beginning of all ids that this leader creates. No other leader creates such ids, in this
@@ -218,6 +226,7 @@ impl Leading {
             access: registry.access().clone(),
             launch_reader: None,
             whitelist: None,
+            claims: Claims::default(),
         }
     }
 
@@ -291,6 +300,7 @@ impl Machine for Leading {
         }
         self.settle(out);
         self.arm_allocation(now);
+        self.arm_claims(now.mono);
     }
 
     fn deadline(&self) -> Option<Time> {
@@ -328,6 +338,7 @@ impl Leading {
                 Timer::Allocate => self.allocate(out),
                 Timer::Maintenance => self.ask_to_leave(out),
                 Timer::Duplicates => self.expire_duplicates(out),
+                Timer::Claims => self.on_claims_due(out),
             }
         }
     }

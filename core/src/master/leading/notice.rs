@@ -1,5 +1,7 @@
 use crate::ids::{AgentId, FrameworkId, OperationId, OperationUuid, TaskId};
-use crate::model::{AgentMark, DrainState, OperationState, Reason, TaskState, TaskStatus};
+use crate::model::{
+    AgentMark, ClaimState, DrainState, OperationState, Reason, TaskState, TaskStatus,
+};
 use crate::words::counted;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -218,6 +220,28 @@ pub enum Notice {
         /// What was found, and what the operator can do.
         why: String,
     },
+    /// The state of a claim has changed.
+    Claim {
+        /// The framework that made the claim.
+        framework_id: FrameworkId,
+        /// The claim's name.
+        name: String,
+        /// The new state.
+        state: ClaimState,
+    },
+    /// A task is being stopped for a claim.
+    Preempted {
+        /// The task's framework.
+        framework_id: FrameworkId,
+        /// The task.
+        task_id: TaskId,
+        /// The task's agent.
+        agent_id: AgentId,
+        /// The framework that made the claim.
+        claimant: FrameworkId,
+        /// The claim's name.
+        claim: String,
+    },
 }
 
 /// Rare paths that the simulations must cover.
@@ -343,6 +367,17 @@ impl Notice {
                 let said = status.state;
                 write!(f, "task {task_id} of {framework_id}, {state}, was {said}")
             }
+            Notice::Preempted {
+                framework_id,
+                task_id,
+                agent_id,
+                claimant,
+                claim,
+            } => write!(
+                f,
+                "task {task_id} of {framework_id} on {agent_id} is preempted for '{claim}' of \
+                 {claimant}"
+            ),
             _ => Ok(()),
         }
     }
@@ -378,7 +413,14 @@ impl fmt::Display for Notice {
                 };
                 write!(f, "framework {framework_id} ended: {why}")
             }
-            Notice::TaskState { .. } | Notice::TaskSaid { .. } => self.write_task(f),
+            Notice::TaskState { .. } | Notice::TaskSaid { .. } | Notice::Preempted { .. } => {
+                self.write_task(f)
+            }
+            Notice::Claim {
+                framework_id,
+                name,
+                state,
+            } => write!(f, "'{name}' of {framework_id} {state}"),
             Notice::Offered {
                 framework_id,
                 agents,

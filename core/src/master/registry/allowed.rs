@@ -93,6 +93,7 @@ pub(super) fn check(registry: &Registry, operation: &Operation) -> Result<(), Re
         | Operation::MarkFrameworkAbsent { .. }
         | Operation::MarkFrameworkPresent { .. }
         | Operation::SetFrameworkOwner { .. }
+        | Operation::SetPreemptible { .. }
         | Operation::RemoveFramework { .. }
         | Operation::RecordLedTime { .. }
         | Operation::ChangeAccess(_)

@@ -94,6 +94,7 @@ impl Operation {
             }
             Operation::UpdateQuota { .. }
             | Operation::UpdateWeights { .. }
+            | Operation::SetPreemptible { .. }
             | Operation::UpdateSchedule { .. }
             | Operation::StartMaintenance { .. }
             | Operation::StopMaintenance { .. }

@@ -159,6 +159,13 @@ pub enum Operation {
         /// The principal that owns the framework.
         principal: String,
     },
+    /// Sets whether claims may stop the tasks of a role and of its sub-roles.
+    SetPreemptible {
+        /// The role.
+        role: Role,
+        /// Whether the role is preemptible.
+        preemptible: bool,
+    },
 }
 
 /// Why an operation was rejected. The result is the same on every replica, and the registry was not
@@ -248,6 +255,7 @@ impl Operation {
             | Operation::Prune { .. }
             | Operation::UpdateQuota { .. }
             | Operation::UpdateWeights { .. }
+            | Operation::SetPreemptible { .. }
             | Operation::UpdateSchedule { .. }
             | Operation::StartMaintenance { .. }
             | Operation::StopMaintenance { .. }

@@ -7,7 +7,7 @@ use crate::model::{
     AgentMark, DrainInfo, DrainState, Machine, MachineId, MachineMode, Quota, Window,
 };
 use crate::resources::{Role, Scalar};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -24,9 +24,18 @@ pub struct OperatorState {
     pub machines: BTreeMap<MachineId, Machine>,
     /// Admitted or unreachable agents that are draining, drained or deactivated.
     pub marks: BTreeMap<AgentId, AgentMark>,
+    /// Roles whose tasks may be stopped for claims. The setting covers their sub-roles.
+    #[serde(default)]
+    pub preemptible: BTreeSet<Role>,
 }
 
 impl OperatorState {
+    /// Whether the role, or one of its ancestors, is marked as preemptible.
+    #[must_use]
+    pub fn is_preemptible(&self, role: &Role) -> bool {
+        crate::placement::is_marked(&self.preemptible, role)
+    }
+
     /// The scheduled machine that an agent's host name and address belong to. Several entries may
     /// match, since an entry may contain only one of the two. Then an entry of a machine that is
     /// down is preferred.
@@ -55,6 +64,13 @@ impl OperatorState {
         match operation {
             Operation::UpdateQuota { quotas } => self.note_quotas(quotas),
             Operation::UpdateWeights { weights } => self.weights.extend(weights.iter().cloned()),
+            Operation::SetPreemptible { role, preemptible } => {
+                if *preemptible {
+                    self.preemptible.insert(role.clone());
+                } else {
+                    self.preemptible.remove(role);
+                }
+            }
             Operation::UpdateSchedule { windows } => self.note_schedule(windows),
             Operation::StartMaintenance { machines } => {
                 for id in machines {

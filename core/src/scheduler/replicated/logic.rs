@@ -3,6 +3,7 @@
 use super::{Entries, Step};
 use crate::ids::{AgentId, TaskId};
 use crate::invariant::Invariant;
+use crate::model::ClaimStatus;
 use crate::rng::Rng;
 use crate::scheduler::Event;
 use crate::time::{Now, Time};
@@ -43,6 +44,18 @@ pub trait Replicated: Sized + 'static {
 
     /// Handles an event of the scheduler driver.
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Step<Self::Output>);
+
+    /// Reports the masters' region, before each [`Event::Subscribed`]. `None` if they have none, or
+    /// run an earlier release.
+    fn on_region(&mut self, region: Option<&str>) {
+        let _ = region;
+    }
+
+    /// Handles the states of all claims that the logic has made. They are valid until the next
+    /// ones, or until [`Event::Disconnected`].
+    fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Step<Self::Output>) {
+        let _ = (now, statuses, step);
+    }
 
     /// Handles a request. A request that is rejected must change nothing.
     fn on_request(

@@ -250,6 +250,10 @@ impl<L: Replicated> ReplicatedNode<L> {
 
     /// Passes the driver's events to the logic.
     fn settle(&mut self, cx: &mut Context<'_, L>) {
+        let now = cx.now;
+        if let Some(statuses) = self.session.take_claim_statuses() {
+            self.step(cx, |logic, step| logic.on_claims(now, &statuses, step));
+        }
         for _ in 0..SETTLE_ROUNDS_MAX {
             let events = self.session.take_events();
             if events.is_empty() {
@@ -263,6 +267,10 @@ impl<L: Replicated> ReplicatedNode<L> {
 
     fn deliver(&mut self, event: &Event, cx: &mut Context<'_, L>) {
         let now = cx.now;
+        if matches!(event, Event::Subscribed { .. }) {
+            let region = self.session.region.clone();
+            self.step(cx, |logic, _| logic.on_region(region.as_deref()));
+        }
         let stepped = self.step(cx, |logic, step| logic.on_event(now, event, step));
         // If no logic has handled the update, do not acknowledge it, so that the next leader
         // receives it.

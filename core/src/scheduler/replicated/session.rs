@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::ids::{FrameworkId, Peer};
 use crate::message::replicated::{Part, ToInstance, ToMaster};
 use crate::message::scheduler::ToScheduler;
-use crate::model::FrameworkInfo;
+use crate::model::{ClaimStatus, FrameworkInfo};
 use crate::outbox::Outbox;
 use crate::rng::Rng;
 use crate::scheduler::{self, Event, Exit, LinkEnd, SchedulerDriver};
@@ -37,6 +37,9 @@ pub(super) struct Session {
     /// The oldest wire format version that the master reported in its last answer to a ping.
     #[serde(default)]
     pub(super) oldest_version: Option<u16>,
+    /// The region that the leading master has reported.
+    #[serde(default)]
+    pub(super) region: Option<String>,
 }
 
 impl Session {
@@ -56,6 +59,7 @@ impl Session {
             leads: None,
             has_older_nodes: false,
             oldest_version: None,
+            region: None,
         }
     }
 
@@ -161,6 +165,15 @@ impl Session {
         {
             return None;
         }
+        if let Some(ToInstance::Lead {
+            reads_claims,
+            region,
+            ..
+        }) = &message
+        {
+            driver.claims.are_read = *reads_claims;
+            self.region.clone_from(region);
+        }
         if let Some(ToInstance::Pong {
             number,
             oldest_version,
@@ -189,6 +202,10 @@ impl Session {
     pub(super) fn on_resumed(&mut self, now: Now) {
         self.leads = self.driver.open_peer();
         self.subscribe(now);
+    }
+
+    pub(super) fn take_claim_statuses(&mut self) -> Option<Vec<ClaimStatus>> {
+        self.driver.claims.news.take()
     }
 
     pub(super) fn on_stepped_down(&mut self) {

@@ -339,3 +339,17 @@ fn a_leader_that_was_replaced_is_refused_also_after_a_restart() {
         assert!(pair.node.driver().is_subscribed());
     }
 }
+
+#[test]
+fn claims_are_repeated_after_each_subscription() {
+    let (mut pair, peer) = Pair::up();
+    let amounts = "cpus:3".parse::<Resources>().unwrap().quantities();
+    let claim = crate::model::Claim::new("/shop", Role::new("web").unwrap(), amounts);
+    let call = Call::Claims(vec![claim]);
+    pair.node.logic.script = vec![Action::Call(call.clone())];
+    let body = Arc::default();
+    assert!(calls(&pair.input(Input::Request { body })).contains(&call));
+    pair.input(Input::Disconnected { peer });
+    let (peer, _) = pair.connect();
+    assert!(calls(&pair.subscribed(peer)).contains(&call));
+}

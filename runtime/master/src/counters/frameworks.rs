@@ -45,8 +45,8 @@ const fn call_index(call: &Call) -> Option<usize> {
         Call::DeclineInverseOffers { .. } => 13,
         Call::AcknowledgeOperationStatus { .. } => 14,
         Call::ReconcileOperations { .. } => 15,
-        Call::Request => 16,
-        Call::Replicated(_) => return None,
+        Call::Request | Call::RequestResources(_) => 16,
+        Call::Replicated(_) | Call::Claims(_) => return None,
     })
 }
 

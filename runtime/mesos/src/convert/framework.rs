@@ -31,12 +31,23 @@ pub fn to_core(info: &v1::FrameworkInfo) -> Result<FrameworkInfo, ConvertError> 
         roles: roles_to_core(info, capabilities)?,
         failover_timeout,
         checkpoint: info.checkpoint.unwrap_or(false),
-        capabilities,
+        capabilities: Capabilities {
+            requests_are_claims: has_claims_label(info),
+            ..capabilities
+        },
         principal: info.principal.clone(),
         hostname: text(&info.hostname),
         webui_url: info.webui_url.clone(),
         wants: Wants::new(),
         verbatim: verbatim(info),
+    })
+}
+
+/// Whether the framework has the label `tepui.claims=true`, which makes its `REQUEST` calls claims.
+fn has_claims_label(info: &v1::FrameworkInfo) -> bool {
+    let mut labels = info.labels.iter().flat_map(|labels| &labels.labels);
+    labels.any(|label| {
+        label.key.as_deref() == Some("tepui.claims") && label.value.as_deref() == Some("true")
     })
 }
 
@@ -135,6 +146,7 @@ pub fn capabilities_to_core(list: &[Capability]) -> Capabilities {
         reservation_refinement: has(Type::ReservationRefinement),
         shared_resources: has(Type::SharedResources),
         region_aware: has(Type::RegionAware),
+        ..Capabilities::default()
     }
 }
 

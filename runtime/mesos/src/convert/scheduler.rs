@@ -1,6 +1,6 @@
 //! Converts the messages of Mesos' scheduler API to and from the core's types.
 
-use super::resources::{Form, role_to_core};
+use super::resources::{self, Form, role_to_core};
 use super::{ConvertError, agent, framework, ids, offer, operation, status, task, wants};
 use crate::v1;
 use crate::v1::scheduler::{Call as V1Call, Event as V1Event, call, event};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tepui_core::ids::{FrameworkId, OfferId};
 use tepui_core::message::Reject;
 use tepui_core::message::scheduler::{Call, Event};
-use tepui_core::model::{Capabilities, FrameworkInfo, MasterInfo};
+use tepui_core::model::{Capabilities, FrameworkInfo, MasterInfo, ResourceRequest};
 use tepui_core::resources::Role;
 use tepui_core::time::Wall;
 
@@ -212,8 +212,14 @@ fn rest(call: &V1Call, r#type: call::Type) -> Result<Call, Reject> {
             }
         }
         call::Type::Request => {
-            call.request.as_ref().ok_or_else(no("request"))?;
-            Call::Request
+            let request = call.request.as_ref().ok_or_else(no("request"))?;
+            Call::RequestResources(
+                request
+                    .requests
+                    .iter()
+                    .filter_map(request_to_core)
+                    .collect(),
+            )
         }
         call::Type::AcceptInverseOffers => {
             let accept = call
@@ -353,6 +359,20 @@ pub fn event_to_v1(event: &Event, capabilities: Capabilities, now: Wall) -> V1Ev
         _ => told_to_v1(event, form, now, &mut out),
     }
     out
+}
+
+/// Converts one request. Mesos rejects none, so one that is malformed or has no scalars is dropped.
+fn request_to_core(request: &v1::Request) -> Option<ResourceRequest> {
+    let wanted = resources::to_core(&request.resources).ok()?;
+    let amounts = wanted.quantities();
+    if amounts.is_zero() {
+        return None;
+    }
+    Some(ResourceRequest {
+        agent_id: ids::optional_agent_id(request.agent_id.as_ref()).ok()?,
+        role: wanted.iter().find_map(|item| item.kind.allocation.clone()),
+        amounts,
+    })
 }
 
 fn told_to_v1(event: &Event, form: Form, now: Wall, out: &mut V1Event) {

@@ -73,6 +73,7 @@ impl Leading {
             return false;
         };
         self.frameworks.leave(framework, agent);
+        self.claims.forget_executor(agent, framework, executor_id);
         if executor.charged {
             let owner = &self.frameworks[framework].info;
             let role = role_of(&executor.info.resources, owner);

@@ -136,6 +136,7 @@ impl Leading {
                 let roles = self.own_roles(index, roles, "revive")?;
                 self.frameworks.revive(index, &roles);
                 self.allocation.revive(index, &roles);
+                self.revive_claims(index);
             }
             Call::Suppress { roles } => {
                 let roles = self.own_roles(index, roles, "suppression")?;
@@ -160,6 +161,10 @@ impl Leading {
             // Has no effect: the allocator makes offers to the framework with the smallest share,
             // not to one that requests resources.
             Call::Request => {}
+            Call::RequestResources(requests) => {
+                return self.on_resource_requests(index, requests, out);
+            }
+            Call::Claims(claims) => return self.on_claims(index, claims, out),
             Call::Replicated(_) => {
                 let why = "the master's node handles the messages of replicated schedulers";
                 return Err(Reject::Invalid(why.into()));

@@ -86,6 +86,7 @@ impl Leading {
         Arc::make_mut(&mut subscriber).rights = rights.clone();
         let checked = check_roles(&subscriber, &self.frameworks[index].info.roles, out);
         self.frameworks.set_subscriber(index, Some(subscriber));
+        self.claims.replan(index);
         if let Err(why) = checked {
             let message = why.to_string();
             out.event(peer, Event::Error { message });

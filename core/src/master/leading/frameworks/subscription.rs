@@ -246,6 +246,7 @@ impl Leading {
         self.frameworks.set_suppressed(index, suppressed);
         out.notice(Notice::FrameworkChanged { framework_id });
         self.rescind_roles(index, out);
+        self.revise_claims(index);
         self.offer_to(index);
         if changed {
             self.send_framework_to_agents(index, out);

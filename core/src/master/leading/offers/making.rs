@@ -22,6 +22,9 @@ const REFUSE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// How long a framework with restricted permissions may hold an offer, if no timeout is configured.
 const HOLD_MAX: Duration = Duration::from_secs(60);
 
+/// The longest time for which a framework may keep an offer of held resources.
+const HELD_OFFER_MAX: Duration = Duration::from_secs(30);
+
 /// Limits the duration of a scheduler's filter to `REFUSE_MAX`.
 pub(in super::super) fn capped(filters: Filters) -> Filters {
     let refuse = filters.refuse.min(REFUSE_MAX);
@@ -51,7 +54,7 @@ impl Leading {
     /// Runs an allocation cycle and sends the offers that result from it.
     pub(in super::super) fn allocate(&mut self, out: &mut Out<'_>) {
         let mut by_framework: BTreeMap<FrameworkIndex, Vec<Arc<Offer>>> = BTreeMap::new();
-        for grant in self.allocation.allocate() {
+        for grant in self.allocate_with_claims(out) {
             let framework = grant.framework;
             let offer = self.make_offer(grant, out.now);
             by_framework.entry(framework).or_default().push(offer);
@@ -97,7 +100,11 @@ impl Leading {
         };
         self.offers.insert(number, offered);
         let most = self.frameworks[framework].restricted().map(|_| HOLD_MAX);
-        if let Some(timeout) = self.config.offer_timeout.or(most) {
+        let mut timeout = self.config.offer_timeout.or(most);
+        if self.link_offer(number) {
+            timeout = Some(timeout.map_or(HELD_OFFER_MAX, |it| it.min(HELD_OFFER_MAX)));
+        }
+        if let Some(timeout) = timeout {
             let at = now.mono + timeout;
             self.timers.set(Timer::Offer(number), at);
         }
@@ -106,10 +113,12 @@ impl Leading {
 
     /// Ends an offer. The caller must use or free the offer's resources.
     pub(super) fn take_offer(&mut self, number: u64) -> Option<Offered> {
-        if self.config.offer_timeout.is_some() || self.is_guarded() {
+        let offered = self.offers.remove(number)?;
+        let is_held = self.claims.has_offer(offered.framework, number);
+        if self.config.offer_timeout.is_some() || self.is_guarded() || is_held {
             self.timers.cancel(&Timer::Offer(number));
         }
-        self.offers.remove(number)
+        Some(offered)
     }
 
     /// Ends an offer and frees all its resources.
@@ -127,6 +136,7 @@ impl Leading {
         }) = self.take_offer(number)
         {
             self.offers.remember(framework, number, outcome);
+            self.unlink_offer(framework, agent, number, outcome);
             let resources = offer.resources.clone();
             self.allocation
                 .recover(framework, agent, &offer.role, resources, filters);
@@ -168,27 +178,28 @@ impl Leading {
         }
     }
 
-    /// Rescinds all offers of an agent.
+    /// Rescinds all offers of an agent, and ends the holds on it.
     pub(in super::super) fn rescind_agent(&mut self, index: AgentIndex, out: &mut Out<'_>) {
         let numbers: Vec<u64> = self.offers.of_agent(index).to_vec();
         self.rescind(&numbers, out);
+        self.end_holds_on(index);
     }
 
-    /// Ends all offers of a framework. No rescind events are sent, because its scheduler is
+    /// Ends all offers and claims of a framework. No rescind events are sent, because its scheduler is
     /// disconnected, replaced, or about to be disconnected.
     pub(in super::super) fn withdraw_framework(&mut self, index: FrameworkIndex) {
         for number in self.offers.of_framework(index).clone() {
             self.give_back(number, None, OfferOutcome::Disconnected);
         }
         self.inverse.withdraw_framework(index);
+        self.end_claims(index);
     }
 
     pub(in super::super) fn on_offer_timeout(&mut self, number: u64, out: &mut Out<'_>) {
-        if let Some(offered) = self.offers.get(number) {
-            // Set the default filter if the framework has restricted permissions. Without a filter,
-            // it would be offered the same resources again at once.
-            let restricted = self.frameworks[offered.framework].restricted();
-            let filters = restricted.map(|_| Filters::DEFAULT);
+        if self.offers.get(number).is_some() {
+            // Without a filter, the framework with the smallest share would be offered the same
+            // resources again at once.
+            let filters = Some(Filters::DEFAULT);
             self.rescind_with_filters(&[number], filters, OfferOutcome::Expired, out);
         }
     }

@@ -52,6 +52,12 @@ impl Leading {
         };
         for number in &pool.numbers {
             self.offers.remember(pool.framework, *number, outcome);
+            self.unlink_offer(pool.framework, pool.agent, *number, outcome);
+        }
+        if used && self.claims.claimant(pool.framework).is_some() {
+            let offered = pool.offered.quantities();
+            let amounts = offered.saturating_sub(&pool.left.quantities());
+            self.on_claimant_launched(pool.framework, &pool.role, amounts);
         }
         let mut all = pool.left.clone();
         if !pool.resized.is_empty() {

@@ -108,6 +108,8 @@ impl Leading {
             let mut kinds = consumed.map(|item| &item.kind);
             kinds.any(|kind| resources.find(kind).is_some())
         };
+        // The operation may need what is held. The claims are planned again afterwards.
+        self.end_holds_on(agent);
         let mut free = self.allocation.free(agent).cloned().unwrap_or_default();
         let mut numbers: Vec<u64> = Vec::new();
         let offered = self.offers.of_agent(agent).iter().copied();

@@ -267,6 +267,7 @@ impl Leading {
 
     /// Rescinds offers of roles that exceed their limits.
     fn enforce_limits(&mut self, out: &mut Out<'_>) {
+        self.release_beyond_limits();
         let beyond: Vec<(Role, Limits)> = self
             .allocation
             .allocator()

@@ -67,6 +67,9 @@ impl Leading {
                 self.check_remove_quota(role, path.as_deref())?
             }
             Request::UpdateWeights { weights } => weights::check(weights)?,
+            Request::SetPreemptible { role, preemptible } => {
+                self.check_preemptible(role, *preemptible)?
+            }
             Request::UpdateMaintenanceSchedule { windows } => self.check_schedule(windows)?,
             Request::StartMaintenance { machines } => self.check_start(machines)?,
             Request::StopMaintenance { machines } => self.check_stop(machines)?,
@@ -136,6 +139,7 @@ impl Leading {
         match operation {
             Operation::UpdateQuota { quotas } => self.on_quota_updated(quotas, out),
             Operation::UpdateWeights { weights } => self.on_weights_updated(weights, out),
+            Operation::SetPreemptible { .. } => self.claims.replan_all(),
             Operation::UpdateSchedule { .. } => self.on_schedule_updated(out),
             Operation::StartMaintenance { .. } => self.on_machines_down(out),
             Operation::StopMaintenance { .. } => self.on_schedule_updated(out),

@@ -8,6 +8,7 @@ use super::super::Leading;
 use super::super::frameworks::{EndedFramework, Framework};
 use super::super::offers::OfferMemory;
 use super::super::tasks::{Ended, History, Task};
+use super::ClaimView;
 use crate::ids::{AgentId, FrameworkId, TaskId, UpdateId};
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::model::{
@@ -39,6 +40,8 @@ pub struct Snapshot {
     pub frameworks: Vec<FrameworkPart>,
     /// Frameworks that ended, oldest first.
     pub frameworks_ended: Vec<EndedPart>,
+    /// The frameworks' claims, in the order in which they are served.
+    pub claims: Vec<ClaimView>,
 }
 
 /// An agent that is unreachable or gone.
@@ -72,8 +75,10 @@ pub struct AgentPart {
     pub reregistered_at: Option<Wall>,
     /// All resources of the agent, with the reservations and volumes made of them.
     pub total: Resources,
-    /// The resources that are neither used nor offered.
+    /// The resources that are neither used, offered nor held.
     pub free: Resources,
+    /// The resources that are held for claims, and are not in an offer.
+    pub held: Resources,
     /// When this leader started to drain the agent.
     pub drain_started_at: Option<Wall>,
     /// Whether the agent's disk is too full for new tasks.
@@ -127,6 +132,10 @@ pub struct TaskPart {
     pub out_of_sight: bool,
     /// When the task entered this state.
     pub changed_at: Wall,
+    /// When the task started, as far as this leader can tell. The youngest are preempted first.
+    pub started_at: Wall,
+    /// Whether the task is being killed.
+    pub is_stopping: bool,
     history: History,
 }
 
@@ -287,6 +296,7 @@ impl Leading {
                 .collect(),
             frameworks: Vec::new(),
             frameworks_ended: Vec::new(),
+            claims: self.claims_at(self.allocation.now()),
         }
     }
 
@@ -302,6 +312,7 @@ impl Leading {
             reregistered_at: agent.reregistered_at,
             total: agent.total.clone(),
             free: self.allocation.free(index).cloned().unwrap_or_default(),
+            held: self.claims.held_on(index),
             drain_started_at: agent.drain_started_at,
             full: agent.full,
             unlisted: self.is_unlisted(index),
@@ -429,6 +440,8 @@ fn task_part(task: &Task) -> TaskPart {
         occupies: task.occupies(),
         out_of_sight: task.agent.is_none(),
         changed_at: task.changed_at,
+        started_at: task.started_at(),
+        is_stopping: task.is_stopping(),
         history: task.history.clone(),
     }
 }

@@ -157,6 +157,7 @@ impl Leading {
     /// task is still kept for display.
     pub(in super::super) fn remove_task(&mut self, index: TaskIndex, out: &Out<'_>) {
         self.detach_task(index);
+        self.claims.forget_task(index);
         self.tasks.remove(index, out.now.wall);
     }
 }

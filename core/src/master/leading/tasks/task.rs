@@ -48,6 +48,19 @@ impl Task {
         self.agent.is_some() && !self.state.is_terminal() && self.state != TaskState::Unreachable
     }
 
+    /// Whether somebody has asked to kill the task.
+    pub fn is_stopping(&self) -> bool {
+        self.kill.is_some() || self.state == TaskState::Killing
+    }
+
+    /// The earliest time at which the task is known to have existed.
+    pub fn started_at(&self) -> Wall {
+        match self.history.statuses().first() {
+            Some(status) if status.timestamp > Wall(0) => status.timestamp.min(self.changed_at),
+            _ => self.changed_at,
+        }
+    }
+
     pub fn executor_id(&self) -> Option<&ExecutorId> {
         self.info.executor.as_ref().map(|e| &e.executor_id)
     }

@@ -10,6 +10,7 @@ use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::message::Reject;
 use crate::message::agent::ToAgent;
 use crate::model::StatusUpdate;
+use alloc::sync::Arc;
 use core::time::Duration;
 
 impl Leading {
@@ -62,6 +63,12 @@ impl Leading {
             return self.drop_update(agent, &update, out);
         }
         if let Some(task) = known {
+            // The agent sets this reason itself, unless it has restarted or is of an earlier
+            // release.
+            let message = self.claims.preemption_of(task);
+            if let Some(status) = message.and_then(|it| update.status.as_preempted(it)) {
+                update.status = Arc::new(status);
+            }
             self.tasks.share_ids(task, &mut update.status);
             self.take_in(task, &update, out);
         }

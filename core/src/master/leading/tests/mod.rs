@@ -5,6 +5,7 @@ mod absence;
 mod agents;
 mod calls;
 mod capabilities;
+mod claims;
 mod draining;
 mod duplicates;
 mod frameworks;

@@ -9,9 +9,10 @@ use super::steps::{Step, step};
 use crate::ids::{AgentId, ExecutorId, FrameworkId, OfferId};
 use crate::master::leading::{Config, RateLimit};
 use crate::message::agent::{AgentRun, TaskReport, ToMaster};
+use crate::message::operator::Request;
 use crate::message::scheduler::Call;
 use crate::model::{
-    CommandInfo, ExecutorInfo, Filters, OfferOperation, StatusUpdate, TaskInfo, TaskState,
+    Claim, CommandInfo, ExecutorInfo, Filters, OfferOperation, StatusUpdate, TaskInfo, TaskState,
 };
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -36,10 +37,22 @@ fn config() -> Config {
         }),
         agent_reregister_timeout: Duration::from_secs(100),
         offer_timeout: Some(Duration::from_secs(30)),
+        hold_timeout: Some(Duration::from_secs(60)),
         max_completed_frameworks: 2,
         max_completed_tasks_per_framework: 2,
         max_unreachable_tasks_per_framework: 2,
         ..Config::default()
+    }
+}
+
+/// The claims of a call alternate between the two roles.
+fn claim((number, (cpus, count, together)): (usize, (u32, u32, bool))) -> Claim {
+    let amounts = resources(&alloc::format!("cpus:{cpus};mem:128")).quantities();
+    let role = role(["db", "web"][number % 2]);
+    Claim {
+        count,
+        together,
+        ..Claim::new(alloc::format!("c{number}"), role, amounts)
     }
 }
 
@@ -160,6 +173,10 @@ impl World {
                 self.harness.disconnect(self.peers[peer as usize]);
                 self.fresh_peer(peer);
             }
+            Step::Mark { preemptible } => {
+                let role = String::from("web");
+                (self.harness).operator(Request::SetPreemptible { role, preemptible });
+            }
             Step::Store => {
                 self.harness.store();
             }
@@ -275,6 +292,10 @@ impl World {
                     suppressed_roles: Vec::new(),
                 };
                 (peer, call)
+            }
+            Step::Claims { peer, claims } => {
+                let claims = claims.into_iter().enumerate().map(claim);
+                (peer, Call::Claims(claims.collect()))
             }
             Step::Teardown { peer } => (peer, Call::Teardown),
             Step::Suppress { peer, revive: true } => (peer, Call::Revive { roles: Vec::new() }),

@@ -90,6 +90,14 @@ pub(super) enum Step {
         millis: u64,
     },
     FailOver,
+    /// Each claim is its CPUs, its count, and whether its parts start together.
+    Claims {
+        peer: u64,
+        claims: Vec<(u32, u32, bool)>,
+    },
+    Mark {
+        preemptible: bool,
+    },
 }
 
 pub(super) fn step() -> impl Strategy<Value = Step> {
@@ -97,6 +105,7 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
     let scheduler_peer = 4..8_u64;
     let any_peer = 0..8_u64;
     let reports = prop::collection::vec((0..3_usize, 0..4_usize, 0..14_usize), 0..4);
+    let claims = prop::collection::vec((1..5_u32, 1..3_u32, any::<bool>()), 0..3);
     prop_oneof![
         6 => (agent_peer.clone(), 0..4_u64, 1..3_u64)
             .prop_map(|(peer, nonce, run)| Step::Register { peer, nonce, run }),
@@ -128,6 +137,9 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(peer, task, agent)| Step::Kill { peer, task, agent }),
         4 => (scheduler_peer.clone(), 0..4_usize, 0..4_usize, 0..3_u8)
             .prop_map(|(peer, agent, task, id)| Step::Acknowledge { peer, agent, task, id }),
+        5 => (scheduler_peer.clone(), claims)
+            .prop_map(|(peer, claims)| Step::Claims { peer, claims }),
+        2 => prop::bool::weighted(0.8).prop_map(|preemptible| Step::Mark { preemptible }),
         2 => (scheduler_peer, 0..4_usize, prop::option::of(0..4_usize), any::<bool>())
             .prop_map(|(peer, task, agent, all)| Step::Reconcile { peer, task, agent, all }),
         1 => (0..4_usize).prop_map(|agent| Step::Gone { agent }),

@@ -260,7 +260,7 @@ impl Streams {
             }
             // These are for native connections only. Instead of `Alive`, HTTP clients receive
             // heartbeat events, at the interval that Mesos uses.
-            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) => {}
+            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) | ToScheduler::Claims(_) => {}
             ToScheduler::Event(event) => {
                 if let Event::Subscribed { framework_id, .. } = &event {
                     stream.framework_id = Some(framework_id.clone());

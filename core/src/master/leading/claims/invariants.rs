@@ -1,0 +1,59 @@
+//! The invariants of claims.
+
+use super::super::{Leading, Timer};
+use alloc::format;
+use alloc::string::String;
+
+pub fn holds_are_sound(leading: &Leading) -> Result<(), String> {
+    let claims = &leading.claims;
+    let allocator = leading.allocation.allocator();
+    for (agent, key, held) in claims.holds() {
+        let standing = &claims[key];
+        let claim = &standing.claim;
+        let framework = leading.frameworks.get(standing.framework);
+        let until = if held.is_firm {
+            standing.firm_until
+        } else {
+            standing.gather_until
+        };
+        let flaw = if !allocator.is_agent_active(agent) {
+            "is on an agent that is not offered"
+        } else if framework.is_none_or(|it| it.peer.is_none()) {
+            "has no subscribed framework"
+        } else if !standing.agents.contains(&agent) {
+            "is not listed with its claim"
+        } else if !held.needed.contains(&held.resources.quantities()) {
+            "has more than it needs"
+        } else if held.offer.is_some() == held.offered.is_zero() {
+            "has amounts in no offer"
+        } else if held
+            .offer
+            .is_some_and(|it| leading.offers.get(it).is_none())
+        {
+            "is in an offer that has ended"
+        } else if until.is_none() || leading.timers.at(&Timer::Claims).is_none() {
+            "never ends"
+        } else {
+            continue;
+        };
+        return Err(format!("a hold of '{}' {flaw}", claim.name));
+    }
+    for (role, limits) in allocator.beyond_limits() {
+        let consumed = allocator.consumed(role);
+        for (_, key, held) in claims.holds() {
+            let claim = &claims[key].claim;
+            let amounts = held.resources.unreserved().quantities();
+            for (name, limit) in limits.iter() {
+                let is_beyond = consumed.milli(name) > limit.milli();
+                if is_beyond && role.covers(&claim.role) && amounts.milli(name) > 0 {
+                    return Err(format!("'{}' holds {name} beyond {limits}", claim.name));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+pub fn victims_are_preemptible(leading: &Leading) -> Result<(), String> {
+    leading.claims.breach.clone().map_or(Ok(()), Err)
+}

@@ -1,0 +1,288 @@
+//! The leader's records of all claims, holds and victims.
+
+use super::standing::{Held, Key, Rank, Standing};
+use crate::ids::ExecutorId;
+use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
+use crate::model::ClaimStatus;
+use crate::resources::{Resources, Role};
+use crate::time::Time;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops;
+use serde::{Deserialize, Serialize};
+
+/// Identifies an executor in the cluster.
+pub type ExecutorKey = (AgentIndex, FrameworkIndex, ExecutorId);
+
+/// A framework with claims.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Claimant {
+    /// The claims, in the framework's order.
+    pub keys: Vec<Key>,
+    /// Whether the claims come from Mesos' `REQUEST` call. Such a scheduler receives no states, and
+    /// does not withdraw its claims.
+    pub uses_requests: bool,
+    /// The first and the last launch since the scheduler has sent its claims. They may have
+    /// satisfied a claim.
+    pub launches: Option<(Time, Time)>,
+    /// Whether the scheduler has asked for offers since its holds were last offered.
+    pub has_revived: bool,
+    /// The states that were last sent.
+    pub sent: Vec<ClaimStatus>,
+}
+
+/// A task whose resources a claim expects.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Stopping {
+    pub claim: Key,
+    /// The message for the task's status; `None` if somebody else is killing the task.
+    pub message: Option<String>,
+    /// When claims stop to expect the resources.
+    pub until: Time,
+}
+
+/// All claims. Holds are added and removed only here, so that both indices agree.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Claims {
+    by_key: BTreeMap<Key, Standing>,
+    claimants: BTreeMap<FrameworkIndex, Claimant>,
+    holds: BTreeMap<AgentIndex, BTreeMap<Key, Held>>,
+    last_key: Key,
+    /// The open offers that contain held resources.
+    pub(super) offers: BTreeSet<(FrameworkIndex, u64)>,
+    pub(super) victims: BTreeMap<TaskIndex, Stopping>,
+    /// The executors of preempted pods, each with the time until which it is expected to exit.
+    pub(super) executors: BTreeMap<ExecutorKey, Time>,
+    pub(super) preemptions: u64,
+    /// Whether something has changed that the allocation's count of changes does not show.
+    pub(super) is_woken: bool,
+    /// Whether the next review must plan all claims.
+    is_stale: bool,
+    /// The allocation's count of changes when the claims were last reviewed.
+    pub(super) reviewed_for: u64,
+    /// The earliest time of the next review, which limits the share of time that planning takes.
+    pub(super) review_after: Time,
+    /// A preemption that broke the rules. It would be a bug, which an invariant reports.
+    pub(super) breach: Option<String>,
+}
+
+impl Claims {
+    pub fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (Key, &Standing)> {
+        self.by_key.iter().map(|(key, standing)| (*key, standing))
+    }
+
+    pub fn claimant(&self, framework: FrameworkIndex) -> Option<&Claimant> {
+        self.claimants.get(&framework)
+    }
+
+    pub fn claimants(&self) -> impl Iterator<Item = (FrameworkIndex, &Claimant)> {
+        self.claimants.iter().map(|(index, it)| (*index, it))
+    }
+
+    pub fn keys_of(&self, framework: FrameworkIndex) -> &[Key] {
+        self.claimant(framework).map_or(&[], |it| &it.keys)
+    }
+
+    pub fn holds_on(&self, agent: AgentIndex) -> impl Iterator<Item = (Key, &Held)> {
+        let holds = self.holds.get(&agent).into_iter().flatten();
+        holds.map(|(key, held)| (*key, held))
+    }
+
+    pub fn holds_of(&self, key: Key) -> impl Iterator<Item = (AgentIndex, &Held)> {
+        let agents = self[key].agents.iter();
+        agents.map(move |agent| (*agent, &self.holds[agent][&key]))
+    }
+
+    pub fn holds(&self) -> impl Iterator<Item = (AgentIndex, Key, &Held)> {
+        self.holds.iter().flat_map(|(agent, holds)| {
+            let holds = holds.iter();
+            holds.map(move |(key, held)| (*agent, *key, held))
+        })
+    }
+
+    pub fn hold(&self, key: Key, agent: AgentIndex) -> Option<&Held> {
+        self.holds.get(&agent)?.get(&key)
+    }
+
+    /// The resources that are held on an agent, and are not in an offer.
+    pub fn held_on(&self, agent: AgentIndex) -> Resources {
+        let mut sum = Resources::EMPTY;
+        for (_, held) in self.holds_on(agent) {
+            let more = sum.checked_add(&held.resources);
+            sum = more.expect("both are parts of one agent");
+        }
+        sum
+    }
+
+    /// Whether a claim has all that it can expect, so that its scheduler should launch.
+    pub fn is_ready(&self, key: Key) -> bool {
+        let mut complete = 0;
+        for (_, held) in self.holds_of(key) {
+            if held.is_complete() {
+                complete += held.parts;
+            } else if held.is_firm {
+                return false;
+            }
+        }
+        let claim = &self[key].claim;
+        if claim.together {
+            complete >= claim.count
+        } else {
+            complete > 0
+        }
+    }
+
+    /// Whether the claim `taker` may take what `held`, a hold of the claim `key`, has.
+    pub fn yields_to(&self, key: Key, held: &Held, taker: Key) -> bool {
+        !held.is_firm && self[key].rank > self[taker].rank
+    }
+
+    /// Whether the offer contains held resources.
+    pub fn has_offer(&self, framework: FrameworkIndex, number: u64) -> bool {
+        self.offers.contains(&(framework, number))
+    }
+
+    pub fn has_offers(&self, framework: FrameworkIndex) -> bool {
+        let mut open = self.offers.range((framework, 0)..=(framework, u64::MAX));
+        open.next().is_some()
+    }
+
+    /// The tasks whose resources claims expect, each with its claim.
+    pub fn victims(&self, now: Time) -> impl Iterator<Item = (TaskIndex, Key)> {
+        let expected = self.victims.iter().filter(move |(_, it)| now < it.until);
+        expected.map(|(task, stopping)| (*task, stopping.claim))
+    }
+
+    /// The message for the statuses of a task, if the task was preempted.
+    pub fn preemption_of(&self, task: TaskIndex) -> Option<&str> {
+        self.victims.get(&task)?.message.as_deref()
+    }
+
+    pub const fn preemptions(&self) -> u64 {
+        self.preemptions
+    }
+}
+
+/// Methods that change the records.
+impl Claims {
+    pub(super) fn claimant_mut(&mut self, framework: FrameworkIndex) -> Option<&mut Claimant> {
+        self.claimants.get_mut(&framework)
+    }
+
+    pub(super) fn standing_mut(&mut self, key: Key) -> &mut Standing {
+        self.by_key.get_mut(&key).expect("the claim stands")
+    }
+
+    pub(super) fn hold_mut(&mut self, key: Key, agent: AgentIndex) -> &mut Held {
+        let holds = self.holds.get_mut(&agent);
+        let held = holds.and_then(|holds| holds.get_mut(&key));
+        held.expect("the claim has a hold on the agent")
+    }
+
+    /// Adds a claim as the last one of its framework.
+    pub(super) fn insert(&mut self, standing: Standing) -> Key {
+        self.last_key += 1;
+        let claimant = self.claimants.entry(standing.framework).or_default();
+        claimant.keys.push(self.last_key);
+        self.by_key.insert(self.last_key, standing);
+        self.last_key
+    }
+
+    /// Removes a claim that has no holds.
+    pub(super) fn remove(&mut self, key: Key) {
+        let standing = self.by_key.remove(&key).expect("the claim stands");
+        assert!(standing.agents.is_empty(), "its holds were released");
+        let claimant = self.claimants.get_mut(&standing.framework);
+        let keys = &mut claimant.expect("each claim has its claimant").keys;
+        keys.retain(|other| *other != key);
+        if keys.is_empty() {
+            self.claimants.remove(&standing.framework);
+        }
+        self.replan_all();
+    }
+
+    /// Adds a hold, or changes its number of parts.
+    pub(super) fn put_hold(&mut self, key: Key, agent: AgentIndex, parts: u32, is_firm: bool) {
+        let standing = self.by_key.get_mut(&key).expect("the claim stands");
+        standing.agents.insert(agent);
+        let held = self.holds.entry(agent).or_default().entry(key).or_default();
+        held.set_parts(parts, &standing.claim);
+        held.is_firm = is_firm;
+    }
+
+    /// Removes a hold whose resources were released.
+    pub(super) fn remove_hold(&mut self, key: Key, agent: AgentIndex) {
+        let holds = self.holds.get_mut(&agent).expect("the agent has holds");
+        let held = holds.remove(&key).expect("the claim has this hold");
+        assert!(held.resources.is_empty(), "its resources were released");
+        if holds.is_empty() {
+            self.holds.remove(&agent);
+        }
+        self.standing_mut(key).agents.remove(&agent);
+        // Other claims may have waited for what this hold was promised.
+        self.replan_all();
+    }
+
+    /// Makes the next review plan the claims of one framework.
+    pub fn replan(&mut self, framework: FrameworkIndex) {
+        for key in self.keys_of(framework).to_vec() {
+            self.standing_mut(key).planned_for = None;
+            self.is_woken = true;
+        }
+    }
+
+    /// Makes the next review plan all claims.
+    pub const fn replan_all(&mut self) {
+        self.is_woken = true;
+        self.is_stale = true;
+    }
+
+    /// Prepares a review: computes the ranks, and marks the claims whose plans are outdated.
+    pub(super) fn begin_review(&mut self, changes: u64, is_preemptible: impl Fn(&Role) -> bool) {
+        self.is_woken = false;
+        self.reviewed_for = changes;
+        let is_stale = core::mem::take(&mut self.is_stale);
+        for (framework, claimant) in &self.claimants {
+            let mut turn = Time::MAX;
+            for (position, key) in claimant.keys.iter().enumerate().rev() {
+                let standing = self.by_key.get_mut(key).expect("the claim stands");
+                turn = turn.min(standing.turn);
+                standing.rank = Rank {
+                    is_preemptible: is_preemptible(&standing.claim.role),
+                    turn,
+                    framework: *framework,
+                    position,
+                };
+                if is_stale {
+                    standing.planned_for = None;
+                }
+            }
+        }
+    }
+
+    pub fn forget_task(&mut self, task: TaskIndex) {
+        self.victims.remove(&task);
+    }
+
+    pub fn forget_executor(&mut self, agent: AgentIndex, owner: FrameworkIndex, id: &ExecutorId) {
+        if !self.executors.is_empty() {
+            self.executors.remove(&(agent, owner, id.clone()));
+        }
+    }
+}
+
+impl ops::Index<Key> for Claims {
+    type Output = Standing;
+    fn index(&self, key: Key) -> &Standing {
+        &self.by_key[&key]
+    }
+}

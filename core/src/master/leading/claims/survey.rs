@@ -1,0 +1,284 @@
+//! Reads what the agents could give to one claim.
+
+use super::super::Leading;
+use super::standing::{Key, Standing};
+use crate::ids::AgentId;
+use crate::master::arena::{AgentIndex, FrameworkIndex};
+use crate::model::Limits;
+use crate::placement::{Site, amounts_of, may_preempt, parts_in, set_limit, shortfall};
+use crate::resources::{Quantities, Resources, Role, Value};
+use crate::time::Time;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+/// The agents on which a claim can hold resources now.
+pub(super) struct Survey {
+    key: Key,
+    pub agents: Vec<AgentIndex>,
+    /// What each of `agents` can give.
+    pub sites: Vec<Site>,
+    /// How much the claim may take without using what other roles are guaranteed.
+    pub free_max: Limits,
+    /// Indices of the sites that must not gather.
+    excluded: BTreeSet<usize>,
+}
+
+/// The conditions of a claim and its framework that an agent meets or fails for good.
+struct Conditions<'a> {
+    leading: &'a Leading,
+    standing: &'a Standing,
+    only: BTreeSet<&'a AgentId>,
+}
+
+impl<'a> Conditions<'a> {
+    fn new(leading: &'a Leading, key: Key) -> Conditions<'a> {
+        let standing = &leading.claims[key];
+        Conditions {
+            leading,
+            standing,
+            only: standing.claim.only.iter().collect(),
+        }
+    }
+
+    fn admit(&self, index: AgentIndex) -> bool {
+        let agent = &self.leading.agents[index];
+        let claim = &self.standing.claim;
+        let allocator = self.leading.allocation.allocator();
+        (self.only.is_empty() || self.only.contains(&agent.id))
+            && allocator.suits(index, self.standing.framework, &claim.role)
+            && claim.accepts(&agent.info)
+    }
+}
+
+impl Survey {
+    /// `usage` is what the roles with a guarantee use.
+    pub fn new(
+        leading: &Leading,
+        key: Key,
+        usage: &BTreeMap<Role, Quantities>,
+        now: Time,
+    ) -> Survey {
+        let claim = &leading.claims[key].claim;
+        let state = leading.operator.state();
+        let allocator = leading.allocation.allocator();
+        let conditions = Conditions::new(leading, key);
+        let avoided: BTreeSet<&AgentId> = claim.avoid.iter().collect();
+        let stopping = leading.stopping_by_agent(now);
+        let wall = leading.claims[key].since.wall_at(now);
+        let mut survey = Survey {
+            key,
+            agents: Vec::new(),
+            sites: Vec::new(),
+            free_max: Limits::NONE,
+            excluded: BTreeSet::new(),
+        };
+        let mut all_available = Quantities::ZERO;
+        for (index, agent) in leading.agents.iter() {
+            if !allocator.is_agent_active(index) {
+                continue;
+            }
+            let available = leading.available_to(key, index, stopping.get(&index));
+            all_available.add(&available);
+            let window = leading.inverse.unavailability(index);
+            if !conditions.admit(index)
+                || avoided.contains(&agent.id)
+                || window.is_some_and(|window| window.excludes_claims(wall))
+                || !leading.has_ports(key, index)
+            {
+                continue;
+            }
+            let mut site = Site {
+                available,
+                ..Site::default()
+            };
+            if let Some(held) = leading.claims.hold(key, index)
+                && held.is_firm
+            {
+                site.kept = held.parts;
+            }
+            // A kill that does not arrive makes no room.
+            if !state.preemptible.is_empty() && agent.is_answering() {
+                let counts = |_, role: &Role| may_preempt(&state.preemptible, &claim.role, role);
+                site.preemptible = allocator.allocated_on(index, counts);
+            }
+            survey.agents.push(index);
+            survey.sites.push(site);
+        }
+        let mut unmet = Quantities::ZERO;
+        for (role, used) in usage {
+            if !role.covers(&claim.role) {
+                unmet.add(&state.quotas[role].guarantees.saturating_sub(used));
+            }
+        }
+        for (name, milli) in unmet.iter() {
+            set_limit(
+                &mut survey.free_max,
+                name,
+                all_available.milli(name) - milli,
+            );
+        }
+        survey
+    }
+
+    pub fn exclude(&mut self, site: usize) {
+        self.excluded.insert(site);
+    }
+
+    /// Chooses the agents on which `count` parts gather: those that lack least. Returns nothing if
+    /// the parts must start together, and cannot all complete.
+    pub fn gather(
+        &self,
+        leading: &Leading,
+        count: u32,
+        visits: &mut usize,
+    ) -> BTreeMap<AgentIndex, u32> {
+        let claim = &leading.claims[self.key].claim;
+        // The rank of the next part on a site. Among equals, a part stays where it is.
+        let rank = |site: usize, parts: u32| {
+            let used = amounts_of(parts, &claim.amounts);
+            let room = self.sites[site].available.saturating_sub(&used);
+            let held = leading.claims.hold(self.key, self.agents[site]);
+            let is_new = held.is_none_or(|held| held.parts <= parts);
+            (shortfall(&room, &claim.amounts), is_new, site)
+        };
+        let mut nearest = BTreeSet::new();
+        for (site, agent) in self.agents.iter().enumerate() {
+            let ends = |framework, _: &Role| !leading.is_long_running(framework);
+            let mut most = leading.allocation.allocator().allocated_on(*agent, ends);
+            most.add(&self.sites[site].available);
+            if most.contains(&claim.amounts) && !self.excluded.contains(&site) {
+                nearest.insert(rank(site, 0));
+            }
+        }
+        let mut capacities = BTreeMap::new();
+        let mut chosen = BTreeMap::new();
+        let mut placed = 0;
+        while placed < count
+            && let Some((.., site)) = nearest.pop_first()
+        {
+            let agent = self.agents[site];
+            let capacity = *capacities.entry(site).or_insert_with(|| {
+                *visits += leading.tasks.on_agent(agent).len();
+                leading.parts_in_the_end(self.key, agent)
+            });
+            let parts = chosen.get(&agent).copied().unwrap_or(0);
+            if parts < capacity {
+                chosen.insert(agent, parts + 1);
+                placed += 1;
+                nearest.insert(rank(site, parts + 1));
+            }
+        }
+        if claim.together && placed < count {
+            chosen.clear();
+        }
+        chosen
+    }
+}
+
+impl Leading {
+    fn is_long_running(&self, framework: FrameworkIndex) -> bool {
+        let framework = self.frameworks.get(framework);
+        framework.is_some_and(|framework| framework.info.capabilities.long_running)
+    }
+
+    /// Whether the claim, or one of its independent parts, would fit on the empty agents.
+    pub(super) fn can_ever_fit(&self, key: Key, visits: &mut usize) -> bool {
+        let standing = &self.claims[key];
+        let claim = &standing.claim;
+        let conditions = Conditions::new(self, key);
+        let most = claim.parts_per_agent().unwrap_or(u32::MAX);
+        let mut missing = if claim.together { claim.count } else { 1 };
+        for (index, agent) in self.agents.iter() {
+            *visits += 1;
+            // Count dynamic reservations and volumes too, because they can be released.
+            let mut total = Quantities::ZERO;
+            standing.add_usable(&mut total, &agent.info.resources);
+            let parts = parts_in(&total, &claim.amounts).min(most);
+            if parts > 0 && conditions.admit(index) {
+                missing = missing.saturating_sub(parts);
+                if missing == 0 {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// What a claim can have on an agent without further victims. `stopping` is about to be free.
+    fn available_to(
+        &self,
+        key: Key,
+        agent: AgentIndex,
+        stopping: Option<&Quantities>,
+    ) -> Quantities {
+        let standing = &self.claims[key];
+        let mut sum = stopping.cloned().unwrap_or_default();
+        for resources in self.unused_on(agent) {
+            standing.add_usable(&mut sum, resources);
+        }
+        let mut taken = Quantities::ZERO;
+        for (other, held) in self.claims.holds_on(agent) {
+            standing.add_usable(&mut sum, &held.resources);
+            if other == key || self.claims.yields_to(other, held, key) {
+                continue;
+            }
+            if held.is_firm {
+                taken.add(&held.needed);
+            } else {
+                taken.add(&held.amounts());
+            }
+        }
+        sum.saturating_sub(&taken)
+    }
+
+    /// An agent's free resources, and those in each of its offers.
+    fn unused_on(&self, agent: AgentIndex) -> impl Iterator<Item = &Resources> {
+        let offers = self.offers.of_agent(agent).iter();
+        let offered = offers.map(|number| &self.offers[*number].offer.resources);
+        self.allocation.free(agent).into_iter().chain(offered)
+    }
+
+    /// Whether no task on the agent uses one of the claim's host ports.
+    fn has_ports(&self, key: Key, agent: AgentIndex) -> bool {
+        let standing = &self.claims[key];
+        standing.claim.ports.iter().all(|port| {
+            let port = u64::from(*port);
+            let mut items = self.unused_on(agent).flatten();
+            items.any(|item| match &item.value {
+                Value::Ranges(ranges) if item.name() == "ports" && standing.can_use(item) => {
+                    let mut ranges = ranges.as_slice().iter();
+                    ranges.any(|range| (range.begin..=range.end).contains(&port))
+                }
+                _ => false,
+            })
+        })
+    }
+
+    /// How many parts fit on an agent once all tasks have ended that ever do, beside the claims
+    /// that go first.
+    fn parts_in_the_end(&self, key: Key, index: AgentIndex) -> u32 {
+        let standing = &self.claims[key];
+        let agent = &self.agents[index];
+        let mut taken = Quantities::ZERO;
+        for task in self.tasks.on_agent(index) {
+            let task = &self.tasks[*task];
+            if task.charged && !task.is_stopping() && self.is_long_running(task.framework) {
+                standing.add_usable(&mut taken, &task.info.resources);
+            }
+        }
+        for ((framework, _), executor) in &agent.executors {
+            if executor.charged && self.is_long_running(*framework) {
+                standing.add_usable(&mut taken, &executor.info.resources);
+            }
+        }
+        for (other, held) in self.claims.holds_on(index) {
+            if other != key && !self.claims.yields_to(other, held, key) {
+                taken.add(&held.needed);
+            }
+        }
+        let mut total = Quantities::ZERO;
+        standing.add_usable(&mut total, &agent.total);
+        let parts = parts_in(&total.saturating_sub(&taken), &standing.claim.amounts);
+        parts.min(standing.claim.parts_per_agent().unwrap_or(u32::MAX))
+    }
+}

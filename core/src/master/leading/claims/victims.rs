@@ -1,0 +1,287 @@
+//! Which tasks may be stopped for a claim, and how they are stopped.
+
+use super::super::Leading;
+use super::super::notice::Notice;
+use super::super::out::Out;
+use super::super::tasks::role_of;
+use super::planning::FIRM_TIMEOUT;
+use super::records::Stopping;
+use super::standing::Key;
+use crate::ids::ExecutorId;
+use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
+use crate::message::agent::ToAgent;
+use crate::message::operator::Refusal;
+use crate::model::HOLD_FOR_MAX;
+use crate::placement::{Victim, is_protected, may_preempt};
+use crate::registry::Operation;
+use crate::resources::{Quantities, Resources, Role};
+use crate::time::Time;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The maximum number of roles that are marked as preemptible.
+const MARKED_ROLES_MAX: usize = 256;
+
+/// A task that may be stopped, or all tasks of a pod.
+pub(super) struct Candidate {
+    pub victim: Victim,
+    tasks: Vec<TaskIndex>,
+    /// A pod's executor, which exits with its last task.
+    executor: Option<(FrameworkIndex, ExecutorId)>,
+}
+
+/// What a claim gains when these resources become free.
+fn gain(resources: &Resources) -> Quantities {
+    let lasting = resources.filter(|item| !item.kind.revocable);
+    lasting.quantities()
+}
+
+impl Leading {
+    pub(in super::super) fn check_preemptible(
+        &self,
+        role: &str,
+        preemptible: bool,
+    ) -> Result<Operation, Refusal> {
+        let role = Role::new(role)
+            .map_err(|why| Refusal::Invalid(format!("Invalid role '{role:.255}': {why}")))?;
+        let marked = &self.operator.state().preemptible;
+        if preemptible && !marked.contains(&role) && marked.len() >= MARKED_ROLES_MAX {
+            return Err(Refusal::Conflict(format!(
+                "At most {MARKED_ROLES_MAX} roles can be preemptible. Mark their parent role \
+                 instead."
+            )));
+        }
+        let mut others = marked.iter();
+        if !preemptible
+            && !marked.contains(&role)
+            && let Some(parent) = others.find(|other| other.is_ancestor_of(&role))
+        {
+            return Err(Refusal::Conflict(format!(
+                "Role '{role}' is preemptible because its parent role '{parent}' is. Change that \
+                 role instead."
+            )));
+        }
+        Ok(Operation::SetPreemptible { role, preemptible })
+    }
+
+    /// The tasks on an agent that a claim in `claimant` may stop, apart from guarantees.
+    pub(super) fn candidates_on(&self, agent: AgentIndex, claimant: &Role) -> Vec<Candidate> {
+        let mut singles = Vec::new();
+        let mut pods: BTreeMap<_, Vec<TaskIndex>> = BTreeMap::new();
+        for index in self.tasks.on_agent(agent) {
+            let task = &self.tasks[*index];
+            match &task.info.executor {
+                _ if !task.charged => {}
+                // Only the default executor has no command. The leader does not know which of its
+                // tasks form a group, and the kill of one task ends its whole group.
+                Some(executor) if executor.command.value.is_empty() => {
+                    let key = (task.framework, executor.executor_id.clone());
+                    pods.entry(key).or_default().push(*index);
+                }
+                _ => singles.push((None, Vec::from([*index]))),
+            }
+        }
+        let pods = pods.into_iter().map(|(key, tasks)| (Some(key), tasks));
+        let all = singles.into_iter().chain(pods);
+        all.filter_map(|(executor, tasks)| self.candidate(agent, claimant, tasks, executor))
+            .collect()
+    }
+
+    fn candidate(
+        &self,
+        agent: AgentIndex,
+        claimant: &Role,
+        tasks: Vec<TaskIndex>,
+        executor: Option<(FrameworkIndex, ExecutorId)>,
+    ) -> Option<Candidate> {
+        let first = &self.tasks[*tasks.first()?];
+        let mut victim = Victim {
+            role: self.role_of_task(tasks[0]),
+            amounts: Quantities::ZERO,
+            tasks: 0,
+            started_at: first.started_at(),
+        };
+        if !may_preempt(&self.operator.state().preemptible, claimant, &victim.role) {
+            return None;
+        }
+        for index in &tasks {
+            let task = &self.tasks[*index];
+            let its_executor = task.info.executor.as_ref();
+            if is_protected(&task.info.resources)
+                || its_executor.is_some_and(|it| is_protected(&it.resources))
+                || self.claims.victims.contains_key(index)
+            {
+                return None;
+            }
+            victim.amounts.add(&gain(&task.info.resources));
+            victim.started_at = victim.started_at.min(task.started_at());
+            if !task.is_stopping() {
+                victim.tasks += 1;
+            }
+        }
+        let executors = &self.agents[agent].executors;
+        if let Some(record) = executor.as_ref().and_then(|key| executors.get(key))
+            && record.charged
+        {
+            victim.amounts.add(&gain(&record.info.resources));
+        }
+        Some(Candidate {
+            victim,
+            tasks,
+            executor,
+        })
+    }
+
+    fn role_of_task(&self, index: TaskIndex) -> Role {
+        let task = &self.tasks[index];
+        role_of(&task.info.resources, &self.frameworks[task.framework].info)
+    }
+
+    /// Stops the tasks of `candidate` for a claim, each with its own grace period.
+    pub(super) fn preempt(
+        &mut self,
+        key: Key,
+        agent: AgentIndex,
+        candidate: &Candidate,
+        out: &mut Out<'_>,
+    ) {
+        let tasks = candidate.tasks.iter();
+        let graces = tasks.filter_map(|task| self.tasks[*task].info.kill_grace);
+        let grace = graces.max().unwrap_or_default().min(HOLD_FOR_MAX);
+        let until = out.now.mono + grace + FIRM_TIMEOUT;
+        if let Some((framework, id)) = candidate.executor.clone() {
+            self.claims.executors.insert((agent, framework, id), until);
+        }
+        for task in &candidate.tasks {
+            let mut stopping = Stopping {
+                claim: key,
+                message: None,
+                until,
+            };
+            if !self.tasks[*task].is_stopping() {
+                stopping.message = Some(self.stop_for(key, agent, *task, out));
+            }
+            self.claims.victims.insert(*task, stopping);
+        }
+        let standing = self.claims.standing_mut(key);
+        standing.firm_until = standing.firm_until.max(Some(until));
+    }
+
+    /// Kills one task. Returns the message for its statuses.
+    fn stop_for(
+        &mut self,
+        key: Key,
+        agent: AgentIndex,
+        index: TaskIndex,
+        out: &mut Out<'_>,
+    ) -> String {
+        let standing = &self.claims[key];
+        let claim = &standing.claim;
+        let task = &self.tasks[index];
+        let owner = task.framework;
+        let framework_id = self.frameworks[owner].id.clone();
+        let task_id = task.info.task_id.clone();
+        let message = format!("Preempted for '{}' of role '{}'", claim.name, claim.role);
+        out.notice(Notice::Preempted {
+            framework_id: framework_id.clone(),
+            task_id: task_id.clone(),
+            agent_id: self.agents[agent].id.clone(),
+            claimant: self.frameworks[standing.framework].id.clone(),
+            claim: claim.name.clone(),
+        });
+        let is_marked = (self.operator.state()).is_preemptible(&self.role_of_task(index));
+        if !is_marked || task.info.resources.has_volumes() {
+            self.claims.breach = Some(format!("task {task_id} was not preemptible"));
+        }
+        let announcement = ToAgent::Preempt {
+            framework_id,
+            task_id: task_id.clone(),
+            message: message.clone(),
+        };
+        self.send_to_agent(agent, announcement, out);
+        self.kill(owner, &task_id, None, None, out);
+        self.claims.preemptions += 1;
+        self.claims.standing_mut(key).has_preempted = true;
+        message
+    }
+
+    /// The resources of the victims that still run, each with its agent and role.
+    fn stopping(&self, now: Time) -> Vec<(AgentIndex, Role, Quantities)> {
+        let mut stopping = Vec::new();
+        for (index, _) in self.claims.victims(now) {
+            let task = &self.tasks[index];
+            if let (Some(agent), true) = (task.agent, task.charged) {
+                let role = self.role_of_task(index);
+                stopping.push((agent, role, gain(&task.info.resources)));
+            }
+        }
+        for ((agent, framework, id), until) in &self.claims.executors {
+            let host = self.agents.get(*agent);
+            let executor = host.and_then(|host| host.executors.get(&(*framework, id.clone())));
+            if let Some(executor) = executor
+                && executor.charged
+                && now < *until
+            {
+                let resources = &executor.info.resources;
+                let role = role_of(resources, &self.frameworks[*framework].info);
+                stopping.push((*agent, role, gain(resources)));
+            }
+        }
+        stopping
+    }
+
+    /// What victims will free on each agent.
+    pub(super) fn stopping_by_agent(&self, now: Time) -> BTreeMap<AgentIndex, Quantities> {
+        let mut sums: BTreeMap<AgentIndex, Quantities> = BTreeMap::new();
+        for (agent, _, amounts) in self.stopping(now) {
+            sums.entry(agent).or_default().add(&amounts);
+        }
+        sums
+    }
+
+    /// For each role with a guarantee, what it uses or has reserved: without offers, holds,
+    /// revocable resources, and victims that are being stopped.
+    pub(super) fn guaranteed_usage(&self) -> BTreeMap<Role, Quantities> {
+        let mut usage = BTreeMap::new();
+        for (role, quota) in &self.operator.state().quotas {
+            if !quota.guarantees.is_zero() {
+                usage.insert(role.clone(), self.allocation.consumed(role));
+            }
+        }
+        if usage.is_empty() {
+            return usage;
+        }
+        let mut subtract = |role: &Role, amounts: &Quantities| {
+            if let Some(used) = usage.get_mut(&role.top()) {
+                *used = used.saturating_sub(amounts);
+            }
+        };
+        for (_, offered) in self.offers.iter() {
+            let offer = &offered.offer;
+            subtract(&offer.role, &gain(&offer.resources.unreserved()));
+        }
+        for (_, key, held) in self.claims.holds() {
+            let role = &self.claims[key].claim.role;
+            subtract(role, &gain(&held.resources.unreserved()));
+        }
+        for (_, role, amounts) in self.stopping(self.allocation.now()) {
+            subtract(&role, &amounts);
+        }
+        usage
+    }
+
+    /// Records a breach if preemptions have taken a role below a guarantee. `before` is the result
+    /// of [`Leading::guaranteed_usage`] before them.
+    pub(super) fn audit_guarantees(&mut self, before: &BTreeMap<Role, Quantities>) {
+        for (role, used) in self.guaranteed_usage() {
+            for (name, guaranteed) in self.operator.state().quotas[&role].guarantees.iter() {
+                if used.milli(name) < guaranteed.min(before[&role].milli(name)) {
+                    let breach = format!("role {role} was left {used}, below its guarantee");
+                    self.claims.breach = Some(breach);
+                }
+            }
+        }
+    }
+}
