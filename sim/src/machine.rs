@@ -10,6 +10,7 @@ use tepui_core::invariant::{self, Cost, Violation};
 use tepui_core::machine::Machine;
 use tepui_core::master::MasterNode;
 use tepui_core::model::AgentInfo;
+use tepui_core::resources::Resources;
 use tepui_core::time::Time;
 use tepui_core::{agent, executor, log, master};
 
@@ -73,6 +74,8 @@ pub struct AgentSpec {
     pub executor: executor::Config,
     /// The `AgentInfo` with which the agent registers.
     pub info: AgentInfo,
+    /// The revocable resources that the agent lends.
+    pub revocable: Resources,
 }
 
 /// The configuration of a node. At each start, the state machine is built from it and from the

@@ -57,6 +57,11 @@ pub struct Cluster {
     pub agents: Agents,
     /// The resources of each agent, unless its group sets others.
     pub resources: String,
+    /// If this list is not empty, the seed selects one entry for each agent, which replaces the
+    /// agent's `resources`.
+    pub random_resources: Vec<String>,
+    /// The revocable resources that each agent lends in addition to its own, such as `cpus:2`.
+    pub revocable: String,
     /// The attributes of each agent, unless its group sets others; `{n}` stands for the agent's
     /// number.
     pub attributes: String,
@@ -93,6 +98,8 @@ impl Default for Cluster {
             spare_masters: 0,
             agents: Agents::Count(0),
             resources: String::from("cpus:16;mem:65536;disk:102400;ports:[31000-32000]"),
+            random_resources: Vec::new(),
+            revocable: String::new(),
             attributes: String::new(),
             agent_order: None,
             master: Settings::default(),

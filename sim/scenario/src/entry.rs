@@ -52,6 +52,7 @@ pub const OCCURRENCES: &[&str] = &[
     "task-finished",
     "task-failed",
     "task-killed",
+    "task-preempted",
     "task-error",
     "task-lost",
     "task-dropped",

@@ -42,6 +42,8 @@ pub const COUNTS: &[&str] = &[
     "tasks_failed",
     // KILLED updates that schedulers received.
     "tasks_killed",
+    // Tasks that the masters preempted for other work.
+    "tasks_preempted",
     // FINISHED updates that schedulers received.
     "tasks_finished",
     // Jobs of `batch` workloads that ended and are not retried.

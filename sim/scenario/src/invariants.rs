@@ -127,6 +127,48 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
          returned, because their tasks count towards the limits",
     ),
     (
+        "claims.victims-are-preemptible",
+        "a preempted task is in a marked role and has no volume; its claimant is in an unmarked \
+         role, or below its guarantee",
+    ),
+    (
+        "claims.guarantees-are-kept",
+        "preemption takes no role below its guarantee",
+    ),
+    (
+        "claims.preemption-makes-capacity",
+        "tasks are preempted only if the claim then fits",
+    ),
+    (
+        "claims.victims-are-needed",
+        "a claim would not fit if one of its victims continued, neither there nor on another agent",
+    ),
+    (
+        "claims.preemption-leads-to-a-launch",
+        "without faults, a claimant launches a task within 5 s after its victims have ended, or \
+         withdraws the claim",
+    ),
+    (
+        "claims.impossible-ones-hold-nothing",
+        "no capacity is held for a claim that would not fit into the empty cluster",
+    ),
+    (
+        "claims.resources-add-up",
+        "the free, held, offered and used resources of an agent add up to its total",
+    ),
+    (
+        "claims.holds-are-bounded",
+        "no more is held for a claim than it asks for",
+    ),
+    (
+        "claims.holds-end",
+        "capacity is held for a claim no longer than its timeout",
+    ),
+    (
+        "claims.holds-are-within-limits",
+        "a hold grows only within the limits of its role's quota",
+    ),
+    (
         "tasks.ends-are-true",
         "a task whose process exited with status 0 is not reported as failed, unless its \
          container was killed before its executor could report it",
@@ -155,12 +197,12 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "offers.not-while-suppressed",
-        "a framework gets no offers for a role that it has suppressed",
+        "a framework gets no offers for a role that it has suppressed, except of held capacity",
     ),
     (
         "offers.declined-stay-away",
         "declined resources are not offered to the same framework again before its filter \
-         expires, unless there are more of them",
+         expires, unless there are more of them, or they are held for it",
     ),
     (
         "tasks.told-is-registered",

@@ -19,6 +19,8 @@ pub enum OperatorStep {
     Quota(QuotaStep),
     /// Sets the weights of roles.
     Weights(BTreeMap<String, f64>),
+    /// Marks roles as preemptible, or with `false` removes their marks.
+    Preemptible(BTreeMap<String, bool>),
     /// Drains agents.
     Drain(Target, DrainConfig),
     /// Deactivates agents, moves the tasks of apps, and then drains the agents.
@@ -93,6 +95,7 @@ pub struct QuotaStep {
 pub(crate) struct OperatorEntry {
     quota: Option<QuotaStep>,
     weights: Option<BTreeMap<String, f64>>,
+    preemptible: Option<BTreeMap<String, bool>>,
     drain: Option<Target>,
     /// With `drain`: the longest grace period that a task gets before it is killed.
     max_grace: Option<Span>,
@@ -164,6 +167,7 @@ impl TryFrom<OperatorEntry> for OperatorStep {
         let step = only([
             entry.quota.map(OperatorStep::Quota),
             entry.weights.map(OperatorStep::Weights),
+            entry.preemptible.map(OperatorStep::Preemptible),
             entry.drain.map(drain),
             entry.deactivate.map(OperatorStep::Deactivate),
             entry.reactivate.map(OperatorStep::Reactivate),
@@ -177,9 +181,9 @@ impl TryFrom<OperatorEntry> for OperatorStep {
             entry.delete_token.map(OperatorStep::DeleteToken),
         ]);
         step.map_err(|_| {
-            "an operator asks for one thing: quota, weights, drain, deactivate, reactivate, \
-             mark_gone, maintenance, machines_down, machines_up, join_host, revoke_host, \
-             create_token or delete_token"
+            "an operator asks for one thing: quota, weights, preemptible, drain, deactivate, \
+             reactivate, mark_gone, maintenance, machines_down, machines_up, join_host, \
+             revoke_host, create_token or delete_token"
         })
     }
 }
@@ -191,6 +195,7 @@ impl OperatorStep {
         match self {
             OperatorStep::Quota(_)
             | OperatorStep::Weights(_)
+            | OperatorStep::Preemptible(_)
             | OperatorStep::JoinHost(_)
             | OperatorStep::RevokeHost(_)
             | OperatorStep::CreateToken(_)

@@ -12,6 +12,7 @@ pub const REQUESTS: &[&str] = &[
     "maintenance",
     "quota",
     "weight",
+    "preemptible",
     "reserve",
     "revoke_host",
     "delete_token",
@@ -42,6 +43,10 @@ pub struct Random {
     /// bugs: some faults hide bugs that other faults would reveal, and runs with fewer kinds are
     /// faster.
     pub mix: Option<Chance>,
+    /// The probability that a run has any random faults. The default is all runs. Some invariants
+    /// are checked only in runs without faults. Operators' requests, `hoard` and `reclaim` happen
+    /// in these runs too.
+    pub share: Option<Chance>,
     /// Processes are killed with SIGKILL, and started again some time later.
     pub crash: Option<Rate>,
     /// Hosts lose power, and boot again some time later.
@@ -130,6 +135,12 @@ pub struct Random {
     pub revoke_host: Option<Rate>,
     /// Operators create a token, and delete it some time later.
     pub delete_token: Option<Rate>,
+    /// A framework requests offers, and does not decline the unused ones for a while.
+    pub hoard: Option<Rate>,
+    /// An agent kills a container that uses revocable resources, because their owners need them.
+    pub reclaim: Option<Rate>,
+    /// Operators mark some role as preemptible, and remove the mark some time later.
+    pub preemptible: Option<Rate>,
 }
 
 /// How often one kind of fault happens, to which nodes, and for how long.
@@ -191,6 +202,9 @@ impl Random {
             ("strand", &self.strand),
             ("revoke_host", &self.revoke_host),
             ("delete_token", &self.delete_token),
+            ("hoard", &self.hoard),
+            ("reclaim", &self.reclaim),
+            ("preemptible", &self.preemptible),
         ];
         let given = all.into_iter();
         given

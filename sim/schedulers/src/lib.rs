@@ -6,6 +6,7 @@ mod network;
 pub mod operator;
 pub mod own;
 mod services;
+mod sharing;
 mod successor;
 mod tenure;
 
@@ -21,5 +22,7 @@ pub fn schedulers() -> Schedulers {
         .with_replicated::<ledger::Customers>("ledger")
         .with_replicated::<network::NetworkUsers>("network")
         .with_replicated::<operator::SimulatedOperator>("operator")
+        .with_replicated::<sharing::Submitters>("queue")
         .with_replicated::<services::Deployers>("services")
+        .with_replicated::<sharing::AppOwners>("sharing")
 }

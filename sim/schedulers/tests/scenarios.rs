@@ -211,6 +211,46 @@ fn services_keep_their_promises_under_random_faults() {
 }
 
 #[test]
+fn apps_and_batch_work_share_a_cluster() {
+    // The probes that show that each invariant of `docs/sharing.md` was exercised.
+    let probes = [
+        "sharing.app-needs-preemption",
+        "claims.guarantee-compared",
+        "claims.volume-spared",
+        "claims.victim-is-needed",
+        "claims.launched-after-preemption",
+        "sharing.preemptions-stopped",
+        "claims.impossible",
+        "claims.resting",
+        "claims.hold-grew-under-a-limit",
+        "queue.promise-kept-despite-backfill",
+        "queue.evicted",
+        "queue.old-submission-started",
+        "queue.gang-lost-a-task",
+        "queue.gangs-compete",
+        "queue.preempted",
+        "queue.submission-repeated",
+        "queue.failover-while-members-run",
+        "queue.retried",
+        "queue.shares-compared",
+        "queue.gpu-used",
+        "queue.revocable-resources-used",
+    ];
+    reach("sharing/everything", 300, &probes);
+}
+
+#[test]
+fn shared_clusters_keep_their_promises_across_failovers() {
+    reach("sharing/failovers", 12, &["queue.preempted"]);
+}
+
+#[test]
+fn preemption_beside_apps_with_volumes_loses_no_data() {
+    let probes = ["queue.preempted", "claims.volume-spared"];
+    reach("operator/sharing", 10, &probes);
+}
+
+#[test]
 fn network_hosts_route_only_to_ready_instances_of_allowed_apps() {
     let probes = [
         "network.kill-confirmed",

@@ -1,6 +1,7 @@
 //! Checks the invariants that the cluster must maintain under any fault.
 
 mod access;
+mod claims;
 mod ends;
 mod exits;
 mod log;
@@ -18,6 +19,7 @@ mod volumes;
 mod words;
 
 pub use access::AccessChecker;
+pub use claims::{Amounts, ClaimChecker, Occupancy, Occupant, Occupied, is_marked, times};
 pub use ends::EndsChecker;
 pub use exits::ExitChecker;
 pub use log::LogChecker;

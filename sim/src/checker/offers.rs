@@ -5,10 +5,10 @@ use super::Broken;
 use super::words::word_for;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tepui_core::ids::{AgentId, FrameworkId, OfferId};
+use tepui_core::ids::{AgentId, FrameworkId, OfferId, Peer};
 use tepui_core::master::leading::Leading;
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::Offer;
+use tepui_core::model::{ClaimStatus, Offer};
 use tepui_core::registry::{AgentStanding, Registry};
 use tepui_core::resources::{Resources, Role};
 use tepui_core::time::Time;
@@ -31,6 +31,10 @@ struct OfferState {
     roles: BTreeMap<FrameworkId, Vec<Role>>,
     suppressed: BTreeMap<FrameworkId, BTreeSet<Role>>,
     declined: BTreeMap<AgentId, Vec<Refusal>>,
+    /// For each connection of a scheduler, the agents on which capacity is held for it.
+    held: BTreeMap<Peer, BTreeSet<AgentId>>,
+    /// The open offers that contain held capacity. Filters and suppression do not apply to them.
+    of_holds: BTreeSet<OfferId>,
 }
 
 impl Refusal {
@@ -60,6 +64,12 @@ impl OfferState {
         let framework = &offer.framework_id;
         let role = &offer.role;
         let agent = &offer.agent_id;
+        if self.of_holds.contains(&offer.id) {
+            if let Some(declined) = self.declined.get_mut(agent) {
+                declined.retain(|refusal| !refusal.is_by(framework, role));
+            }
+            return Ok(());
+        }
         let suppressed = self.suppressed.get(framework);
         let is_wanted = !suppressed.is_some_and(|roles| roles.contains(role));
         Broken::unless(is_wanted, "offers.not-while-suppressed", || {
@@ -121,6 +131,25 @@ impl OfferChecker {
         books.check_offer(now, has_quotas, offer)
     }
 
+    /// Called when a leader tells a scheduler the states of its claims.
+    pub fn on_claims(&mut self, master: usize, peer: Peer, statuses: &[ClaimStatus]) {
+        let holds = statuses.iter().flat_map(|status| &status.holds);
+        let agents = holds.map(|hold| hold.agent_id.clone()).collect();
+        self.0.entry(master).or_default().held.insert(peer, agents);
+    }
+
+    /// Called before [`Self::on_offer`], with the connection through which the offers are sent.
+    pub fn on_offers(&mut self, master: usize, peer: Peer, offers: &[Arc<Offer>]) {
+        let books = self.0.entry(master).or_default();
+        books.of_holds.retain(|id| books.open.contains_key(id));
+        if let Some(held) = books.held.get(&peer) {
+            let of_holds = offers.iter().filter(|offer| held.contains(&offer.agent_id));
+            books
+                .of_holds
+                .extend(of_holds.map(|offer| offer.id.clone()));
+        }
+    }
+
     /// Called when a leader rescinds an offer.
     pub fn on_rescind(&mut self, master: usize, offer: &OfferId) {
         if let Some(books) = self.0.get_mut(&master) {
@@ -154,6 +183,9 @@ impl OfferChecker {
                 for offer in offer_ids.iter().filter_map(|id| books.open.remove(id)) {
                     let declined = books.declined.entry(offer.agent_id.clone()).or_default();
                     declined.retain(|refusal| !refusal.is_by(&offer.framework_id, &offer.role));
+                    if books.of_holds.contains(&offer.id) {
+                        continue;
+                    }
                     declined.push(Refusal {
                         framework: offer.framework_id.clone(),
                         role: offer.role.clone(),

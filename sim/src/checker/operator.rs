@@ -25,6 +25,7 @@ enum Subject {
     Agent(AgentId),
     Quota(String),
     Weight(String),
+    Mark(String),
     Machine(MachineId),
 }
 
@@ -38,6 +39,8 @@ pub struct OperatorChecker {
     down: BTreeSet<MachineId>,
     quotas: BTreeMap<String, QuotaConfig>,
     weights: BTreeMap<String, f64>,
+    /// Whether each role was reported as preemptible.
+    marks: BTreeMap<String, bool>,
     /// Reservations and volumes that agents have reported as created.
     made: Vec<ResourceOperation>,
     /// The version of the registry when it was last checked. `None` if it must be checked again,
@@ -67,6 +70,9 @@ impl OperatorChecker {
                 for config in weights {
                     self.weights.remove(&config.role);
                 }
+            }
+            Request::SetPreemptible { role, .. } => {
+                self.marks.remove(role);
             }
             Request::SetQuota { role, .. } | Request::RemoveQuota { role, .. } => {
                 self.quotas.remove(role);
@@ -153,6 +159,9 @@ impl OperatorChecker {
                 let by_role = weights.into_iter().map(|c| (c.role, c.weight));
                 self.weights.extend(by_role);
             }
+            Request::SetPreemptible { role, preemptible } => {
+                self.marks.insert(role, preemptible);
+            }
             Request::SetQuota { .. }
             | Request::RemoveQuota { .. }
             | Request::ReactivateAgent { .. }
@@ -175,6 +184,7 @@ impl OperatorChecker {
             && self.down.is_empty()
             && self.quotas.is_empty()
             && self.weights.is_empty()
+            && self.marks.is_empty()
     }
 
     /// Called when a master makes an offer.
@@ -270,6 +280,12 @@ impl OperatorChecker {
                 format!("the quota of {name} was reported as set, but is not stored")
             })?;
         }
+        for (name, is_marked) in &self.marks {
+            let kept = state.preemptible.contains(&role(name)) == *is_marked;
+            Broken::unless(kept, "operators.done-is-kept", || {
+                format!("preemptible was reported as {is_marked} for {name}, but is not stored")
+            })?;
+        }
         for (name, weight) in &self.weights {
             let stored = state.weights.get(&role(name)).map(|weight| weight.milli());
             let kept = stored == Some((weight * 1000.0).round() as i64);
@@ -309,6 +325,7 @@ fn subjects(request: &Request) -> Vec<Subject> {
             let roles = weights.iter().map(|config| config.role.clone());
             roles.map(Subject::Weight).collect()
         }
+        Request::SetPreemptible { role, .. } => vec![Subject::Mark(role.clone())],
         Request::UpdateMaintenanceSchedule { .. }
         | Request::Teardown { .. }
         | Request::RemoveScheduler { .. }

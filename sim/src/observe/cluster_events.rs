@@ -65,6 +65,7 @@ impl Observer {
         }
         self.operators.on_request(id, request);
         self.access.on_request(id, request);
+        self.claims.on_request(request);
     }
 
     /// Called when a master answers an operator.
@@ -83,6 +84,7 @@ impl Observer {
         }
         self.operators.on_answer(id, done);
         self.access.on_answer(id, done);
+        self.claims.on_answer();
         self.answers.push((id, answer.clone()));
         let name = if done {
             "operator-done"
@@ -111,6 +113,7 @@ impl Observer {
             } => {
                 self.operators.on_leader();
                 self.offers.on_leader(node.slot());
+                self.claims.on_leader(node.slot());
                 self.occur(Occurrence::LeaderServes { node });
                 if self.timeline.enabled() {
                     let text = format!(
@@ -173,6 +176,7 @@ impl Observer {
             ClusterNotice::FrameworkRemoved { .. } => {
                 (&mut tallies.frameworks_removed, "frameworks_removed")
             }
+            ClusterNotice::Preempted { .. } => (&mut tallies.tasks_preempted, "tasks_preempted"),
             ClusterNotice::Offered { agents, .. } => {
                 tallies.offers += agents.len() as u64;
                 return self.on_offers(at, node);
@@ -246,6 +250,8 @@ impl Observer {
             }
             ClusterNotice::Operation { .. } => ("master.operation", Some("operation"), true),
             ClusterNotice::VolumeDeleted { .. } => ("master.volume-deleted", None, false),
+            ClusterNotice::Claim { .. } => ("master.claim", None, true),
+            ClusterNotice::Preempted { .. } => ("master.preempted", Some("task-preempted"), true),
             ClusterNotice::Denied { .. } => ("master.denied", None, true),
             ClusterNotice::Election { .. } => ("master.election", None, true),
             ClusterNotice::Ignored { .. } => ("master.ignored", None, false),
@@ -318,6 +324,7 @@ impl Observer {
         registry: &Registry,
         message: &ToAgent,
     ) {
+        self.claims.on_order(node.slot(), message);
         let result = self.ends.on_order(registry, message);
         self.record_check(at, node, result);
         match message {

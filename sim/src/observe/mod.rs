@@ -18,9 +18,9 @@ pub(crate) use tracer::{Trace, Tracer};
 pub use witnesses::{Witness, Witnesses};
 
 use crate::checker::{
-    AccessChecker, EndsChecker, ExitChecker, LogChecker, MembershipChecker, OfferChecker,
-    OperatorChecker, OutcomeChecker, QuotaChecker, ReceiptChecker, RegistryChecker, TaskChecker,
-    TermChecker, Violation, VolumeChecker,
+    AccessChecker, ClaimChecker, EndsChecker, ExitChecker, LogChecker, MembershipChecker,
+    OfferChecker, OperatorChecker, OutcomeChecker, QuotaChecker, ReceiptChecker, RegistryChecker,
+    TaskChecker, TermChecker, Violation, VolumeChecker,
 };
 use crate::framework::CustomChecks;
 use crate::node::{NodeIndex, Role};
@@ -161,6 +161,8 @@ pub struct Tallies {
     pub tasks_failed: u64,
     /// KILLED updates that schedulers received.
     pub tasks_killed: u64,
+    /// Tasks that a leader has preempted.
+    pub tasks_preempted: u64,
     /// FINISHED updates that schedulers received.
     pub tasks_finished: u64,
     /// Jobs that have ended and will not be retried.
@@ -199,6 +201,8 @@ pub struct Observer {
     pub terms: TermChecker,
     ends: EndsChecker,
     quota: QuotaChecker,
+    /// Checks preemptions and held capacity.
+    pub claims: ClaimChecker,
     outcomes: OutcomeChecker,
     /// Checks that schedulers store updates before they acknowledge them.
     pub receipts: ReceiptChecker,
@@ -269,6 +273,7 @@ impl Observer {
             terms: TermChecker::default(),
             ends: EndsChecker::default(),
             quota: QuotaChecker::default(),
+            claims: ClaimChecker::default(),
             outcomes: OutcomeChecker::default(),
             exits: ExitChecker::default(),
             receipts: ReceiptChecker::default(),

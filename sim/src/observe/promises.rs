@@ -13,7 +13,7 @@ use tepui_core::master::leading::Notice;
 use tepui_core::message::scheduler::{Call, CallId, Event, ToMaster, ToScheduler};
 use tepui_core::model::{AgentMark, DrainState};
 use tepui_core::registry::Registry;
-use tepui_core::time::Time;
+use tepui_core::time::{Now, Time};
 
 /// A call that changes the roles in which a framework receives offers. It takes effect only when
 /// the leader has accepted it.
@@ -69,9 +69,15 @@ impl Observer {
     ) {
         let master = node.slot();
         let result = match message {
-            ToScheduler::Event(Event::Offers(offers)) => offers
-                .iter()
-                .try_for_each(|offer| self.offers.on_offer(master, now, registry, offer)),
+            ToScheduler::Event(Event::Offers(offers)) => {
+                self.offers.on_offers(master, peer, offers);
+                let mut offers = offers.iter();
+                offers.try_for_each(|offer| self.offers.on_offer(master, now, registry, offer))
+            }
+            ToScheduler::Claims(statuses) => {
+                self.offers.on_claims(master, peer, statuses);
+                Ok(())
+            }
             ToScheduler::Event(Event::Rescind { offer_id }) => {
                 self.offers.on_rescind(master, offer_id);
                 Ok(())
@@ -113,8 +119,29 @@ impl Observer {
         }
     }
 
+    /// Called after a master has run its timers. `now` is the time on its clock.
+    pub(crate) fn check_claims(
+        &mut self,
+        at: SimTime,
+        node: NodeIndex,
+        master: &MasterNode,
+        now: Now,
+        is_calm: bool,
+    ) {
+        if let Some(leading) = master.leading()
+            && !self.lacks_history
+        {
+            let result = self.claims.on_tick(node.slot(), leading, now, is_calm);
+            self.record_check(at, node, result);
+        }
+        while let Some(probe) = self.claims.probes.pop() {
+            self.probe(probe);
+        }
+    }
+
     /// Called when a leader emits a notice about an agent or a framework.
     pub(super) fn on_leader_notice(&mut self, node: NodeIndex, notice: &Notice) {
+        self.claims.on_notice(node.slot(), notice);
         match notice {
             Notice::FrameworkRemoved { framework_id, .. } => {
                 self.membership.on_framework_removed(framework_id);

@@ -12,6 +12,7 @@
 //!   - { at: 9s, pause: ledger-2, for: 5s }
 //! ```
 
+mod cluster;
 mod context;
 mod group;
 mod instance;

@@ -36,6 +36,12 @@ pub trait Users: fmt::Debug + Sized + 'static {
     /// The configuration of the scheduler's logic. Called each time a scheduler instance starts.
     fn config(&self) -> <Self::Logic as Replicated>::Config;
 
+    /// Internal to Tepui: like [`Self::config`], for a logic that needs its own `FrameworkInfo`.
+    #[doc(hidden)]
+    fn config_for(&self, info: &FrameworkInfo) -> <Self::Logic as Replicated>::Config {
+        self.config()
+    }
+
     /// Customises the `FrameworkInfo` with which the instances subscribe.
     fn describe(&self, info: &mut FrameworkInfo) {}
 
@@ -141,7 +147,8 @@ impl<U: Users> AnyUsers for U {
         let masters = spec.masters.clone();
         let mut info = spec.info.clone();
         self.describe(&mut info);
-        let node = ReplicatedNode::<U::Logic>::new(config, self.config(), info, rng, masters, now);
+        let logic = self.config_for(&info);
+        let node = ReplicatedNode::<U::Logic>::new(config, logic, info, rng, masters, now);
         Box::new(node)
     }
 

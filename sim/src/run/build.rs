@@ -53,8 +53,14 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
         }
     }
     let mut agents = Vec::new();
+    let mut sizes = Rng::from_seed(seed, "resources");
     for (spec, name) in plan.agents.iter().zip(agent_names(plan, &world)) {
-        let spec = Spec::Agent(Box::new(spec.clone()));
+        let mut spec = spec.clone();
+        if !plan.random_resources.is_empty() {
+            let drawn = sizes.below(plan.random_resources.len() as u64) as usize;
+            spec.info.resources = plan.random_resources[drawn].clone();
+        }
+        let spec = Spec::Agent(Box::new(spec));
         agents.push(world.add_node(&name, Role::Agent, spec, clock(&name)));
     }
     for framework in &plan.frameworks {

@@ -10,6 +10,9 @@ use std::time::Duration;
 
 impl Run<'_> {
     pub(super) fn intervene(&mut self, intervention: Intervention) {
+        if !matches!(intervention, Intervention::Ask(_)) {
+            self.world.observer.claims.has_interventions = true;
+        }
         match intervention {
             Intervention::Ask(request) => self.order(Want::Ask(request)),
             Intervention::MovesEnded { id, is_complete } => self.on_moves_ended(id, is_complete),

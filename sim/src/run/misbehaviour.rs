@@ -3,8 +3,8 @@
 use super::faults::reset;
 use super::{Planned, Run, Undo};
 use crate::machine::Spec;
-use crate::node::NodeIndex;
-use crate::scenario::{Misbehave, Misbehaviour};
+use crate::node::{NodeIndex, Role};
+use crate::scenario::{Misbehave, Misbehaviour, Rate, Target};
 use std::time::Duration;
 use tepui_core::message::scheduler::Call;
 
@@ -37,6 +37,23 @@ impl Run<'_> {
         }
         self.later(lasts, Undo::Behave(nodes));
         true
+    }
+
+    pub(super) fn random_hoard(&mut self, rate: &Rate, lasts: Duration) {
+        let target = rate
+            .of
+            .clone()
+            .unwrap_or(Target::Random(1, Role::Framework));
+        let Some(node) = self.resolve(&target).first().copied() else {
+            return;
+        };
+        let step = Misbehave {
+            of: Target::Named(self.world.node(node).name.clone()),
+            how: Misbehaviour::Hoard,
+        };
+        if self.misbehave(&step, Some(lasts)) {
+            self.spell("misbehave: { of: @, how: hoard }", &[node], Some(lasts));
+        }
     }
 
     pub(super) fn flood(&mut self, node: NodeIndex) {

@@ -2,6 +2,7 @@
 //! the verdict.
 
 mod access;
+mod borrowers;
 mod build;
 mod demands;
 mod faults;
@@ -113,6 +114,8 @@ enum Planned {
     Reactivate(AgentId),
     /// An operator removes the quota of a role.
     NoQuota(String),
+    /// An operator removes the mark of a preemptible role.
+    NoMark(String),
     /// An operator revokes a host, or deletes a token.
     Revoke(Box<OperatorStep>),
     /// An operator destroys a volume, or removes a reservation.
@@ -286,6 +289,7 @@ impl<'a> Run<'a> {
             | Planned::Reactivate(_)
             | Planned::Unmake(..)
             | Planned::Revoke(_)
+            | Planned::NoMark(_)
             | Planned::NoQuota(_)) => self.undo_request(what),
             Planned::Flood(node) => self.flood(node),
             Planned::Bound(place, fault) => self.check_bound(place, fault),

@@ -51,6 +51,7 @@ enum Subject {
     Agent(AgentId),
     Maintenance,
     Quota(String),
+    Mark(String),
     Access,
     Other,
 }
@@ -70,6 +71,7 @@ impl Want {
             Want::Ask(Request::UpdateQuota { configs, .. }) => {
                 Subject::Quota(configs[0].role.clone())
             }
+            Want::Ask(Request::SetPreemptible { role, .. }) => Subject::Mark(role.clone()),
             Want::Ask(Request::ChangeAccess(_)) => Subject::Access,
             Want::Ask(_) => Subject::Other,
         }
@@ -84,7 +86,7 @@ impl Want {
             Want::Ask(Request::UpdateQuota { configs, .. }) => {
                 configs[0].guarantees.is_empty() && configs[0].limits.is_empty()
             }
-            Want::Ask(Request::ChangeAccess(_)) => true,
+            Want::Ask(Request::ChangeAccess(_) | Request::SetPreemptible { .. }) => true,
             Want::Ask(_) => false,
         }
     }
@@ -147,6 +149,12 @@ impl Run<'_> {
             OperatorStep::Weights(weights) => {
                 for (role, weight) in weights {
                     self.set_weight(role, *weight);
+                }
+                true
+            }
+            OperatorStep::Preemptible(roles) => {
+                for (role, preemptible) in roles {
+                    self.set_preemptible(role, *preemptible);
                 }
                 true
             }
@@ -299,6 +307,11 @@ impl Run<'_> {
         let role = role.to_owned();
         let weights = vec![WeightConfig { role, weight }];
         self.order(Want::Ask(Request::UpdateWeights { weights }));
+    }
+
+    pub(super) fn set_preemptible(&mut self, role: &str, preemptible: bool) {
+        let role = role.to_owned();
+        self.order(Want::Ask(Request::SetPreemptible { role, preemptible }));
     }
 
     pub(super) fn order(&mut self, what: Want) {

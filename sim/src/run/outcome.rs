@@ -205,6 +205,7 @@ fn counts(run: &Run<'_>) -> BTreeMap<&'static str, u64> {
         "tasks_unreachable" => tallies.tasks_unreachable,
         "tasks_failed" => tallies.tasks_failed,
         "tasks_killed" => tallies.tasks_killed,
+        "tasks_preempted" => tallies.tasks_preempted,
         "tasks_finished" => tallies.tasks_finished,
         "jobs_over" => tallies.jobs_over,
         "failovers" => tallies.failovers,

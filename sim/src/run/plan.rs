@@ -50,6 +50,8 @@ pub struct Plan {
     pub scenario: Scenario,
     pub(super) masters: Masters,
     pub(super) agents: Vec<AgentSpec>,
+    /// The resources from which each run draws those of its agents. May be empty.
+    pub(super) random_resources: Vec<Resources>,
     pub(super) frameworks: Vec<Framework>,
     pub(super) replicated: Vec<replicated::Scheduler>,
     pub(super) initial: Option<Arc<Initial>>,
@@ -150,6 +152,7 @@ impl Plan {
             command: schedulers.command(),
             masters,
             agents,
+            random_resources: builder.random_resources()?,
             frameworks,
             replicated,
             initial,
@@ -275,6 +278,32 @@ impl Builder<'_> {
         Ok(Masters::Whole(configs))
     }
 
+    fn random_resources(&self) -> Result<Vec<Resources>, Bad> {
+        let what = "cluster.random_resources";
+        let cluster = &self.scenario.cluster;
+        if cluster.copy.is_some() && !cluster.random_resources.is_empty() {
+            return Err(self.bad(what, "`copy` already sets the resources of each agent"));
+        }
+        let parse = |text: &String| Resources::parse(text, &Role::any());
+        let all: Result<_, _> = cluster.random_resources.iter().map(parse).collect();
+        all.map_err(|why| self.bad(what, why))
+    }
+
+    fn revocable(&self) -> Result<Resources, Bad> {
+        let what = "cluster.revocable";
+        let text = &self.scenario.cluster.revocable;
+        if text.is_empty() {
+            return Ok(Resources::EMPTY);
+        }
+        let plain = Resources::parse(text, &Role::any()).map_err(|why| self.bad(what, why))?;
+        let items = plain.iter().map(|item| {
+            let mut item = item.clone();
+            item.kind.revocable = true;
+            item
+        });
+        Resources::new(items).map_err(|why| self.bad(what, why))
+    }
+
     fn agents(&self) -> Result<Vec<AgentSpec>, Bad> {
         let cluster = &self.scenario.cluster;
         let base = agent::Config {
@@ -294,6 +323,7 @@ impl Builder<'_> {
                 hostname: None,
             }],
         };
+        let revocable = self.revocable()?;
         let mut specs = Vec::new();
         for group in groups {
             let resources = group.resources.as_ref().unwrap_or(&cluster.resources);
@@ -319,6 +349,7 @@ impl Builder<'_> {
                     config: config.clone(),
                     executor: executor.clone(),
                     info,
+                    revocable: revocable.clone(),
                 });
             }
         }

@@ -22,12 +22,15 @@ impl Run<'_> {
         let Some(random) = &self.plan.scenario.random else {
             return;
         };
+        let faults = &mut self.world.streams.faults;
+        let has_faults = random.share.is_none_or(|share| share.draw(faults));
         let from = SimTime::ZERO + random.from.unwrap_or_default().0;
-        for (index, (_, rate)) in random.rates().iter().enumerate() {
+        for (index, (kind, rate)) in random.rates().iter().enumerate() {
             let takes_part = random
                 .mix
                 .is_none_or(|mix| mix.draw(&mut self.world.streams.faults));
-            if !takes_part {
+            let is_fault = !REQUESTS.contains(kind) && !["hoard", "reclaim"].contains(kind);
+            if !takes_part || is_fault && !has_faults {
                 continue;
             }
             let gap = self.gap(rate);
@@ -78,6 +81,8 @@ impl Run<'_> {
                 return self.random_relay(lasts);
             }
             "strand" => return self.random_strand(rate, lasts),
+            "hoard" => return self.random_hoard(rate, lasts),
+            "reclaim" => return self.reclaim(),
             _ if REQUESTS.contains(&kind) => return self.random_request(kind, rate, lasts),
             _ if LIVES.contains(&kind) => return self.random_life(kind, rate, lasts),
             _ => {}

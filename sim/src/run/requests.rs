@@ -22,7 +22,7 @@ impl Run<'_> {
     pub(super) fn random_request(&mut self, kind: &str, rate: &Rate, lasts: Duration) {
         let target = rate.of.clone().unwrap_or(Target::Random(1, Role::Agent));
         let nodes = match kind {
-            "quota" | "weight" | "revoke_host" | "delete_token" => Vec::new(),
+            "quota" | "weight" | "preemptible" | "revoke_host" | "delete_token" => Vec::new(),
             _ => self.resolve(&target),
         };
         let nodes: Vec<NodeIndex> = nodes.into_iter().take(1).collect();
@@ -33,6 +33,7 @@ impl Run<'_> {
         }
         match (kind, agents.first().cloned()) {
             ("quota", _) => self.random_quota(undo_at),
+            ("preemptible", _) => self.random_mark(undo_at),
             ("revoke_host" | "delete_token", _) => self.random_access(kind, undo_at),
             ("weight", _) => {
                 if let Some(role) = self.random_role() {
@@ -153,6 +154,17 @@ impl Run<'_> {
         roles.into_iter().nth(place as usize).cloned()
     }
 
+    fn random_mark(&mut self, undo_at: SimTime) {
+        let Some(role) = self.random_role() else {
+            return;
+        };
+        let step = |is_set: bool| format!("operator: {{ preemptible: {{ {role:?}: {is_set} }} }}");
+        self.spell(&step(true), &[], None);
+        self.spell_undo(&step(false), &[], undo_at);
+        self.set_preemptible(&role, true);
+        self.plan(undo_at, Planned::NoMark(role));
+    }
+
     fn random_quota(&mut self, undo_at: SimTime) {
         let Some(role) = self.random_role() else {
             return;
@@ -191,6 +203,7 @@ impl Run<'_> {
             }
             Planned::Revoke(step) => self.change_access(&step),
             Planned::NoQuota(role) => self.set_quota(&role, Vec::new(), Vec::new()),
+            Planned::NoMark(role) => self.set_preemptible(&role, false),
             Planned::Unmake(agent_id, operation) => {
                 self.order(Want::Ask(Request::Operate {
                     agent_id,

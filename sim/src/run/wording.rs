@@ -17,6 +17,7 @@ pub(super) fn request(request: &Request) -> String {
             configs.iter().map(of).collect::<Vec<_>>().join(", ")
         }
         Request::SetQuota { role, .. } | Request::RemoveQuota { role, .. } => role.clone(),
+        Request::SetPreemptible { role, preemptible } => format!("{role}={preemptible}"),
         Request::UpdateWeights { weights } => {
             let of = weights
                 .iter()

@@ -13,6 +13,7 @@ use tepui_core::executor::{CommandExecutor, Identity, Mode};
 use tepui_core::ids::ContainerId;
 use tepui_core::machine::Machine as _;
 use tepui_core::message::agent::ToMaster;
+use tepui_core::model::{Reason, Termination};
 use tepui_core::resources::Resources;
 
 /// The exit status of a container that was destroyed: 128 + SIGKILL.
@@ -86,6 +87,11 @@ impl World {
                 message: String::new(),
             },
             Delivery::Shutdown => Input::Shutdown,
+            Delivery::Oversubscribed { estimate } => Input::Oversubscribed { estimate },
+            Delivery::Reclaim { container_id } => Input::End {
+                container_id,
+                why: Termination::new(Reason::ContainerPreempted, "its resources were revoked"),
+            },
             other => unreachable!("an agent never receives {other:?}"),
         };
         let node = &mut self.nodes[index.slot()];

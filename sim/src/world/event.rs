@@ -10,6 +10,7 @@ use tepui_core::ids::{ContainerId, MasterId, Peer, TaskId};
 use tepui_core::log;
 use tepui_core::message::operator::{Request, RequestId};
 use tepui_core::message::{agent, executor, scheduler};
+use tepui_core::resources::Resources;
 
 /// An event in the simulation's event queue.
 #[derive(Clone, Copy, Debug)]
@@ -250,6 +251,16 @@ pub enum Delivery {
     },
     /// An agent is shut down permanently.
     Shutdown,
+    /// For an agent: the estimate of the resources that it can lend.
+    Oversubscribed {
+        /// All revocable resources.
+        estimate: Resources,
+    },
+    /// For an agent: a container must give up its revocable resources.
+    Reclaim {
+        /// The container.
+        container_id: ContainerId,
+    },
     /// A master could not connect to one of the processes of a replicated scheduler.
     NotListening {
         /// The instance's address.

@@ -50,8 +50,14 @@ impl World {
                 .on_call_arrives(index, now.mono, *peer, message);
         }
         self.recorder.input(index, now, &input);
+        let is_tick = matches!(input, Input::Tick);
         master.handle(now, input, &mut self.master_fx);
         self.settle_master(index);
+        if is_tick && let Some(SimNode::Master(master)) = &self.nodes[index.slot()].machine {
+            let is_calm = self.is_calm();
+            self.observer
+                .check_claims(self.now, index, master, now, is_calm);
+        }
     }
 
     /// Executes the effects that a master has emitted.

@@ -226,6 +226,12 @@ impl World {
         trace.finish()
     }
 
+    /// Whether there has been no fault, and no operator has acted on hosts, tasks or frameworks.
+    #[must_use]
+    pub fn is_calm(&self) -> bool {
+        self.counts.faults == 0 && !self.observer.claims.has_interventions
+    }
+
     /// The node with this index.
     #[must_use]
     pub fn node(&self, index: NodeIndex) -> &Node {

@@ -146,6 +146,10 @@ impl World {
                 });
                 let agent = AgentNode::recover(config, rng, info, now, recovered);
                 node.machine = Some(SimNode::Agent(Box::new(agent)));
+                if !spec.revocable.is_empty() {
+                    let estimate = spec.revocable.clone();
+                    self.plan_local(self.now, index, Delivery::Oversubscribed { estimate });
+                }
             }
             Spec::Framework(spec) => {
                 let writes = scheduler_writes(&node.disk, &node.format);

@@ -151,7 +151,8 @@ fn of_apps(plan: &Plan, apps: &Apps) -> Vec<String> {
 fn of_cluster(cluster: &Cluster) -> BTreeSet<String> {
     #[rustfmt::skip]
     let Cluster {
-        kind, release, masters, spare_masters, agents, executor, host, copy,
+        kind, release, masters, spare_masters, agents, executor, host, copy, random_resources,
+        revocable,
         network: Net {
             latency, loss, duplication, stall_timeout, connect_timeout, duplication_delay: _,
         },
@@ -165,6 +166,8 @@ fn of_cluster(cluster: &Cluster) -> BTreeSet<String> {
         ("release", *release != Release::Present),
         ("spare_masters", *spare_masters > 0),
         ("copy", copy.is_some()),
+        ("random_resources", !random_resources.is_empty()),
+        ("revocable", !revocable.is_empty()),
         ("executor", !executor.is_empty()),
         ("network.latency", latency.is_some()),
         ("network.loss", *loss != Chance::NEVER),

@@ -4,7 +4,8 @@
 use crate::{failures, incidents, passes, run};
 use std::fs;
 
-const WITHOUT_FIX: [(&str, &str); 10] = [
+const WITHOUT_FIX: [(&str, &str); 12] = [
+    ("app_behind_batch_work", "deployment_ms"),
     (
         "checks_across_a_partition",
         "serving: /api 4: 3 of /api ready at 9",
@@ -20,6 +21,7 @@ const WITHOUT_FIX: [(&str, &str); 10] = [
     ("hung_run_blocks_its_job", "waits for an earlier run to end"),
     ("killed_while_starting", "its health check failed"),
     ("old_version_stops_too_soon", "receives SIGTERM; at worst 0"),
+    ("large_job_behind_small_ones", "has not started in time"),
     (
         "one_port_on_every_host",
         "port 31080 is not offered by 5 agents",
@@ -75,4 +77,11 @@ fn the_scenario_of_the_guide_passes() {
         .split("```")
         .find_map(|block| block.strip_prefix("yaml\n"));
     assert_eq!(passes(example.unwrap(), 1).counts["deployments"], 1);
+}
+
+#[test]
+fn the_scenario_of_the_guide_to_sharing_passes() {
+    let mut blocks = include_str!("../../../docs/sharing.md").split("```");
+    let example = blocks.find_map(|block| block.strip_prefix("yaml\n"));
+    assert_eq!(passes(example.unwrap(), 1).counts["tasks_preempted"], 6);
 }

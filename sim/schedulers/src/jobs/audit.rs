@@ -260,7 +260,7 @@ impl Model {
             Ending::TimedOut => self.least_time_limit.is_some(),
             Ending::Lost if self.job.on_lost == OnLost::Retry => true,
             Ending::Failed if end.exit.is_some() && status.is_some() => end.exit == status,
-            Ending::Failed | Ending::Killed | Ending::Lost => true,
+            Ending::Failed | Ending::Killed | Ending::Lost | Ending::Preempted => true,
         }
     }
 

@@ -228,8 +228,15 @@ impl Users for JobUsers {
         }
     }
 
+    fn config_for(&self, info: &FrameworkInfo) -> Config {
+        Config {
+            framework: Some(info.clone()),
+            ..self.config()
+        }
+    }
+
     fn describe(&self, info: &mut FrameworkInfo) {
-        super::describe(info);
+        super::describe_jobs(info);
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {

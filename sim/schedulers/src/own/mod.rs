@@ -7,7 +7,7 @@ mod apps;
 mod bad_hosts;
 mod jobs;
 mod overlaps;
-mod requests;
+pub(crate) mod requests;
 
 pub use crate::network::NetworkHosts;
 pub use apps::{
@@ -58,7 +58,18 @@ fn hints(all: &[String]) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// Adds the capabilities with which `tepui service` and `tepui cron` subscribe.
+/// Adds the capabilities with which `tepui service` subscribes.
+pub(crate) fn describe_services(info: &mut FrameworkInfo) {
+    describe(info);
+    info.capabilities.long_running = true;
+}
+
+/// Adds the capabilities with which `tepui cron` subscribes.
+pub(crate) fn describe_jobs(info: &mut FrameworkInfo) {
+    describe(info);
+    info.capabilities.revocable_resources = true;
+}
+
 fn describe(info: &mut FrameworkInfo) {
     info.capabilities.gpu_resources = true;
     info.capabilities.multi_role = true;

@@ -6,12 +6,12 @@ use tepui_core::scheduler::replicated::{Failure, Replicated};
 use tepui_sim::replicated::Context;
 
 /// The token of the wake-up at which [`Requests::send`] must be called again.
-pub(super) const RETRY: u64 = u64::MAX;
+pub(crate) const RETRY: u64 = u64::MAX;
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The requests that have no answer yet, each with the caller's label `T`.
 #[derive(Debug)]
-pub(super) struct Requests<L: Replicated, T> {
+pub(crate) struct Requests<L: Replicated, T> {
     waiting: VecDeque<(T, L::Request)>,
     /// The id under which the first waiting request was sent.
     sent: Option<u64>,
@@ -20,7 +20,7 @@ pub(super) struct Requests<L: Replicated, T> {
 }
 
 /// The final answer to a request.
-pub(super) struct Answered<L: Replicated, T> {
+pub(crate) struct Answered<L: Replicated, T> {
     pub label: T,
     /// The scheduler's response, or `Err` if its store is full.
     pub answer: Result<L::Answer, String>,

@@ -11,13 +11,14 @@ use tepui_explain::Filter;
 use tepui_explain::shrink::Drawn;
 
 /// The kinds of random faults that cannot be expressed as steps.
-const WITHOUT_STEP: [&str; 6] = [
+const WITHOUT_STEP: [&str; 7] = [
     "lossy",
     "forget",
     "teardown",
     "reserve",
     "revoke_host",
     "delete_token",
+    "reclaim",
 ];
 
 impl Plan {

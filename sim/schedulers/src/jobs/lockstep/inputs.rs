@@ -116,6 +116,7 @@ impl<'a> Inputs<'a> {
             open_runs_max: *pick(rng, &[1, 3, 6, 12]),
             jobs_max: *pick(rng, &[3, 100, 100, 100]),
             user: pick(rng, &users).clone(),
+            ..Config::default()
         };
         if config.history_bytes_max == 0 {
             // Record a result for an extra job. The history limit is then already exceeded,

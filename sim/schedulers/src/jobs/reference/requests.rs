@@ -87,7 +87,8 @@ impl Reference {
             | Request::Kill { .. }
             | Request::KillAll
             | Request::Secrets(_)
-            | Request::StoreSettings { .. } => {}
+            | Request::StoreSettings { .. }
+            | Request::Queue(_) => {}
         }
         errors
     }
@@ -174,6 +175,7 @@ impl Reference {
             }
             Request::Secrets(versions) => self.secrets = versions.clone(),
             Request::StoreSettings { .. } => {}
+            Request::Queue(_) => unreachable!("the reference has no queue"),
         }
         self.inform_children();
         done

@@ -1,7 +1,8 @@
 //! Randomly generates the simulated operator's next order.
 
 use super::{
-    BackupOrder, Build, HostRow, Order, Overview, RoutingOrder, Steering, VolumeRow, Workload,
+    APPS_ROLE, BATCH_ROLE, BackupOrder, Build, HostRow, Order, Overview, RoutingOrder, Steering,
+    VolumeRow, Workload,
 };
 use std::collections::BTreeSet;
 use tepui_core::rng::Rng;
@@ -42,6 +43,8 @@ pub struct Operator {
     unmounted: BTreeSet<String>,
     clone: Option<Cloned>,
     has_backups: bool,
+    /// Whether the role of the apps may be marked as preemptible.
+    are_apps_marked: bool,
 }
 
 /// A host that was cloned from another host.
@@ -76,6 +79,7 @@ impl Operator {
             unmounted: BTreeSet::new(),
             clone: None,
             has_backups: false,
+            are_apps_marked: false,
         }
     }
 
@@ -90,6 +94,11 @@ impl Operator {
     pub fn add_backups(&mut self) {
         self.has_backups = true;
         self.groups.push((3, Operator::change_backups));
+    }
+
+    /// Adds the orders that mark the role of the batch work, or that of the apps, as preemptible.
+    pub fn add_sharing(&mut self) {
+        self.groups.push((4, Operator::change_marks));
     }
 
     /// If a cloned host exists, returns the order that removes the clone by replacing its disk.
@@ -113,6 +122,12 @@ impl Operator {
 
     /// The next order that returns a host to service. `None` if all hosts are in service.
     pub fn undo(&mut self, overview: &Overview) -> Option<Order> {
+        if std::mem::take(&mut self.are_apps_marked) {
+            return Some(Order::SetPreemptible {
+                role: APPS_ROLE,
+                preemptible: false,
+            });
+        }
         if let Some(host) = self.restrictions.in_maintenance.pop_first() {
             return Some(Order::EndMaintenance(host));
         }
@@ -202,6 +217,15 @@ impl Operator {
             }
         };
         Some(Order::VolumeBackup(order))
+    }
+
+    fn change_marks(&mut self, _: &Overview) -> Option<Order> {
+        let role = self.pick([APPS_ROLE, BATCH_ROLE])?;
+        let preemptible = self.rng.chance(2, 3);
+        if role == APPS_ROLE {
+            self.are_apps_marked = preemptible;
+        }
+        Some(Order::SetPreemptible { role, preemptible })
     }
 
     fn change_routing(&mut self, overview: &Overview) -> Option<Order> {

@@ -16,6 +16,12 @@ pub use ledger::{Launch, Ledger};
 /// The id that all volumes of one app instance share.
 pub type VolumeId = String;
 
+/// The role of the operator's apps.
+pub const APPS_ROLE: &str = "services";
+
+/// The role of the batch work beside the apps.
+pub const BATCH_ROLE: &str = "batch";
+
 /// The result of a check. The error holds the name of the violated invariant, and what was found.
 pub type Verdict = Result<(), (&'static str, String)>;
 
@@ -306,6 +312,10 @@ pub enum Order {
     Mount(String),
     Route(RoutingOrder),
     VolumeBackup(BackupOrder),
+    SetPreemptible {
+        role: &'static str,
+        preemptible: bool,
+    },
     Teardown,
     Backup,
     /// Restores the masters from the last backup.

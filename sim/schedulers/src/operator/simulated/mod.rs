@@ -12,7 +12,9 @@ mod rescuable;
 mod routing;
 pub(super) mod script;
 
-use super::model::{Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId};
+use super::model::{
+    APPS_ROLE, Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId,
+};
 use crate::network::{NetworkHosts, POLL_TOKEN};
 use ending::Phase;
 use rescuable::{Input, Rescuable};
@@ -53,6 +55,8 @@ pub(crate) struct Settings {
     routing: bool,
     /// Whether the operator also uses backups of volumes.
     backups: bool,
+    /// Whether the operator also marks the roles `batch` and `services` as preemptible.
+    sharing: bool,
     #[serde(skip)]
     script: Option<Script>,
 }
@@ -64,6 +68,7 @@ impl Default for Settings {
             agents: 3,
             routing: false,
             backups: false,
+            sharing: false,
             script: None,
         }
     }
@@ -170,6 +175,9 @@ impl Users for SimulatedOperator {
         if settings.backups {
             operator.add_backups();
         }
+        if settings.sharing {
+            operator.add_sharing();
+        }
         SimulatedOperator {
             every: settings.every,
             keep_volumes,
@@ -204,7 +212,7 @@ impl Users for SimulatedOperator {
 
     fn config(&self) -> Config {
         Config {
-            role: Role::new("services").expect("it is a role"),
+            role: Role::new(APPS_ROLE).expect("it is a role"),
             launch_timeout: Duration::from_secs(30),
             min_uptime: Duration::from_secs(1),
             keep_volumes: self.keep_volumes,
@@ -219,6 +227,7 @@ impl Users for SimulatedOperator {
     fn describe(&self, info: &mut FrameworkInfo) {
         info.roles = vec![self.config().role];
         info.capabilities.task_killing_state = true;
+        info.capabilities.long_running = true;
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {

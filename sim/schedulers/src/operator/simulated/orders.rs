@@ -116,6 +116,10 @@ fn intervention(order: &Order, cx: &Context<'_>) -> Option<Intervention> {
         Order::MarkGone { agent_id: id } => ask(MasterRequest::MarkAgentGone {
             agent_id: agent_id(id),
         }),
+        Order::SetPreemptible { role, preemptible } => ask(MasterRequest::SetPreemptible {
+            role: (*role).to_owned(),
+            preemptible: *preemptible,
+        }),
         Order::Teardown => ask(MasterRequest::Teardown {
             framework_id: cx.framework_id()?.clone(),
         }),

@@ -221,7 +221,7 @@ impl Users for AppUsers {
     fn describe(&self, info: &mut FrameworkInfo) {
         match &self.script.config.framework {
             Some(framework) => info.clone_from(framework),
-            None => super::describe(info),
+            None => super::describe_services(info),
         }
     }
 

@@ -1,0 +1,214 @@
+//! Checks a decision to preempt tasks, against a recount of what runs on the agents.
+
+use super::occupancy::{Occupancy, Occupant, Occupied, is_marked, times};
+use super::{Broken, Preemption, TaskKey};
+use std::collections::BTreeSet;
+use tepui_core::master::leading::{ClaimView, Leading};
+use tepui_core::resources::{Quantities, Role};
+
+/// The leader's state, right after it has chosen victims.
+pub(super) struct Decision<'a> {
+    pub leading: &'a Leading,
+    pub occupancy: &'a Occupancy,
+    pub claims: &'a [ClaimView],
+    /// The tasks that the leader has asked agents to kill, for any reason.
+    pub killed: &'a BTreeSet<TaskKey>,
+    pub probes: &'a mut Vec<&'static str>,
+}
+
+fn parts_on(view: &ClaimView, host: &Occupied) -> u32 {
+    let holds = view.status.holds.iter();
+    let here = holds.filter(|hold| hold.agent_id == host.agent.id);
+    here.map(|hold| hold.parts).sum()
+}
+
+impl Decision<'_> {
+    pub(super) fn check(&mut self, preemption: &Preemption) -> Result<(), Broken> {
+        let (framework_id, task_id) = &preemption.victim;
+        let mut views = self.claims.iter();
+        let view = views.find(|view| preemption.claim.names(view));
+        let host = self.occupancy.hosts.get(&preemption.agent_id);
+        let victim = host.and_then(|host| {
+            let mut occupants = host.occupants.iter();
+            occupants.find(|one| one.is_task(framework_id, task_id))
+        });
+        let (Some(view), Some(host), Some(victim)) = (view, host, victim) else {
+            let name = &preemption.claim.name;
+            return Err(Broken {
+                invariant: "claims.preemption-makes-capacity",
+                found: format!("{task_id} is preempted for '{name}', but one of them is unknown"),
+            });
+        };
+        let what = format!("{task_id} is preempted for '{}'", view.claim.name);
+        self.check_roles(view, victim, &what)?;
+        self.check_guarantee(victim, &what)?;
+        self.check_fit(view, host, &what)?;
+        self.check_need(view, host, victim, &what)
+    }
+
+    fn check_roles(
+        &mut self,
+        view: &ClaimView,
+        victim: &Occupant,
+        what: &str,
+    ) -> Result<(), Broken> {
+        let invariant = "claims.victims-are-preemptible";
+        Broken::unless(is_marked(self.leading, &victim.role), invariant, || {
+            format!("{what}, but its role {} is not marked", victim.role)
+        })?;
+        Broken::unless(!victim.has_volume, invariant, || {
+            format!("{what}, but it has a volume")
+        })?;
+        let mut occupants = self
+            .occupancy
+            .hosts
+            .values()
+            .flat_map(|host| &host.occupants);
+        if occupants.any(|one| one.has_volume && is_marked(self.leading, &one.role)) {
+            self.probes.push("claims.volume-spared");
+        }
+        let role = &view.claim.role;
+        if !is_marked(self.leading, role) {
+            return Ok(());
+        }
+        self.probes.push("claims.preempted-for-a-guarantee");
+        let top = role.top();
+        let consumed = self.occupancy.consumed(&top, |one| !self.is_leaving(one));
+        let is_below = !consumed.contains(&self.guarantee(&top));
+        Broken::unless(is_below, invariant, || {
+            format!("{what}, but role {role} is preemptible too, and not below a guarantee")
+        })
+    }
+
+    fn check_guarantee(&mut self, victim: &Occupant, what: &str) -> Result<(), Broken> {
+        let role = victim.role.top();
+        let guarantee = self.guarantee(&role);
+        if guarantee.is_zero() {
+            return Ok(());
+        }
+        self.probes.push("claims.guarantee-compared");
+        let kept = self.occupancy.consumed(&role, |one| !self.is_victim(one));
+        let mut used = victim.amounts.common.iter();
+        let is_kept = used.all(|(name, _)| kept.milli(name) >= guarantee.milli(name));
+        Broken::unless(is_kept, "claims.guarantees-are-kept", || {
+            format!("{what}, which leaves {role} with '{kept}' of its guarantee {guarantee}")
+        })
+    }
+
+    /// Checks that the claim fits once the tasks that are being killed have ended.
+    fn check_fit(&mut self, view: &ClaimView, host: &Occupied, what: &str) -> Result<(), Broken> {
+        let invariant = "claims.preemption-makes-capacity";
+        let claim = &view.claim;
+        let parts: u32 = view.status.holds.iter().map(|hold| hold.parts).sum();
+        let is_whole = parts == claim.count || parts < claim.count && !claim.together;
+        Broken::unless(is_whole && parts_on(view, host) > 0, invariant, || {
+            let here = parts_on(view, host);
+            format!("{what}, with {parts} of {} parts, {here} here", claim.count)
+        })?;
+        if claim.together && claim.count > 1 {
+            self.probes.push("claims.preempted-for-a-gang");
+        }
+        for other in self.occupancy.hosts.values() {
+            if other.agent.id != host.agent.id && !claim.together {
+                continue;
+            }
+            let needed = times(&claim.amounts, parts_on(view, other));
+            let left = other.left(|one| !self.is_leaving(one)).all;
+            Broken::unless(left.contains(&needed), invariant, || {
+                let name = &other.agent.info.hostname;
+                format!("{what}, which needs {needed} on {name}, where only '{left}' becomes free")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the claim would not fit without this victim, on its agent or on another one.
+    fn check_need(
+        &mut self,
+        view: &ClaimView,
+        host: &Occupied,
+        victim: &Occupant,
+        what: &str,
+    ) -> Result<(), Broken> {
+        // A task group ends as a whole. Free resources may be kept for a guarantee.
+        if victim.executor_id.is_some() || self.is_guarantee_unmet(&view.claim.role) {
+            return Ok(());
+        }
+        let invariant = "claims.victims-are-needed";
+        self.probes.push("claims.victim-is-needed");
+        let left = host.left(|one| std::ptr::eq(one, victim) || !self.is_victim(one));
+        Broken::unless(
+            !left.common.contains(&self.promised(host)),
+            invariant,
+            || format!("{what}, which also fits if that task continues"),
+        )?;
+        let claim = &view.claim;
+        let is_constrained = !claim.agents.is_empty()
+            || !claim.only.is_empty()
+            || !claim.avoid.is_empty()
+            || !claim.ports.is_empty();
+        if is_constrained {
+            return Ok(());
+        }
+        for other in self.occupancy.hosts.values() {
+            let is_usable = other.agent.id != host.agent.id
+                && other.is_in_service(self.leading)
+                && other.total().all.milli("gpus") == 0
+                && parts_on(view, other) < claim.per_agent_max.unwrap_or(u32::MAX);
+            let free = other.left(|_| true).common;
+            let free = free.saturating_sub(&self.promised(other));
+            Broken::unless(
+                !is_usable || !free.contains(&claim.amounts),
+                invariant,
+                || format!("{what}, although {} has {free}", other.agent.info.hostname),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// What all claims together need on an agent.
+    fn promised(&self, host: &Occupied) -> Quantities {
+        let mut sum = Quantities::ZERO;
+        for view in self.claims {
+            sum.add(&times(&view.claim.amounts, parts_on(view, host)));
+        }
+        sum
+    }
+
+    fn guarantee(&self, role: &Role) -> Quantities {
+        let quota = self.leading.operator_state().quotas.get(role);
+        quota.map_or(Quantities::ZERO, |quota| quota.guarantees.clone())
+    }
+
+    fn is_guarantee_unmet(&self, claimant: &Role) -> bool {
+        let mut quotas = self.leading.operator_state().quotas.iter();
+        quotas.any(|(role, quota)| {
+            let consumed = self.occupancy.consumed(role, |one| !self.is_leaving(one));
+            !role.covers(claimant) && !consumed.contains(&quota.guarantees)
+        })
+    }
+
+    fn is_victim(&self, occupant: &Occupant) -> bool {
+        let mut victims = self.claims.iter().flat_map(|view| &view.victims);
+        victims.any(|victim| occupant.is_task(&victim.framework_id, &victim.task_id))
+    }
+
+    /// Whether the occupant is being stopped, for any reason.
+    fn is_leaving(&self, occupant: &Occupant) -> bool {
+        if occupant.task_id.is_some() {
+            return self.is_victim(occupant) || occupant.is_being_killed(self.killed);
+        }
+        // An executor ends with its last task.
+        let all = self
+            .occupancy
+            .hosts
+            .values()
+            .flat_map(|host| &host.occupants);
+        let mut tasks = all.filter(|one| {
+            one.task_id.is_some()
+                && one.framework_id == occupant.framework_id
+                && one.executor_id == occupant.executor_id
+        });
+        tasks.all(|task| self.is_leaving(task))
+    }
+}
