@@ -50,8 +50,8 @@ pub const PARTS_IN_FLIGHT_MAX: usize = 8;
 /// reading the clock, so that a stalled process does not consider its peer unresponsive.
 pub const PING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// [`PING_INTERVAL`], as the default of a setting. Masters and instances must use the same value, so
-/// only simulations change it: a year of pings would take most of their time.
+/// [`PING_INTERVAL`], as the default of a setting. Masters and instances must use the same value,
+/// so only simulations change it: a year of pings would take most of their time.
 pub(crate) const fn default_ping_interval() -> Duration {
     PING_INTERVAL
 }

@@ -92,7 +92,7 @@ impl Claim {
         }
     }
 
-    /// Checks the claim by itself.
+    /// Checks the name, the amounts and the lengths of the lists.
     ///
     /// # Errors
     /// The first reason why a master would reject the claim.

@@ -28,7 +28,7 @@ pub struct Capabilities {
     pub shared_resources: bool,
     /// Accepts offers of agents in other regions.
     pub region_aware: bool,
-    /// Whether the framework's tasks never end by themselves, so that no claim waits for them.
+    /// Whether the framework's tasks run until they are killed, so that no claim waits for them.
     #[serde(default)]
     pub long_running: bool,
     /// Whether the master treats the framework's `REQUEST` calls as claims.

@@ -4,7 +4,7 @@ use super::super::{Leading, Timer};
 use alloc::format;
 use alloc::string::String;
 
-pub fn holds_are_sound(leading: &Leading) -> Result<(), String> {
+pub(in super::super) fn holds_are_sound(leading: &Leading) -> Result<(), String> {
     let claims = &leading.claims;
     let allocator = leading.allocation.allocator();
     for (agent, key, held) in claims.holds() {
@@ -54,6 +54,6 @@ pub fn holds_are_sound(leading: &Leading) -> Result<(), String> {
     Ok(())
 }
 
-pub fn victims_are_preemptible(leading: &Leading) -> Result<(), String> {
+pub(in super::super) fn victims_are_preemptible(leading: &Leading) -> Result<(), String> {
     leading.claims.breach.clone().map_or(Ok(()), Err)
 }

@@ -312,7 +312,7 @@ impl Leading {
         is_behind.then_some(start.min(now + POLL))
     }
 
-    /// What the claim needs and may take. `None` if its role's limits leave no room for it.
+    /// What the claim needs and may take. `None` if it would exceed its role's limits.
     fn need_of(&self, key: Key, usage: &BTreeMap<Role, Quantities>) -> Option<Need> {
         let standing = &self.claims[key];
         let claim = &standing.claim;

@@ -36,7 +36,7 @@ pub struct Claimant {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Stopping {
     pub claim: Key,
-    /// The message for the task's status; `None` if somebody else is killing the task.
+    /// The message for the task's status; `None` if its scheduler or an operator is killing it.
     pub message: Option<String>,
     /// When claims stop to expect the resources.
     pub until: Time,

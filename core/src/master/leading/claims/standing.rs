@@ -150,7 +150,7 @@ impl Standing {
         self.planned_for != Some(changes) || self.recheck_at.is_some_and(|at| at <= now)
     }
 
-    /// The next time at which something happens to the claim by itself.
+    /// The next time at which one of the timeouts of the claim expires.
     pub fn deadline(&self) -> Option<Time> {
         let declined = match self.answer {
             Answer::Declined(at) => Some(at),

@@ -96,7 +96,7 @@ impl Survey {
             {
                 site.kept = held.parts;
             }
-            // A kill that does not arrive makes no room.
+            // A kill that does not arrive frees nothing.
             if !state.preemptible.is_empty() && agent.is_answering() {
                 let counts = |_, role: &Role| may_preempt(&state.preemptible, &claim.role, role);
                 site.preemptible = allocator.allocated_on(index, counts);

@@ -185,8 +185,8 @@ impl Leading {
         self.end_holds_on(index);
     }
 
-    /// Ends all offers and claims of a framework. No rescind events are sent, because its scheduler is
-    /// disconnected, replaced, or about to be disconnected.
+    /// Ends all offers and claims of a framework. No rescind events are sent, because its scheduler
+    /// is disconnected, replaced, or about to be disconnected.
     pub(in super::super) fn withdraw_framework(&mut self, index: FrameworkIndex) {
         for number in self.offers.of_framework(index).clone() {
             self.give_back(number, None, OfferOutcome::Disconnected);

@@ -124,7 +124,7 @@ impl Leading {
     /// first. With a short offer timeout, these include frameworks whose previous offer expired.
     #[must_use]
     pub fn hoarders(&self, now: Now) -> Vec<Hoarder> {
-        let patience = i64::try_from(HOARDING_AFTER.as_millis()).unwrap_or(i64::MAX);
+        let limit_millis = i64::try_from(HOARDING_AFTER.as_millis()).unwrap_or(i64::MAX);
         let mut hoarders = Vec::new();
         for (index, framework) in self.frameworks.iter() {
             let recent = self.offers.memory(index).recent().rev();
@@ -140,7 +140,7 @@ impl Leading {
             };
             for number in self.offers.of_framework(index) {
                 let offered = &self.offers[*number];
-                let is_old = now.wall.0.saturating_sub(offered.made_at.0) >= patience;
+                let is_old = now.wall.0.saturating_sub(offered.made_at.0) >= limit_millis;
                 if (is_old || hoarder.expired > 0) && !self.claims.has_offer(index, *number) {
                     hoarder.offers += 1;
                     hoarder.amounts.add(&offered.offer.resources.quantities());

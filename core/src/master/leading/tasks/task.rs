@@ -48,7 +48,7 @@ impl Task {
         self.agent.is_some() && !self.state.is_terminal() && self.state != TaskState::Unreachable
     }
 
-    /// Whether somebody has asked to kill the task.
+    /// Whether the task is being killed.
     pub fn is_stopping(&self) -> bool {
         self.kill.is_some() || self.state == TaskState::Killing
     }

@@ -2,6 +2,7 @@
 
 mod holds;
 mod preemption;
+mod speed;
 
 use super::harness::*;
 use super::operator::DONE;

@@ -1,0 +1,96 @@
+//! How long the leader takes to plan a claim on a large cluster.
+
+use super::*;
+use crate::machine::Machine;
+use crate::master::leading::Input;
+use crate::message::agent::{AgentRun, ToMaster};
+use crate::message::scheduler::{self, CallId};
+use crate::model::OfferOperation;
+use crate::outbox::Outbox;
+use crate::resources::Resources;
+use crate::time::Time;
+
+const AGENTS: u64 = 50_000;
+const TASKS_PER_AGENT: usize = 20;
+
+/// Passes an input to the leader without the harness' checks, which visit every task.
+fn handle(harness: &mut Harness, input: Input) {
+    let mut fx = Outbox::new(1 << 20);
+    harness.leading.handle(harness.at(), input, &mut fx);
+    for effect in fx.drain() {
+        if let Effect::Store { operation } = effect {
+            let result = Ok(());
+            handle(harness, Input::Stored { operation, result });
+        }
+    }
+}
+
+fn call(harness: &mut Harness, from: u64, call: Call) {
+    let message = scheduler::ToMaster {
+        id: CallId(0),
+        framework_id: None,
+        call,
+    };
+    let peer = peer(from);
+    handle(harness, Input::FromScheduler { peer, message });
+}
+
+/// Runs the leader for a second. Returns how long its longest tick took.
+#[allow(clippy::disallowed_types, reason = "this test measures time")]
+fn longest_tick(harness: &mut Harness) -> Duration {
+    let until = harness.at().mono + Duration::from_secs(1);
+    let mut longest = Duration::ZERO;
+    while let Some(due) = harness.leading.deadline().filter(|due| *due <= until) {
+        harness.now = harness.now.max(due.since(Time::ZERO));
+        let start = std::time::Instant::now();
+        handle(harness, Input::Tick);
+        longest = longest.max(start.elapsed());
+    }
+    longest
+}
+
+#[test]
+#[ignore = "measures time: run it alone"]
+fn a_claim_among_a_million_tasks() {
+    let mut harness = Cluster::marked(&[]).harness;
+    let info = Arc::new(agent_info(None));
+    for number in 100..100 + AGENTS {
+        let message = ToMaster::Register {
+            info: info.clone(),
+            run: AgentRun(1),
+            nonce: number,
+            kept: Resources::EMPTY,
+            work_dir: None,
+        };
+        let peer = peer(number);
+        handle(&mut harness, Input::FromAgent { peer, message });
+    }
+    call(&mut harness, BATCH, Call::Revive { roles: Vec::new() });
+    longest_tick(&mut harness);
+    call(&mut harness, BATCH, Call::Suppress { roles: Vec::new() });
+    let offers = harness.leading.offers_with_times();
+    let offers = Vec::from_iter(offers.map(|(offer, _)| offer.clone()));
+    for (at, offer) in offers.iter().enumerate() {
+        let template = sized("t", &offer.agent_id, "cpus:0.2;mem:128");
+        let tasks = (0..TASKS_PER_AGENT).map(|number| {
+            Arc::new(TaskInfo {
+                task_id: task_id(&alloc::format!("t{at}-{number}")),
+                ..template.clone()
+            })
+        });
+        let accept = Call::Accept {
+            offer_ids: [offer.id.clone()].into(),
+            operations: [OfferOperation::Launch(tasks.collect())].into(),
+            filters: Filters::NONE,
+        };
+        call(&mut harness, BATCH, accept);
+    }
+    longest_tick(&mut harness);
+    let wanted = Claim {
+        count: 100,
+        ..claim("/shop", "cpus:1;mem:128")
+    };
+    call(&mut harness, WEB, Call::Claims([wanted].into()));
+    std::println!("longest tick: {:?}", longest_tick(&mut harness));
+    assert_eq!(harness.leading.preemptions(), 500);
+}
