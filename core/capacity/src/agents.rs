@@ -1,5 +1,6 @@
 //! The agents of an export, with their free resources.
 
+use crate::preemption::{Stoppable, stoppable};
 use crate::quota::Usage;
 use crate::{Error, STEPS_DEFAULT, UsedNetworks};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -10,10 +11,10 @@ use core::cmp::Reverse;
 use tepui_core::allocator::Accepts;
 use tepui_core::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use tepui_core::model::{MachineMode, Offer};
-use tepui_core::resources::{Resource, Resources, Role};
+use tepui_core::resources::{Quantities, Resource, Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
-use tepui_export::{AgentState, Export, Framework};
+use tepui_export::{AgentState, Export, Framework, plain};
 use tepui_services::{PathId, Services, Task};
 use tepui_workload::{is_maintenance_due, reservation_key};
 
@@ -24,6 +25,12 @@ pub struct Agents<'a> {
     pub all: Vec<Host<'a>>,
     /// The indices of the agents that send offers, sorted by free CPUs in descending order.
     pub by_free_cpus: Vec<usize>,
+    /// Like `by_free_cpus`, by [`Host::free_without_yielding`]. Requires `has_stoppable`.
+    pub by_cpus_without_yielding: Vec<usize>,
+    /// The sum of [`Host::yielding`] over the agents that send offers.
+    pub yielding: Quantities,
+    /// Whether any agent has a task that may be preempted.
+    pub has_stoppable: bool,
     /// How many agents are not marked unreachable. `unresponsive` counts how many of these agents
     /// do not respond.
     pub admitted: usize,
@@ -47,6 +54,7 @@ pub struct Agents<'a> {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct Host<'a> {
     pub id: &'a AgentId,
     pub exported: &'a tepui_export::Agent,
@@ -58,13 +66,22 @@ pub struct Host<'a> {
     pub used: Vec<Resources>,
     /// The tasks of frameworks that are not app schedulers, each with the index of its framework.
     pub foreign: Vec<(usize, &'a tepui_export::Task)>,
+    /// The tasks that may be preempted.
+    pub stoppable: Vec<Stoppable<'a>>,
+    /// The sum of `stoppable`.
+    pub preemptible: Quantities,
+    /// The part of `preemptible` that no guarantee can protect.
+    pub yielding: Quantities,
+    /// The sum of `free` and `yielding`. Empty unless [`Agents::has_stoppable`] is set.
+    pub free_without_yielding: Resources,
     /// Whether the master sends offers for this agent.
     pub is_open: bool,
     /// Whether the agent's tasks are being killed.
     pub is_draining: bool,
     /// Whether apps move their tasks away, because the agent's maintenance is due.
     pub is_evacuated: bool,
-    is_remote: bool,
+    /// Whether the master preempts nothing here, because the agent's maintenance is near.
+    pub excludes_claims: bool,
     /// A template for the agent's offers, without a framework, a role or resources.
     blank: Offer,
 }
@@ -82,6 +99,9 @@ impl<'a> Agents<'a> {
             export,
             all: all.collect::<Result<_, _>>()?,
             by_free_cpus: Vec::new(),
+            by_cpus_without_yielding: Vec::new(),
+            yielding: Quantities::ZERO,
+            has_stoppable: false,
             admitted: admitted.count(),
             unresponsive: unresponsive.count(),
             usage: Usage::default(),
@@ -181,6 +201,48 @@ impl<'a> Agents<'a> {
         self.by_free_cpus = open.collect();
         let cpus = |index: &usize| Reverse(self.all[*index].free.scalar("cpus"));
         self.by_free_cpus.sort_by_cached_key(cpus);
+        if !self.export.operator.preemptible.is_empty() {
+            self.add_stoppable();
+        }
+    }
+
+    fn add_stoppable(&mut self) {
+        let export = self.export;
+        for one in export
+            .frameworks
+            .iter()
+            .flat_map(|one| stoppable(export, one))
+        {
+            let task = one.tasks[0];
+            // The resources of an instance that is being killed already count as free.
+            let is_ending = one.framework.apps().is_some()
+                && (one.framework.info.id.as_ref())
+                    .is_some_and(|id| self.used_by(id, &Task::instance_of(&task.id)).is_none());
+            let Some(host) = self.index(&task.agent_id).map(|index| &mut self.all[index]) else {
+                continue;
+            };
+            if is_ending || !host.is_open || host.excludes_claims {
+                continue;
+            }
+            host.preemptible.add(&one.victim.amounts);
+            if export.always_yields(&one.victim.role) {
+                host.yielding.add(&one.victim.amounts);
+                self.yielding.add(&one.victim.amounts);
+            }
+            host.stoppable.push(one);
+            self.has_stoppable = true;
+        }
+        if !self.has_stoppable {
+            return;
+        }
+        for host in &mut self.all {
+            host.free_without_yielding = host.free.clone();
+            add(&mut host.free_without_yielding, &plain(&host.yielding));
+        }
+        let mut agents = self.by_free_cpus.clone();
+        let cpus = |index: &usize| Reverse(self.all[*index].free_without_yielding.scalar("cpus"));
+        agents.sort_by_cached_key(cpus);
+        self.by_cpus_without_yielding = agents;
     }
 
     pub fn index(&self, id: &AgentId) -> Option<usize> {
@@ -237,16 +299,21 @@ impl<'a> Host<'a> {
         Ok(Host {
             id,
             exported,
-            agent: Arc::new(tepui_workload::Agent::of(&blank)),
+            agent: Arc::new(export.described(id, exported)),
             free: total.clone(),
             total,
             used: Vec::from([exported.load.clone()]),
             foreign: Vec::new(),
+            stoppable: Vec::new(),
+            preemptible: Quantities::ZERO,
+            yielding: Quantities::ZERO,
+            free_without_yielding: Resources::EMPTY,
             is_open: exported.state == AgentState::Connected && mark.is_none() && !is_down,
             is_draining: is_down || mark.is_some_and(|mark| mark.drain.is_some()),
             is_evacuated: machine
                 .is_some_and(|one| is_maintenance_due(one.unavailability, export.taken_at)),
-            is_remote: export.is_remote(exported),
+            excludes_claims: machine
+                .is_some_and(|one| one.unavailability.excludes_claims(export.taken_at)),
             blank,
         })
     }
@@ -255,7 +322,8 @@ impl<'a> Host<'a> {
     /// `accepts`. The framework must accept remote agents if this agent is remote, and GPUs if this
     /// agent has any.
     pub fn suits(&self, accepts: Accepts) -> bool {
-        (accepts.remote || !self.is_remote) && (accepts.gpus || self.total.scalar("gpus").is_zero())
+        (accepts.remote || !self.agent.is_remote)
+            && (accepts.gpus || self.total.scalar("gpus").is_zero())
     }
 
     pub fn offer(&self, framework_id: &FrameworkId, role: &Role, of: &Resources) -> Arc<Offer> {

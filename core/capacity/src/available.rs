@@ -1,7 +1,7 @@
 //! The free resources while one order of placements is simulated, and the offers generated from
 //! them. Only the differences from the export are stored, so cloning is cheap.
 
-use crate::agents::{Agents, add, subtract};
+use crate::agents::{Agents, Host, add, subtract};
 use crate::quota::{Usage, bounded, cut};
 use crate::work::Work;
 use alloc::boxed::Box;
@@ -18,6 +18,7 @@ use tepui_core::resources::{Conversion, Quantities, Resources, Role};
 use tepui_core::rng::SplitMix64;
 use tepui_core::scheduler::Event;
 use tepui_core::time::Now;
+use tepui_export::plain;
 use tepui_services::placement::Reservation;
 use tepui_workload::{Agent, Demand, Fit, GROUP_BY_TIMEOUT, Needs, Placement, Pool, Waiting};
 
@@ -46,7 +47,11 @@ pub struct Available<'a> {
     pub agents: &'a Agents<'a>,
     changed: BTreeMap<usize, Resources>,
     closed: BTreeSet<usize>,
-    usage: Usage,
+    pub usage: Usage,
+    /// The preempted tasks: the index of an agent, and an index into its stoppable tasks.
+    pub preempted: BTreeSet<(usize, usize)>,
+    /// See [`Self::without_yielding`].
+    is_without_yielding: bool,
     /// The minimum sizes of an offer. An offer is sent only if it reaches at least one of these
     /// sizes.
     least: Vec<Quantities>,
@@ -59,17 +64,40 @@ impl<'a> Available<'a> {
             changed: BTreeMap::new(),
             closed: BTreeSet::new(),
             usage: agents.usage.clone(),
+            preempted: BTreeSet::new(),
+            is_without_yielding: false,
             least: Options::default().min_allocatable,
         }
     }
 
-    pub fn free(&self, agent: usize) -> &Resources {
-        self.changed
-            .get(&agent)
-            .unwrap_or(&self.agents.all[agent].free)
+    /// The same cluster without the tasks that can be preempted whatever else happens. Only valid
+    /// if [`Agents::has_stoppable`] is set.
+    pub fn without_yielding(&self) -> Available<'a> {
+        let mut other = self.clone();
+        other.is_without_yielding = true;
+        for (agent, free) in &mut other.changed {
+            add(free, &plain(&self.agents.all[*agent].yielding));
+        }
+        if other.usage.is_on() {
+            let mut closed = Quantities::ZERO;
+            for agent in &self.closed {
+                closed.add(&self.agents.all[*agent].yielding);
+            }
+            other.usage.change_free(&closed, &self.agents.yielding);
+        }
+        other
     }
 
-    fn is_open(&self, agent: usize) -> bool {
+    pub fn free(&self, agent: usize) -> &Resources {
+        let host = &self.agents.all[agent];
+        match self.changed.get(&agent) {
+            Some(free) => free,
+            None if self.is_without_yielding => &host.free_without_yielding,
+            None => &host.free,
+        }
+    }
+
+    pub fn is_open(&self, agent: usize) -> bool {
         self.agents.all[agent].is_open && !self.closed.contains(&agent)
     }
 
@@ -119,10 +147,15 @@ impl<'a> Available<'a> {
 
     fn take(&mut self, placement: &Placement) {
         if let Some(agent) = self.agents.index(&placement.agent.id) {
-            let mut free = self.free(agent).clone();
-            subtract(&mut free, &placement.resources);
-            self.set_free(agent, free, &placement.role);
+            self.occupy(agent, &placement.resources, &placement.role);
         }
+    }
+
+    /// Takes resources from what is free on an agent, and charges them to `role`.
+    pub fn occupy(&mut self, agent: usize, used: &Resources, role: &Role) {
+        let mut free = self.free(agent).clone();
+        subtract(&mut free, used);
+        self.set_free(agent, free, role);
     }
 
     /// Returns the offer that the master would send for `agent` to the framework and role of
@@ -179,11 +212,18 @@ impl<'a> Available<'a> {
                 let changed: Vec<usize> = self.changed.keys().copied().collect();
                 let skipped = changed.clone();
                 let cpus = needs.cpus;
-                let roomy = agents
-                    .by_free_cpus
+                let (sorted, free): (_, for<'h> fn(&'h Host<'a>) -> &'h Resources) =
+                    if self.is_without_yielding {
+                        (&agents.by_cpus_without_yielding, |host| {
+                            &host.free_without_yielding
+                        })
+                    } else {
+                        (&agents.by_free_cpus, |host| &host.free)
+                    };
+                let roomy = sorted
                     .iter()
                     .copied()
-                    .take_while(move |agent| agents.all[*agent].free.scalar("cpus") >= cpus)
+                    .take_while(move |agent| free(&agents.all[*agent]).scalar("cpus") >= cpus)
                     .filter(move |agent| skipped.binary_search(agent).is_err());
                 Box::new(changed.into_iter().chain(roomy))
             }
@@ -214,7 +254,7 @@ impl<'a> Available<'a> {
         placed
     }
 
-    fn place_on(
+    pub fn place_on(
         &mut self,
         batch: &[usize],
         work: &Work,
@@ -249,8 +289,9 @@ impl<'a> Available<'a> {
         placed
     }
 
-    fn pool(&self, offers: Vec<Arc<Offer>>) -> Pool {
+    pub fn pool(&self, offers: Vec<Arc<Offer>>) -> Pool {
         let mut pool = Pool::new(self.agents.rng.clone());
+        pool.set_region(self.agents.export.settings.region.as_deref());
         pool.on_event(self.agents.now(), &Event::Offers(offers));
         pool
     }

@@ -101,12 +101,12 @@ impl<'a> Capacity<'a> {
             .any(|progress| progress.work.is_held || progress.stops_at_canaries);
         let refills = refills(&subjects);
         let prediction = self.prediction(subjects);
-        if !is_held || changed.is_paused || prediction.verdict != Verdict::Fits {
+        if !is_held || changed.is_paused || !prediction.verdict.fits() {
             return Ok(prediction);
         }
         let subjects = self.subjects(scheduler, change, &changed, Approval::Given)?;
         let mut prediction = self.prediction(subjects.clone());
-        if prediction.verdict == Verdict::Fits
+        if prediction.verdict.fits()
             && let Some(first) = refills.first()
         {
             // Instances of the previous version that start before the approval must be replaced
@@ -116,7 +116,7 @@ impl<'a> Capacity<'a> {
             let name = first.work.name.clone();
             let mut both = [refills, subjects].concat();
             both.sort_by_key(|progress| progress.step);
-            if self.prediction(both).verdict != Verdict::Fits {
+            if !self.prediction(both).verdict.fits() {
                 prediction.verdict = Verdict::CannotTell(Uncertainty::OpenDeployment(name));
             }
         }
@@ -327,9 +327,9 @@ impl<'a> Capacity<'a> {
         // Tasks that are already waiting do not fit into the current free capacity, but they
         // compete for the resources that killed tasks release.
         if subjects.iter().any(Progress::has_kills) {
-            hidden = self.waiting.clone();
+            hidden = self.waiting_before(&subjects).clone();
         }
-        let verdict = self.decide(&Question {
+        let verdict = self.decide(Question {
             available: Available::new(&self.agents),
             subjects,
             is_ordered,
@@ -380,7 +380,10 @@ impl<'a> Capacity<'a> {
         work.census = RefCell::new(census);
         if job.network_group.is_some() && work.uncertainty_if_fits.is_none() {
             let networks = &self.agents.networks;
-            work.uncertainty_if_fits = networks.of_run(self.agents.export, &work.name, &work.needs);
+            work.uncertainty_if_fits = networks.of_run(self.agents.export, &work.name, job);
+        }
+        if job.revocable {
+            work.uncertainty_if_shortfall = Some(Uncertainty::Revocable(work.name.clone()));
         }
         work.check_secrets(&self.agents, job.secrets.names());
         work.check_gaps(&self.agents);

@@ -3,9 +3,10 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use tepui_core::ids::AgentId;
+use tepui_core::resources::Scalar;
 use tepui_export::{Export, Framework};
 use tepui_jobs::Job;
-use tepui_workload::{Agent, Census, Constraint};
+use tepui_workload::{Census, Constraint};
 
 /// The maximum number of combinations of size and constraints that are examined, because each
 /// requires a pass over all agents.
@@ -34,9 +35,9 @@ pub fn job_agents(export: &Export) -> Vec<JobAgents<'_>> {
         };
         let mut open = Vec::new();
         for (id, agent) in &export.agents {
-            if export.takes_tasks(id) && !export.is_remote(agent) {
+            if export.takes_tasks(id) {
                 let resources = agent.info.resources.allocatable_to(role);
-                open.push((id, Agent::of_info(id, &agent.info), resources));
+                open.push((id, export.described(id, agent), resources));
             }
         }
         let mut kinds = BTreeSet::new();
@@ -45,11 +46,17 @@ pub fn job_agents(export: &Export) -> Vec<JobAgents<'_>> {
                 return all;
             }
             let constraints = Vec::from_iter(job.constraints.iter().map(Constraint::parts));
-            if !kinds.insert((job.cpus, job.mem, job.disk, constraints)) {
+            if !kinds.insert((job.cpus, job.mem, job.disk, job.gpus, constraints)) {
                 continue;
             }
             let census = Census::new(&job.constraints);
-            let needs = [("cpus", job.cpus), ("mem", job.mem), ("disk", job.disk)];
+            let gpus = Scalar::from_units(job.gpus);
+            let needs = [
+                ("cpus", job.cpus),
+                ("mem", job.mem),
+                ("disk", job.disk),
+                ("gpus", gpus),
+            ];
             let fitting = open.iter().filter(|(_, agent, resources)| {
                 census.matches(agent) && needs.iter().all(|(name, n)| resources.scalar(name) >= *n)
             });

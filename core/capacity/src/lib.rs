@@ -14,6 +14,7 @@
 //! | `orders` | tries their orders, and reaches the verdict |
 //! | `proof` | proves that there is capacity in any order |
 //! | `work`, `progress` | the rules of one app, and its kills and launches in one order |
+//! | `preemption` | the tasks that the master would stop, and the capacity that it holds |
 //! | `jobs`, `networks` | the agents that jobs can use, and the networks that are known to exist |
 //! | `agents`, `available`, `quota` | what is free before and during one order, and the offers |
 #![no_std]
@@ -29,6 +30,7 @@ mod jobs;
 mod networks;
 mod orders;
 mod outage;
+mod preemption;
 mod progress;
 mod proof;
 mod quota;
@@ -41,7 +43,7 @@ pub use change::Prediction;
 pub use jobs::{JOB_KINDS_MAX, JobAgents, job_agents};
 pub use networks::{Joining, UsedNetworks};
 pub use outage::Outage;
-pub use verdict::{Cause, Error, Name, Shortfall, Uncertainty, Verdict};
+pub use verdict::{Cause, Error, Name, Preempted, Shortfall, Uncertainty, Verdict};
 
 use agents::Agents;
 use alloc::collections::BTreeMap;
@@ -52,7 +54,7 @@ use core::cell::OnceCell;
 use progress::Progress;
 use tepui_core::ids::FrameworkId;
 use tepui_core::resources::Resources;
-use tepui_export::Export;
+use tepui_export::{Export, plain};
 use tepui_services::{PathId, Services};
 use work::Work;
 
@@ -80,6 +82,10 @@ pub struct Capacity<'a> {
     /// The resources that other waiting tasks need. These tasks are not in `stuck`, but they also
     /// take capacity as soon as it becomes free.
     waiting: Resources,
+    /// The part of `waiting` that may not be preemptible once it runs.
+    waiting_unyielding: Resources,
+    /// See [`Capacity::skip_victims`].
+    names_victims: bool,
     jobs: OnceCell<Vec<JobAgents<'a>>>,
 }
 
@@ -123,7 +129,9 @@ impl<'a> Capacity<'a> {
             advancing: Vec::new(),
             stuck: Vec::new(),
             earlier: Vec::new(),
-            waiting: quota::plain(&export.waiting),
+            waiting: plain(&export.waiting),
+            waiting_unyielding: plain(&export.waiting_unyielding()),
+            names_victims: true,
             jobs: OnceCell::new(),
         };
         capacity.index_apps();
@@ -150,14 +158,17 @@ impl<'a> Capacity<'a> {
                 // reservations remain after each failure, however, and so use capacity.
                 let amounts =
                     proof::times(&work.amounts(), self.unreserved(work, progress.missing()));
-                agents::add(&mut self.waiting, &quota::plain(&amounts));
+                agents::add(&mut self.waiting, &plain(&amounts));
+                agents::add(&mut self.waiting_unyielding, &plain(&amounts));
             }
             if progress.is_settled() || work.why_blocked.is_some() {
                 continue;
             }
             let mut trial = progress.begin();
             let available = &mut Available::new(&self.agents);
-            let advances = trial.kill(available) || trial.launch(available, Arrival::EmptiestFirst);
+            let advances = trial.kill(available)
+                || trial.launch(available, Arrival::EmptiestFirst)
+                || trial.preempt(available);
             trial.end();
             if advances || self.agents.is_spent() {
                 self.advancing.push(progress);
@@ -170,6 +181,12 @@ impl<'a> Capacity<'a> {
     /// Sets the computation budget for all following predictions together. See [`STEPS_DEFAULT`].
     pub fn set_steps(&mut self, steps: u64) {
         self.agents.steps.set(steps);
+    }
+
+    /// Allows the verdict [`Verdict::Fits`] even if tasks must be preempted. That is much faster,
+    /// because choosing them takes a pass over all agents.
+    pub fn skip_victims(&mut self) {
+        self.names_victims = false;
     }
 
     /// Whether the budget is spent, so that all further predictions return

@@ -8,8 +8,9 @@ use tepui_core::ids::AgentId;
 use tepui_core::resources::Scalar;
 use tepui_core::time::{Now, Time};
 use tepui_export::Export;
+use tepui_jobs::Job;
 use tepui_services::{App, PathId, Services};
-use tepui_workload::{Needs, Network};
+use tepui_workload::{Census, Needs, Network};
 
 /// How many containers the `/24` of a host has addresses for. Placement does not consider this.
 pub const CONTAINERS_PER_HOST_MAX: usize = 253;
@@ -33,6 +34,8 @@ pub struct Joining<'a> {
     pub needs: &'a Needs,
     /// How many tasks start.
     pub count: usize,
+    /// Whether they may start outside the masters' region.
+    pub asks_for_regions: bool,
 }
 
 fn names(app: &App) -> impl Iterator<Item = &String> {
@@ -100,8 +103,10 @@ impl UsedNetworks {
         let count: usize = joining().map(|one| one.count).sum();
         let cpus = joining().map(|one| one.needs.cpus).min()?;
         let mem = joining().map(|one| one.needs.mem).min()?;
+        let stays_home = !joining().any(|one| one.asks_for_regions);
         for (id, agent) in &export.agents {
-            if !export.takes_tasks(id) || export.is_remote(agent) || self.unusable.contains(id) {
+            let is_too_far = stays_home && export.is_remote(agent);
+            if !export.takes_tasks(id) || is_too_far || self.unusable.contains(id) {
                 continue;
             }
             let host = &agent.info.hostname;
@@ -121,12 +126,17 @@ impl UsedNetworks {
     /// Like [`Self::of_instances`], for the run of a job. The scheduler of jobs does not avoid the
     /// hosts that cannot use the network.
     #[must_use]
-    pub fn of_run(&self, export: &Export, name: &Name, needs: &Needs) -> Option<Uncertainty> {
+    pub fn of_run(&self, export: &Export, name: &Name, job: &Job) -> Option<Uncertainty> {
         if let Some(id) = self.unusable.iter().find(|id| export.takes_tasks(id)) {
             let host = export.agents.get(id)?.info.hostname.clone();
             return Some(Uncertainty::NotOnNetwork(name.clone(), host));
         }
-        let count = 1;
-        self.of_instances(export, &[Joining { name, needs, count }])
+        let run = Joining {
+            name,
+            needs: &job.needs(),
+            count: 1,
+            asks_for_regions: Census::new(&job.constraints).asks_for_regions(),
+        };
+        self.of_instances(export, &[run])
     }
 }

@@ -2,8 +2,9 @@
 //! could receive their offers.
 
 use crate::available::{Arrival, Available};
+use crate::preemption::all_preempt_freely;
 use crate::progress::Progress;
-use crate::{Capacity, Joining, Shortfall, Uncertainty, Verdict, proof};
+use crate::{Capacity, Joining, Preempted, Shortfall, Uncertainty, Verdict, proof};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use tepui_core::resources::Resources;
@@ -28,6 +29,7 @@ const SINGLY_WITH_QUOTA: u64 = 48;
 const SAMPLED_AGENTS_MAX: usize = 200;
 
 /// The apps that need capacity after a change or an outage.
+#[derive(Clone)]
 pub struct Question<'a> {
     pub available: Available<'a>,
     pub subjects: Vec<Progress>,
@@ -57,10 +59,11 @@ struct Trial<'q, 'a> {
     /// The other apps that also need capacity. They have waited longer than the apps in `question`,
     /// so their tasks are placed first.
     others: Vec<&'q Progress>,
+    names_victims: bool,
 }
 
 impl Capacity<'_> {
-    pub(crate) fn decide(&self, question: &Question<'_>) -> Verdict {
+    pub(crate) fn decide_orders(&self, question: &Question<'_>) -> Verdict {
         let with_goal = || {
             question
                 .subjects
@@ -76,12 +79,13 @@ impl Capacity<'_> {
         let trial = Trial {
             question,
             others: self.others(question),
+            names_victims: self.names_victims,
         };
         let verdict = trial.verdict();
         let uncertainty = match &verdict {
             // A search that ran out of budget may have missed free capacity.
             _ if self.agents.is_spent() => Some(Uncertainty::TooLarge),
-            Verdict::Fits => with_goal()
+            Verdict::Fits | Verdict::FitsByPreempting(_) => with_goal()
                 .find_map(|progress| progress.work.uncertainty_if_fits.clone())
                 .or_else(|| self.address_uncertainty(&question.subjects)),
             Verdict::DoesNotFit(shortfalls) => {
@@ -106,6 +110,7 @@ impl Capacity<'_> {
             name: &progress.work.name,
             needs: &progress.work.needs,
             count: progress.missing(),
+            asks_for_regions: progress.work.census.borrow().asks_for_regions(),
         }));
         let agents = &self.agents;
         agents.networks.of_instances(agents.export, &joining)
@@ -122,7 +127,14 @@ impl Capacity<'_> {
             subjects.any(|progress| progress.work.is_same_app(&other.work))
         };
         let others = self.stuck.iter().filter(may_advance).chain(&self.advancing);
-        others.filter(|other| !is_subject(other)).collect()
+        // A preemptible rival loses again whatever it takes first.
+        let is_free_to_preempt = all_preempt_freely(&self.agents, &question.subjects);
+        let yields = |other: &Progress| {
+            is_free_to_preempt && self.agents.export.always_yields(&other.work.role)
+        };
+        others
+            .filter(|other| !is_subject(other) && !yields(other))
+            .collect()
     }
 
     /// Whether the change or outage in `question` leaves more quota for the role of the app
@@ -149,12 +161,27 @@ impl Trial<'_, '_> {
         } = self.question;
         let all: Vec<&Progress> = subjects.iter().chain(self.others.iter().copied()).collect();
         let is_alone = all.len() == 1 && hidden.is_empty();
+        let port_uncertainty = || proof::endangered_port(available, &all).map(Verdict::CannotTell);
+        let fits_without_yielding = || {
+            available.agents.has_stoppable
+                && all_preempt_freely(available.agents, subjects)
+                && proof::holds(&available.without_yielding(), &all, hidden)
+        };
+        if !self.names_victims && fits_without_yielding() {
+            return port_uncertainty().unwrap_or(Verdict::Fits);
+        }
         if is_alone && !subjects[0].work.depends_on_first_choice && !self.mixes_quota() {
             return self.verdict_of(&[self.cheap_order()]);
         }
-        let port_uncertainty = || proof::endangered_port(available, &all).map(Verdict::CannotTell);
         if proof::holds(available, &all, hidden) {
             return port_uncertainty().unwrap_or(Verdict::Fits);
+        }
+        if self.names_victims && fits_without_yielding() {
+            // The tasks fit in any order, so one order is enough to name the victims.
+            let verdict = self.verdict_of(&[self.cheap_order()]);
+            if verdict.fits() {
+                return port_uncertainty().unwrap_or(verdict);
+            }
         }
         let is_sampled = !self.has_one_order() && subjects.len() > PERMUTED_MAX;
         let verdict = if is_sampled && available.agents.all.len() > SAMPLED_AGENTS_MAX {
@@ -162,22 +189,29 @@ impl Trial<'_, '_> {
         } else {
             self.verdict_of(&self.orders())
         };
-        match verdict {
-            Verdict::Fits if !hidden.is_empty() => Verdict::CannotTell(Uncertainty::HiddenLoad),
-            Verdict::Fits if is_sampled => {
-                Verdict::CannotTell(Uncertainty::TooManyApps(subjects.len()))
-            }
-            Verdict::Fits => port_uncertainty().unwrap_or(Verdict::Fits),
-            other => other,
+        if !verdict.fits() {
+            verdict
+        } else if !hidden.is_empty() {
+            Verdict::CannotTell(Uncertainty::HiddenLoad)
+        } else if is_sampled {
+            Verdict::CannotTell(Uncertainty::TooManyApps(subjects.len()))
+        } else {
+            port_uncertainty().unwrap_or(verdict)
         }
     }
 
     fn verdict_of(&self, orders: &[Order]) -> Verdict {
         let mut failure: Option<Vec<Shortfall>> = None;
         let mut has_fitted = false;
+        let mut most_victims = Vec::new();
         for order in orders {
             match self.run(order, failure.is_none()) {
-                Ok(()) => has_fitted = true,
+                Ok(victims) => {
+                    has_fitted = true;
+                    if victims.len() > most_victims.len() {
+                        most_victims = victims;
+                    }
+                }
                 Err(shortfalls) => drop(failure.get_or_insert(shortfalls)),
             }
             if has_fitted && let Some(shortfalls) = failure.take() {
@@ -192,7 +226,11 @@ impl Trial<'_, '_> {
                 break;
             }
         }
-        failure.map_or(Verdict::Fits, Verdict::DoesNotFit)
+        match failure {
+            Some(shortfalls) => Verdict::DoesNotFit(shortfalls),
+            None if most_victims.is_empty() => Verdict::Fits,
+            None => Verdict::FitsByPreempting(most_victims),
+        }
     }
 
     /// Whether a task can use less of a quota on some agents, because they have reserved resources.
@@ -309,9 +347,9 @@ impl Trial<'_, '_> {
         orders
     }
 
-    /// Simulates one order. Fails if an app does not reach its goal; the error lists those apps
-    /// only if `explains` is set.
-    fn run(&self, order: &Order, explains: bool) -> Result<(), Vec<Shortfall>> {
+    /// Simulates one order, and returns the tasks that are preempted. Fails if an app does not
+    /// reach its goal; the error lists those apps only if `explains` is set.
+    fn run(&self, order: &Order, explains: bool) -> Result<Vec<Preempted>, Vec<Shortfall>> {
         let available = &mut self.question.available.clone();
         let mut others: Vec<Progress> = self
             .others
@@ -347,7 +385,7 @@ impl Trial<'_, '_> {
             }
         }
         others.into_iter().chain(subjects).for_each(Progress::end);
-        result
+        result.map(|()| available.victims())
     }
 }
 
@@ -366,6 +404,10 @@ fn advance(
         // use the resources that the kills free.
         for progress in others.iter_mut().chain(&mut *own) {
             has_advanced |= progress.launch(available, arrival);
+        }
+        // A scheduler claims capacity within a second, usually before its old tasks have stopped.
+        for progress in others.iter_mut().chain(&mut *own) {
+            has_advanced |= progress.preempt(available);
         }
         for progress in others.iter_mut().chain(&mut *own) {
             has_advanced |= progress.kill(available);

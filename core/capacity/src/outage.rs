@@ -125,7 +125,10 @@ impl Capacity<'_> {
             // outage frees.
             let mut subjects = question.subjects.iter();
             if subjects.any(|one| self.frees_quota(&question, one)) {
-                add(&mut question.hidden, &self.waiting);
+                add(
+                    &mut question.hidden,
+                    self.waiting_before(&question.subjects),
+                );
             }
         }
         match scope {
@@ -136,8 +139,8 @@ impl Capacity<'_> {
                 stranded.extend(self.foreign_with_volumes(&agents));
             }
         }
-        let mut verdict = self.decide(&question);
-        if verdict == Verdict::Fits
+        let mut verdict = self.decide(question);
+        if verdict.fits()
             && let Some(work) = self.app_that_loses_a_canary(&by_app)
         {
             // The verdict so far covers only the app's regular instances. Promoting its rolling
@@ -227,17 +230,17 @@ impl Capacity<'_> {
     fn with_stranded(&self, verdict: Verdict, mut stranded: Vec<Shortfall>) -> Verdict {
         match verdict {
             Verdict::DoesNotFit(more) => stranded.extend(more),
-            Verdict::Fits if stranded.is_empty() => {
+            Verdict::Fits | Verdict::FitsByPreempting(_) if stranded.is_empty() => {
                 // An export that was derived from the API responses of a 0.2.0 cluster may not list
                 // the apps on these agents, so it cannot prove a fit.
                 let is_described = self.agents.export.gaps.contains(&Gap::Described);
                 if is_described {
                     return Verdict::CannotTell(Uncertainty::Gap(Gap::Described));
                 }
-                return Verdict::Fits;
+                return verdict;
             }
             Verdict::CannotTell(_) if stranded.is_empty() => return verdict,
-            Verdict::Fits | Verdict::CannotTell(_) => {}
+            Verdict::Fits | Verdict::FitsByPreempting(_) | Verdict::CannotTell(_) => {}
         }
         stranded.sort_by(|left, right| left.name.cmp(&right.name));
         Verdict::DoesNotFit(stranded)

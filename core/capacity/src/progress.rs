@@ -239,6 +239,20 @@ impl Progress {
         before != (self.kept, self.additions.len())
     }
 
+    /// Launches the instances for which the master would stop other tasks. Returns whether there
+    /// were any.
+    pub fn preempt(&mut self, available: &mut Available<'_>) -> bool {
+        let count = self.launchable().saturating_sub(self.idle.len());
+        if self.work.why_blocked.is_some() || count == 0 {
+            return false;
+        }
+        let agents = available.preempt(&self.work, count);
+        let has_launched = !agents.is_empty();
+        self.kept += agents.len();
+        self.launched.extend(agents);
+        has_launched
+    }
+
     fn reached(&self) -> usize {
         if self.accepts_old {
             self.kept + self.old.len()

@@ -9,11 +9,9 @@ use alloc::vec::Vec;
 use tepui_core::allocator::{AgentIndex, Allocator, AllocatorError, FrameworkIndex, Options};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::model::Quota;
-use tepui_core::resources::{
-    DiskSourceKind, Quantities, Resource, ResourceKind, Resources, Role, Scalar, Value,
-};
+use tepui_core::resources::{DiskSourceKind, Quantities, Resource, Resources, Role, Scalar, Value};
 use tepui_core::time::Time;
-use tepui_export::{AgentState, Export};
+use tepui_export::{AgentState, Export, plain};
 
 /// How many steps of the computation budget each quota adds to one run of the allocator.
 const QUOTA_STEPS: u64 = 50;
@@ -80,6 +78,15 @@ impl Usage {
 
     pub fn is_on(&self) -> bool {
         !self.consumed.is_empty()
+    }
+
+    pub const fn free(&self) -> &Quantities {
+        &self.free
+    }
+
+    /// What a top-level role with a quota uses or has reserved.
+    pub fn consumed(&self, role: &Role) -> Quantities {
+        self.consumed.get(role).cloned().unwrap_or_default()
     }
 
     pub fn consume(&mut self, role: &Role, amount: &Quantities) {
@@ -163,17 +170,6 @@ impl Usage {
         }
         Ok(sum)
     }
-}
-
-pub fn plain(amounts: &Quantities) -> Resources {
-    let items = amounts
-        .iter()
-        .filter(|(_, milli)| *milli > 0)
-        .map(|(name, milli)| {
-            let scalar = Scalar::from_milli(milli).unwrap_or(Scalar::MAX);
-            Resource::new(ResourceKind::plain(name), Value::Scalar(scalar))
-        });
-    Resources::new(items).unwrap_or_default()
 }
 
 /// Returns the part of an agent's `free` resources that may be offered without exceeding

@@ -142,6 +142,42 @@ pub fn role() -> Role {
     Role::new("services").expect("valid")
 }
 
+/// The role of the tasks that [`add_batch`] adds.
+#[must_use]
+pub fn batch_role() -> Role {
+    Role::new("batch").expect("valid")
+}
+
+/// Adds the framework `spark` to the export of a [`Cluster`], with a task of 1 CPU on each of these
+/// agents. The tasks are called `spark-0` and so on, and the later ones are younger.
+pub fn add_batch(export: &mut Export, agents: &[usize]) {
+    let resources: Resources = "cpus:1;mem:32".parse().expect("valid");
+    let task = |(number, agent): (i64, &usize)| Task {
+        id: TaskId::new(&format!("spark-{number}")).expect("valid"),
+        name: "executor".into(),
+        agent_id: agent_id(*agent),
+        resources: resources.allocated_to(&batch_role()),
+        executor_id: None,
+        state: TaskState::Running,
+        is_healthy: None,
+        started_at: Wall(export.taken_at.0 - 60_000 + number),
+        is_preempted: false,
+    };
+    let framework = Framework {
+        info: Arc::new(FrameworkInfo {
+            id: FrameworkId::new("spark").ok(),
+            name: "spark".into(),
+            roles: Vec::from([batch_role()]),
+            ..FrameworkInfo::clone(&export.frameworks[0].info)
+        }),
+        is_connected: true,
+        tasks: (0..).zip(agents).map(task).collect(),
+        executors: Vec::new(),
+        scheduler: None,
+    };
+    export.frameworks.push(framework);
+}
+
 impl Cluster {
     /// Agents with these CPUs, in the racks 0, 1, 0 and so on.
     #[must_use]
@@ -287,6 +323,8 @@ impl Cluster {
                 executor_id: None,
                 state: TaskState::Running,
                 is_healthy: None,
+                started_at: self.now.wall,
+                is_preempted: false,
             };
             self.report(&task, TaskState::Running);
             self.tasks.insert(task.id.clone(), task);

@@ -1,13 +1,17 @@
 //! The results of predictions.
 
 use crate::networks::CONTAINERS_PER_HOST_MAX;
-use alloc::string::String;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
-use tepui_core::ids::FrameworkId;
-use tepui_core::resources::ConversionError;
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
+use tepui_core::resources::{ConversionError, Role};
 use tepui_core::wire::DecodeError;
-use tepui_export::Gap;
+use tepui_core::words::counted;
+use tepui_export::{Export, Framework, Gap, Task};
+use tepui_services::PathId;
 use thiserror::Error;
 
 /// The result of a prediction.
@@ -15,10 +19,92 @@ use thiserror::Error;
 pub enum Verdict {
     /// The change completes, or all apps get their instances back.
     Fits,
+    /// Like `Fits`, but the master stops these tasks for it. The list is not empty. Which tasks it
+    /// stops in the end can depend on the order of offers.
+    FitsByPreempting(Vec<Preempted>),
     /// These apps or jobs would have to wait. The list is not empty.
     DoesNotFit(Vec<Shortfall>),
     /// The prediction cannot decide whether the tasks fit. The value says why.
     CannotTell(Uncertainty),
+}
+
+impl Verdict {
+    /// Whether everything fits, with or without preemption.
+    #[must_use]
+    pub const fn fits(&self) -> bool {
+        matches!(self, Verdict::Fits | Verdict::FitsByPreempting(_))
+    }
+}
+
+/// A task that the master would stop, so that other work fits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Preempted {
+    /// The task's id.
+    pub task_id: TaskId,
+    /// The app, the job or the submission of the task, or else its framework.
+    pub work: String,
+    /// The task's role.
+    pub role: Role,
+    /// The agent on which the task runs.
+    pub agent_id: AgentId,
+    /// That agent's host name.
+    pub host: String,
+}
+
+impl Preempted {
+    /// At most this many apps, jobs or frameworks are named in a sentence.
+    const NAMED_MAX: usize = 3;
+
+    /// Describes a task of `framework`.
+    #[must_use]
+    pub fn of(export: &Export, framework: &Framework, task: &Task) -> Preempted {
+        let app = framework.apps().and_then(|_| PathId::of_task(&task.id));
+        let work = match app {
+            Some(id) => id.to_string(),
+            None if framework.jobs().is_some() => {
+                task.name.trim_start_matches("ChronosTask:").into()
+            }
+            None => framework.info.name.clone(),
+        };
+        let agent = export.agents.get(&task.agent_id);
+        Preempted {
+            task_id: task.id.clone(),
+            work,
+            role: task.role().cloned().unwrap_or_default(),
+            agent_id: task.agent_id.clone(),
+            host: agent.map_or_else(String::new, |agent| agent.info.hostname.clone()),
+        }
+    }
+
+    /// Names tasks for a sentence, as in `3 preemptible tasks (2 of spark on web-1, 1 of report on
+    /// web-2)`.
+    #[must_use]
+    pub fn in_words(all: &[Preempted]) -> String {
+        let mut by_work: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for one in all {
+            by_work.entry(&one.work).or_default().push(&one.host);
+        }
+        let mut groups = Vec::from_iter(by_work);
+        groups.sort_by_key(|(_, hosts)| core::cmp::Reverse(hosts.len()));
+        let mut parts = Vec::new();
+        let mut unnamed = all.len();
+        for (work, mut hosts) in groups.into_iter().take(Self::NAMED_MAX) {
+            let count = hosts.len();
+            unnamed -= count;
+            hosts.sort_unstable();
+            hosts.dedup();
+            let place = match hosts[..] {
+                [host] => host.into(),
+                _ => counted(&hosts.len(), "host"),
+            };
+            parts.push(format!("{count} of {work} on {place}"));
+        }
+        if unnamed > 0 {
+            parts.push(format!("and {unnamed} more"));
+        }
+        let tasks = counted(&all.len(), "preemptible task");
+        format!("{tasks} ({})", parts.join(", "))
+    }
 }
 
 /// An app, a pod or a job.
@@ -116,6 +202,18 @@ pub enum Uncertainty {
     /// The app or job may be placed on this host after its addresses on the cluster network have
     /// run out.
     NoAddress(Name, String),
+    /// The tasks fit only into capacity that the master holds for this other work.
+    Held(String),
+    /// The master is about to preempt tasks for this other work.
+    Claimed(String),
+    /// This app changes too, and may itself be preempted.
+    PreemptibleApp(Name),
+    /// The every-agent app must preempt tasks on this host, which its scheduler may not know.
+    UnseenHost(Name, String),
+    /// The app's reservations may be able to grow by preemption.
+    GrowingReservation(Name),
+    /// The job fits only if agents lend it revocable resources.
+    Revocable(Name),
 }
 
 /// Explains the uncertainty in complete sentences.
@@ -186,6 +284,33 @@ impl fmt::Display for Uncertainty {
                 f,
                 "{host} may get more containers than the {CONTAINERS_PER_HOST_MAX} that a host can \
                  have on the cluster network. Further tasks of {name} would fail there."
+            ),
+            Uncertainty::Held(other) => write!(
+                f,
+                "It would wait for the capacity that the master holds for {other}, and fits only \
+                 if that hold ends unused."
+            ),
+            Uncertainty::Claimed(other) => write!(
+                f,
+                "The master may be stopping tasks for {other}, which waits too. Ask again soon."
+            ),
+            Uncertainty::PreemptibleApp(name) => {
+                write!(f, "Instances of {name} may be preempted meanwhile.")
+            }
+            Uncertainty::UnseenHost(name, host) => write!(
+                f,
+                "{name} must preempt tasks on {host}, but its scheduler may have had no offer from \
+                 there yet."
+            ),
+            Uncertainty::GrowingReservation(name) => write!(
+                f,
+                "{name} fits only if tasks beside its volumes are preempted. `tepui rehearse` \
+                 simulates that."
+            ),
+            Uncertainty::Revocable(name) => write!(
+                f,
+                "{name} fits only into revocable resources, which depend on what other tasks \
+                 leave idle."
             ),
             Uncertainty::HiddenLoad => f.write_str(
                 "Work that is waiting, or that you are not allowed to see, would compete for \

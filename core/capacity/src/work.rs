@@ -33,6 +33,8 @@ pub struct Work {
     pub principal: Option<String>,
     pub accepts: Accepts,
     pub needs: Needs,
+    /// Whether the scheduler claims capacity for tasks that fit nowhere, as Tepui's own do.
+    pub makes_claims: bool,
     /// Whether this is an app on the cluster network.
     pub is_on_network: bool,
     /// See [`Services::excluded_agents`].
@@ -103,6 +105,7 @@ impl Work {
             principal: info.principal.clone(),
             accepts: Accepts::of(&info.capabilities),
             needs,
+            makes_claims: framework.scheduler.is_some() && !id.is_empty(),
             is_on_network: false,
             excluded: BTreeSet::new(),
             census: RefCell::default(),
@@ -427,6 +430,7 @@ impl Work {
                 | Gap::HiddenJobs
                 | Gap::HiddenDeployment(_)
                 | Gap::HiddenSecrets
+                | Gap::HiddenPreemptible
                 | Gap::NotRecorded(_) => false,
             };
             if matters {

@@ -27,6 +27,8 @@ pub enum Gap {
     Described,
     /// The scheduler with this name is not in the recording from which the export was made.
     NotRecorded(String),
+    /// Some anonymous load, or a role whose quota the reader may not see, is preemptible.
+    HiddenPreemptible,
 }
 
 impl fmt::Display for Gap {
@@ -50,6 +52,9 @@ impl fmt::Display for Gap {
                 f,
                 "The scheduler {name} was not recorded, so its tasks count only as load."
             ),
+            Gap::HiddenPreemptible => {
+                f.write_str("Work that you may not see is preemptible, and counts only as load.")
+            }
             Gap::Described => f.write_str(
                 "A snapshot from 0.2.0 lacks flags, secrets, the health of instances, open \
                  deployments, maintenance, kinds of disks, and idle or kept volumes. Save a new \

@@ -110,6 +110,7 @@ impl Export {
     pub(crate) fn hide_roles(&mut self, viewer: &dyn Viewer) -> Result<(), DecodeError> {
         let may = |action, role: &Role| viewer.may(action, &Object::role(role.as_str()));
         let is_visible = |role: &Role| may(Action::ViewRoles, role) && may(Action::GetQuotas, role);
+        self.hide_marks(&is_visible);
         let mut named = self.roles();
         if named.iter().all(is_visible) {
             return Ok(());
@@ -137,6 +138,14 @@ impl Export {
             info.roles.retain(|role| !is_hidden(role));
             info.wants.retain(|role, _| !is_hidden(role));
         }
+        let rename = |role: &Role| names.get(&role.top()).unwrap_or(role).clone();
+        for claim in &mut self.claims {
+            claim.role = rename(&claim.role);
+        }
+        for (role, amounts) in core::mem::take(&mut self.waiting_by_role) {
+            let sum = self.waiting_by_role.entry(rename(&role)).or_default();
+            crate::waiting::add_up_to_max(sum, &amounts, 1);
+        }
         self.operator
             .weights
             .retain(|role, _| may(Action::ViewRoles, role));
@@ -155,6 +164,8 @@ impl Export {
     fn roles(&self) -> BTreeSet<Role> {
         let mut roles: BTreeSet<Role> = self.operator.quotas.keys().cloned().collect();
         roles.extend(self.operator.weights.keys().map(Role::top));
+        roles.extend(self.claims.iter().map(|claim| claim.role.top()));
+        roles.extend(self.waiting_by_role.keys().map(Role::top));
         for framework in &self.frameworks {
             roles.extend(framework.info.roles.iter().map(Role::top));
         }
@@ -237,7 +248,11 @@ impl Agent {
     }
 }
 
-fn add_load(agents: &mut BTreeMap<AgentId, Agent>, agent_id: &AgentId, used: &Resources) {
+pub(crate) fn add_load(
+    agents: &mut BTreeMap<AgentId, Agent>,
+    agent_id: &AgentId,
+    used: &Resources,
+) {
     if let Some(agent) = agents.get_mut(agent_id) {
         used.iter().for_each(|item| agent.add_load(item));
     }

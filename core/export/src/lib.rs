@@ -10,6 +10,7 @@
 //! | `take` | creates an export from a master, for a [`Viewer`] |
 //! | `hide` | turns apps, tasks and roles into anonymous load |
 //! | `waiting` | sums up the resources that such work still waits for |
+//! | `preemption` | claims, held capacity, and the tasks that may be preempted |
 //! | `file` | the file format |
 #![no_std]
 
@@ -20,10 +21,12 @@ extern crate std;
 pub mod file;
 mod gap;
 mod hide;
+mod preemption;
 mod take;
 mod waiting;
 
 pub use gap::Gap;
+pub use preemption::{Claim, plain};
 pub use take::{APPS_PREFIX, Everything, JOBS_PREFIX, Recorded, Source, Viewer, without_program};
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -36,7 +39,7 @@ use tepui_core::master::leading;
 use tepui_core::message::replicated::Value;
 use tepui_core::model::{AgentInfo, FrameworkInfo, MachineMode, TaskState};
 use tepui_core::registry::OperatorState;
-use tepui_core::resources::{ConversionError, Quantities, Resources};
+use tepui_core::resources::{ConversionError, Quantities, Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
@@ -55,7 +58,7 @@ pub struct Export {
     pub taken_at: Wall,
     /// The leader's flags.
     pub settings: leading::Config,
-    /// Quotas, weights, maintenance and drains.
+    /// Quotas, weights, preemptible roles, maintenance and drains.
     pub operator: OperatorState,
     /// The agents that are neither gone nor removed.
     pub agents: BTreeMap<AgentId, Agent>,
@@ -65,12 +68,18 @@ pub struct Export {
     pub frameworks: Vec<Framework>,
     /// The names and versions of secrets.
     pub secrets: SecretVersions,
-    /// The resources that unlisted work is waiting for: queued runs of jobs, the missing instances
-    /// of hidden apps, the replacements of tasks that are being moved, and other frameworks that
-    /// want offers.
+    /// The resources that unlisted work is waiting for: queued runs of jobs, the queue's waiting
+    /// members, the missing instances of hidden apps, the replacements of tasks that are being
+    /// moved, and other frameworks that want offers.
     pub waiting: Quantities,
     /// What the export lacks.
     pub gaps: BTreeSet<Gap>,
+    /// [`Export::waiting`] by role. Empty if the roles are unknown.
+    #[serde(default)]
+    pub waiting_by_role: BTreeMap<Role, Quantities>,
+    /// The claims of all frameworks.
+    #[serde(default)]
+    pub claims: Vec<Claim>,
 }
 
 /// An agent, as it appears in an export of the cluster.
@@ -133,6 +142,12 @@ pub struct Task {
     pub state: TaskState,
     /// The latest result of the agent's health check.
     pub is_healthy: Option<bool>,
+    /// The task's age when the master chooses the youngest tasks to preempt.
+    #[serde(default)]
+    pub started_at: Wall,
+    /// Whether the master is stopping the task for a claim.
+    #[serde(default)]
+    pub is_preempted: bool,
 }
 
 /// An executor.
@@ -144,6 +159,9 @@ pub struct Executor {
     pub agent_id: AgentId,
     /// The executor's own resources, without those of its tasks.
     pub resources: Resources,
+    /// Whether it is the default executor, which runs pods. Its tasks are preempted together.
+    #[serde(default)]
+    pub is_default: bool,
 }
 
 /// The exported state of one of Tepui's own schedulers.
@@ -270,6 +288,12 @@ impl Export {
         *state == AgentState::Connected
             && !self.operator.marks.contains_key(id)
             && !is_in_maintenance
+    }
+
+    /// An agent as the constraints of apps and jobs see it.
+    #[must_use]
+    pub fn described(&self, id: &AgentId, agent: &Agent) -> tepui_workload::Agent {
+        tepui_workload::Agent::of_info(id, &agent.info).seen_from(self.settings.region.as_deref())
     }
 
     /// Whether an agent is in a different region from the leader. Few frameworks get offers from

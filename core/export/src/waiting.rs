@@ -5,23 +5,69 @@ use crate::{Export, Framework};
 use alloc::sync::Arc;
 use tepui_core::master::leading::FrameworkPart;
 use tepui_core::registry::SchedulerRecord;
-use tepui_core::resources::Scalar;
+use tepui_core::resources::{Quantities, Role, Scalar};
 use tepui_core::wire::DecodeError;
+use tepui_jobs::Jobs;
 use tepui_services::{PathId, Task, export};
 use tepui_workload::Needs;
 
+/// Adds `amounts` to `sum` `count` times, but stays within the range of a resource.
+pub(crate) fn add_up_to_max(sum: &mut Quantities, amounts: &Quantities, count: usize) {
+    for (name, milli) in amounts.iter() {
+        let room = Scalar::MAX.milli() - sum.milli(name);
+        let milli = milli.saturating_mul(count as i64).min(room);
+        sum.add_milli(&Arc::from(name), milli);
+    }
+}
+
 impl Export {
-    pub(crate) fn add_waiting(&mut self, needs: &Needs, count: usize) {
-        let amounts = [
+    /// Adds `count` waiting tasks that may start in one of `roles`.
+    pub(crate) fn add_waiting(&mut self, roles: &[Role], needs: &Needs, count: usize) {
+        let mut amounts = Quantities::ZERO;
+        for (name, amount) in [
             ("cpus", needs.cpus),
             ("mem", needs.mem),
             ("disk", needs.disk),
             ("gpus", Scalar::from_units(needs.gpus)),
-        ];
-        for (name, amount) in amounts {
-            let room = Scalar::MAX.milli() - self.waiting.milli(name);
-            let milli = amount.milli().saturating_mul(count as i64).min(room);
-            self.waiting.add_milli(&Arc::from(name), milli);
+        ] {
+            amounts.add_milli(&Arc::from(name), amount.milli());
+        }
+        if count == 0 || amounts.is_zero() {
+            return;
+        }
+        add_up_to_max(&mut self.waiting, &amounts, count);
+        let unyielding = roles.iter().find(|role| !self.always_yields(role));
+        let role = unyielding.or(roles.first()).cloned().unwrap_or_default();
+        add_up_to_max(
+            self.waiting_by_role.entry(role).or_default(),
+            &amounts,
+            count,
+        );
+    }
+
+    /// The part of [`Export::waiting`] that may not be preemptible once it runs.
+    #[must_use]
+    pub fn waiting_unyielding(&self) -> Quantities {
+        if self.waiting_by_role.is_empty() {
+            return self.waiting.clone();
+        }
+        let mut sum = Quantities::ZERO;
+        for (role, amounts) in &self.waiting_by_role {
+            if !self.always_yields(role) {
+                add_up_to_max(&mut sum, amounts, 1);
+            }
+        }
+        sum
+    }
+
+    /// Adds the members of the queue that could start if there were capacity.
+    pub(crate) fn add_waiting_members(&mut self, jobs: &Jobs, roles: &[Role]) {
+        for summary in jobs.queue().summaries().filter(|one| !one.never_fits) {
+            let submission = &summary.submission;
+            let most = submission.running_max.unwrap_or(u32::MAX);
+            let members = summary.counts.waiting.min(most) as usize;
+            let tasks = members * submission.hosts as usize;
+            self.add_waiting(roles, &submission.template.needs, tasks);
         }
     }
 
@@ -42,7 +88,7 @@ impl Export {
             mem: largest("mem", Scalar::from_units(128)),
             ..Needs::default()
         };
-        self.add_waiting(&needs, 1);
+        self.add_waiting(&part.info.roles, &needs, 1);
     }
 
     /// Adds the replacements of the tasks that `tepui rebalance` or `tepui drain --start-first` is
@@ -60,7 +106,7 @@ impl Export {
                     mem: task.resources.scalar("mem"),
                     ..Needs::default()
                 };
-                self.add_waiting(&needs, 1);
+                self.add_waiting(&part.info.roles, &needs, 1);
             }
         }
     }
@@ -91,12 +137,12 @@ impl Export {
                 }
                 if let Some(app) = services.placement(id) {
                     let kept = app.instances.iter().filter(|one| !one.is_old).count();
-                    waiting.push((app.needs, app.wanted.saturating_sub(kept)));
+                    waiting.push((app.role, app.needs, app.wanted.saturating_sub(kept)));
                 }
             }
         }
-        for (needs, count) in waiting {
-            self.add_waiting(&needs, count);
+        for (role, needs, count) in waiting {
+            self.add_waiting(&[role], &needs, count);
         }
         Ok(())
     }

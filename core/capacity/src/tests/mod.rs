@@ -2,6 +2,7 @@
 
 mod cases;
 mod network;
+mod preemption;
 mod random;
 
 use crate::sample::*;

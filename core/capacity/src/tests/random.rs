@@ -92,6 +92,7 @@ fn predictions_come_true() {
             Verdict::Fits if !went_well => wrong.push(seed),
             Verdict::DoesNotFit(_) if went_well => false_alarms.push(seed),
             Verdict::CannotTell(_) => open.push(seed),
+            Verdict::FitsByPreempting(_) => unreachable!("no role is preemptible"),
             Verdict::Fits | Verdict::DoesNotFit(_) => {}
         }
     }

@@ -7,7 +7,7 @@ use crate::answer::{Answer, Context, Need};
 use crate::text::counted;
 use serde_json::Value;
 use std::sync::Arc;
-use tepui_capacity::{Capacity, Cause, Error, Outage, Shortfall, Verdict};
+use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_export::{Export, Gap, Jobs};
 use tepui_jobs::Job;
@@ -70,9 +70,17 @@ impl RoomAnswer {
         }
     }
 
+    /// `fits` is the sentence for a change that fits, with a colon after its verdict.
     fn of(verdict: Verdict, fits: &str, otherwise: fn(&[Shortfall]) -> String) -> RoomAnswer {
         let (fits, sentence) = match verdict {
             Verdict::Fits => (true, fits.to_owned()),
+            Verdict::FitsByPreempting(victims) => {
+                let tasks = Preempted::in_words(&victims);
+                (
+                    true,
+                    fits.replacen(':', &format!(" by stopping {tasks}:"), 1),
+                )
+            }
             Verdict::DoesNotFit(shortfalls) => (false, otherwise(&shortfalls)),
             Verdict::CannotTell(reason) => return RoomAnswer::cannot_tell(&reason.to_string()),
         };

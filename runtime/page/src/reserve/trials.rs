@@ -36,6 +36,8 @@ impl Reserve {
         let Ok(mut capacity) = Capacity::of(export) else {
             return Reserve::unchecked();
         };
+        // Preemptible tasks count as spare capacity, whichever of them would be stopped.
+        capacity.skip_victims();
         let mut reserve = Reserve::default();
         capacity.set_steps(steps);
         reserve.upgrade_each(&mut capacity);
@@ -66,7 +68,7 @@ impl Reserve {
                 _ => None,
             };
             match verdict {
-                Some(Verdict::Fits) => {}
+                Some(Verdict::Fits | Verdict::FitsByPreempting(_)) => {}
                 // Do not report an app that is blocked by something other than capacity. Other
                 // warnings already explain why its tasks do not start.
                 Some(Verdict::DoesNotFit(all)) if all[0].cause == Cause::Blocked => {}
@@ -114,7 +116,7 @@ fn lose_each(
     let mut unchecked = 0;
     for (name, ids) in groups {
         match capacity.outage_of_movable(&ids, Outage::Loss) {
-            Verdict::Fits => {}
+            Verdict::Fits | Verdict::FitsByPreempting(_) => {}
             Verdict::CannotTell(_) => unchecked += 1,
             Verdict::DoesNotFit(shortfalls) => {
                 // Count only instances that can move. Spare capacity would not help the others.

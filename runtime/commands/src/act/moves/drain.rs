@@ -10,7 +10,7 @@ use crate::session::Session;
 use crate::text::{command, counted};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tepui_capacity::{Capacity, Outage, Verdict};
+use tepui_capacity::{Capacity, Outage, Preempted, Verdict};
 use tepui_core::ids::AgentId;
 use tepui_page::act::{Act, Preview};
 use tepui_page::time::Moment;
@@ -67,7 +67,7 @@ pub(super) fn stuck(
     let capacity = Capacity::of(export).map_err(|why| format!("The export is unusable: {why}."))?;
     let ids = Vec::from_iter(agents.iter().filter_map(|id| AgentId::new(id).ok()));
     let shortfalls = match capacity.outage_of_movable(&ids, Outage::StartFirst) {
-        Verdict::Fits => Vec::new(),
+        Verdict::Fits | Verdict::FitsByPreempting(_) => Vec::new(),
         Verdict::DoesNotFit(shortfalls) => shortfalls,
         Verdict::CannotTell(reason) => return Err(reason.to_string()),
     };
@@ -83,6 +83,23 @@ pub(super) fn stuck(
         stuck.extend(tasks.iter().copied().filter(is_own).take(count));
     }
     Ok(stuck)
+}
+
+/// Returns a sentence about the tasks that the master would stop for the replacements.
+fn preemptions(survey: &Survey, agents: &[String]) -> Option<String> {
+    let export = survey.export.as_ref()?;
+    if export.operator.preemptible.is_empty() {
+        return None;
+    }
+    let ids = Vec::from_iter(agents.iter().filter_map(|id| AgentId::new(id).ok()));
+    let capacity = Capacity::of(export).ok()?;
+    match capacity.outage_of_movable(&ids, Outage::StartFirst) {
+        Verdict::FitsByPreempting(victims) => {
+            let tasks = Preempted::in_words(&victims);
+            Some(format!("The replacements fit by stopping {tasks}."))
+        }
+        Verdict::Fits | Verdict::DoesNotFit(_) | Verdict::CannotTell(_) => None,
+    }
 }
 
 /// Returns the sentences of the preview, and whether every instance gets a replacement.
@@ -118,6 +135,7 @@ fn effects(
         format!("{}: {count} ({}).", outcome.sentence(), some_of(names))
     });
     let mut sentences = Vec::from_iter(sentences);
+    sentences.extend(preemptions(&survey, agents));
     if let Err(why) = &stuck {
         sentences.push(format!("Cannot tell whether the replacements fit. {why}"));
     }
