@@ -173,7 +173,10 @@ fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScri
     script.secrets = SecretVersions::new(reader.secrets);
     script.hints = reader.hints;
     script.enables_network = reader.uses_network;
-    if let Some(Copy { export, services }) = copy {
+    if let Some(Copy {
+        export, services, ..
+    }) = copy
+    {
         script.existing = Some(ExistingInstances::new());
         if let Some(services) = &services {
             script.existing = Some(existing_instances(&export, services));

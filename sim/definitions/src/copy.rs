@@ -1,7 +1,8 @@
 //! Prepares a run that starts from a snapshot of a real cluster (`cluster.copy`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tepui_core::ids::{AgentId, ExecutorId};
 use tepui_core::model::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
 use tepui_export::{AgentState, Apps, Export, Framework, file};
@@ -11,12 +12,38 @@ use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialSt
 use tepui_sim::scenario::{Scenario, Workload};
 use tepui_sim_schedulers::own::{Condition, Defects, Existing, ExistingInstances};
 
-/// A cluster snapshot in which only the app scheduler's tasks are simulated. Other workloads are
-/// represented only by the resources that they occupy.
+/// A framework without a scheduler must outlast every run.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// A cluster snapshot in which only the app scheduler's tasks and preemptible tasks are simulated.
+/// Other workloads are represented only by the resources that they occupy.
 pub(crate) struct Copy {
     pub export: Export,
     /// The app scheduler, in the state in which a new leader would restore it.
     pub services: Option<Services>,
+    /// Other frameworks with their preemptible tasks. They are not in `export`.
+    preemptible: Vec<Framework>,
+}
+
+/// Removes all frameworks but the schedulers of apps, and returns those with preemptible tasks.
+/// Their other tasks become load.
+fn take_preemptible(export: &mut Export) -> Vec<Framework> {
+    let mut kept = BTreeSet::new();
+    for framework in &export.frameworks {
+        let tasks = framework.tasks.iter();
+        let tasks = tasks.filter(|task| framework.apps().is_some() || export.is_preemptible(task));
+        kept.extend(tasks.map(|task| (framework.info.id.clone(), task.id.clone())));
+    }
+    export.retain_tasks(&|info, task| kept.contains(&(info.id.clone(), task.id.clone())));
+    let mut others = Vec::from_iter(export.frameworks.extract_if(.., |one| one.apps().is_none()));
+    others.retain(|one| !one.tasks.is_empty());
+    for other in &mut others {
+        let info = Arc::make_mut(&mut other.info);
+        info.failover_timeout = FAILOVER_TIMEOUT;
+        // A run begins with a restart of the agents, which other tasks would not survive.
+        info.checkpoint = true;
+    }
+    others
 }
 
 impl Copy {
@@ -25,7 +52,7 @@ impl Copy {
             return Ok(None);
         };
         let mut export = file::read(document).map_err(|why| format!("it {why}"))?;
-        export.retain_frameworks(&|framework| framework.apps().is_some());
+        let preemptible = take_preemptible(&mut export);
         if export.frameworks.len() > 1 {
             return Err("it has several schedulers of apps: save it with --framework".into());
         }
@@ -40,7 +67,11 @@ impl Copy {
             let id = Task::instance_of(&task.id);
             services.as_ref().is_some_and(|all| all.task(&id).is_some())
         });
-        Ok(Some(Copy { export, services }))
+        Ok(Some(Copy {
+            export,
+            services,
+            preemptible,
+        }))
     }
 
     pub fn apps(&self) -> Option<&Apps> {
@@ -80,9 +111,9 @@ impl Copy {
         let mut containers: BTreeMap<AgentId, Vec<InitialContainer>> = BTreeMap::new();
         let mut places: BTreeMap<(&AgentId, &ExecutorId), usize> = BTreeMap::new();
         for task in &framework.tasks {
-            let services = self.services.as_ref();
+            let services = framework.apps().and(self.services.as_ref());
             let record = services.and_then(|all| all.task(&Task::instance_of(&task.id)));
-            let app = &record.expect("other tasks are load").definition.app;
+            let app = record.map(|record| &record.definition.app);
             let key = task.executor_id.as_ref().map(|id| (&task.agent_id, id));
             let executor = key.and_then(|key| executors.get(&key)).map(|one| {
                 Arc::new(ExecutorInfo {
@@ -92,7 +123,10 @@ impl Copy {
                         .id
                         .clone()
                         .expect("a snapshot contains the ids"),
-                    command: CommandInfo::default(),
+                    command: match one.is_default || app.is_some() {
+                        true => CommandInfo::default(),
+                        false => CommandInfo::shell("program"),
+                    },
                     resources: one.resources.clone(),
                     name: String::new(),
                     data: Arc::default(),
@@ -100,7 +134,13 @@ impl Copy {
                     verbatim: Arc::default(),
                 })
             });
-            let has_command = executor.is_none() || app.pod.is_some();
+            let is_pod = match app {
+                Some(app) => app.pod.is_some(),
+                None => executor
+                    .as_ref()
+                    .is_some_and(|one| one.command.value.is_empty()),
+            };
+            let has_command = executor.is_none() || is_pod;
             let info = Arc::new(TaskInfo {
                 task_id: task.id.clone(),
                 name: task.name.clone(),
@@ -110,7 +150,7 @@ impl Copy {
                 command: has_command.then(|| CommandInfo::shell("program")),
                 data: Arc::default(),
                 labels: Vec::new(),
-                kill_grace: app.kill_grace,
+                kill_grace: app.and_then(|app| app.kill_grace),
                 verbatim: Arc::default(),
             });
             let on_agent = containers.entry(task.agent_id.clone()).or_default();
@@ -119,8 +159,11 @@ impl Copy {
                 None => on_agent.len(),
             };
             if place == on_agent.len() {
-                let tasks = Vec::new();
-                on_agent.push(InitialContainer { executor, tasks });
+                on_agent.push(InitialContainer {
+                    framework: Arc::clone(&framework.info),
+                    executor,
+                    tasks: Vec::new(),
+                });
             }
             on_agent[place].tasks.push((info, task.is_healthy));
         }
@@ -181,8 +224,8 @@ pub fn defects(export: &Export, services: &Services) -> Defects {
 pub(crate) fn open_agents(export: &Export) -> Vec<tepui_workload::Agent> {
     let mut open = Vec::new();
     for (id, agent) in &export.agents {
-        if export.takes_tasks(id) && !export.is_remote(agent) {
-            open.push(tepui_workload::Agent::of_info(id, &agent.info));
+        if export.takes_tasks(id) {
+            open.push(export.described(id, agent));
         }
     }
     open
@@ -211,10 +254,14 @@ pub(crate) fn initial_state(scenario: &Scenario) -> Result<InitialState, String>
                 .id
                 .clone()
                 .expect("a snapshot contains the ids"),
-            framework: Arc::clone(&framework.info),
             entries: apps.entries(),
         });
         containers = copy.containers(framework);
+    }
+    for framework in &copy.preemptible {
+        for (id, more) in copy.containers(framework) {
+            containers.entry(id).or_default().extend(more);
+        }
     }
     for (id, agent) in &export.agents {
         let reserved = agent.with_load_reserved();

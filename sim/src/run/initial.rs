@@ -39,7 +39,7 @@ pub struct InitialState {
     pub wall: Wall,
     /// The master's settings.
     pub settings: leading::Config,
-    /// Quotas, weights, maintenance and drains.
+    /// Quotas, weights, preemptible roles, maintenance and drains.
     pub operator: OperatorState,
     /// The agents that run.
     pub agents: Vec<InitialAgent>,
@@ -47,7 +47,7 @@ pub struct InitialState {
     pub unreachable: Vec<(Arc<AgentInfo>, Wall)>,
     /// The agents that are marked as gone, and since when.
     pub gone: Vec<(AgentId, Wall)>,
-    /// The scheduler that owns all tasks.
+    /// The only scheduler that runs. The tasks of other frameworks run without theirs.
     pub scheduler: Option<InitialScheduler>,
 }
 
@@ -65,6 +65,8 @@ pub struct InitialAgent {
 /// A container that runs.
 #[derive(Clone, Debug)]
 pub struct InitialContainer {
+    /// The framework that owns the container, with its id.
+    pub framework: Arc<FrameworkInfo>,
     /// The container's executor, or `None` if it runs a single command.
     pub executor: Option<Arc<ExecutorInfo>>,
     /// The container's tasks (at least one), each with the last result of its health check.
@@ -78,8 +80,6 @@ pub struct InitialScheduler {
     pub name: String,
     /// The scheduler's framework id.
     pub framework_id: FrameworkId,
-    /// The scheduler's `FrameworkInfo`.
-    pub framework: Arc<FrameworkInfo>,
     /// The entries that the scheduler has stored in the masters' log.
     pub entries: Entries,
 }
@@ -131,6 +131,7 @@ impl InitialState {
             schedule,
             machines,
             marks,
+            preemptible,
         } = self.operator.clone();
         let down = machines
             .into_iter()
@@ -147,6 +148,14 @@ impl InitialState {
                 machines: down.map(|(id, _)| id).collect(),
             },
         ];
+        operations.extend(
+            preemptible
+                .into_iter()
+                .map(|role| Operation::SetPreemptible {
+                    role,
+                    preemptible: true,
+                }),
+        );
         for (agent_id, mark) in marks {
             let Some(drain) = mark.drain else {
                 operations.push(Operation::DeactivateAgent { agent_id });
@@ -249,8 +258,7 @@ impl Initial {
     pub fn load(&self, world: &mut World, agents: &[NodeIndex]) {
         world.observer.lacks_history = true;
         world.load_master(world.masters()[0], &self.snapshot, &self.journal);
-        let scheduler = self.state.scheduler.as_ref();
-        if let Some(scheduler) = scheduler {
+        if let Some(scheduler) = &self.state.scheduler {
             let mut groups = world.groups.iter_mut();
             if let Some(group) = groups.find(|group| group.name() == scheduler.name) {
                 group.add_framework(scheduler.framework_id.clone());
@@ -259,8 +267,7 @@ impl Initial {
         for (index, (agent, node)) in self.state.agents.iter().zip(agents).enumerate() {
             world.load_agent(*node, agent, nonce(index));
             for container in &agent.containers {
-                let scheduler = scheduler.expect("containers have a scheduler");
-                world.load_container(*node, &scheduler.framework, container);
+                world.load_container(*node, container);
             }
         }
     }

@@ -12,7 +12,7 @@ use tepui_core::ids::{ContainerId, ExecutorId, FrameworkId, UpdateId};
 use tepui_core::log;
 use tepui_core::message::agent::AgentRun;
 use tepui_core::model::{
-    AgentInfo, CommandInfo, ExecutorInfo, FrameworkInfo, Source, TaskInfo, TaskState, TaskStatus,
+    AgentInfo, CommandInfo, ExecutorInfo, Source, TaskInfo, TaskState, TaskStatus,
 };
 use tepui_core::resources::Resources;
 
@@ -54,12 +54,8 @@ impl World {
     }
 
     /// Records a container in the agent's journal, and starts its executor and its processes.
-    pub(crate) fn load_container(
-        &mut self,
-        agent: NodeIndex,
-        framework: &Arc<FrameworkInfo>,
-        container: &InitialContainer,
-    ) {
+    pub(crate) fn load_container(&mut self, agent: NodeIndex, container: &InitialContainer) {
+        let framework = &container.framework;
         let framework_id = framework.id.clone().expect("it has subscribed before");
         let (first, _) = &container.tasks[0];
         let (executor, mode) = match &container.executor {

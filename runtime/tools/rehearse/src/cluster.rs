@@ -193,7 +193,7 @@ impl Cluster {
             covered.contains(id)
                 || excluded.contains(id)
                 || !self.export.takes_tasks(id)
-                || !census.matches(&tepui_workload::Agent::of_info(id, &agent.info))
+                || !census.matches(&self.export.described(id, agent))
         })
     }
 

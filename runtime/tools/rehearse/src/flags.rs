@@ -4,6 +4,7 @@ use clap::{ArgGroup, Args};
 use std::path::PathBuf;
 use std::time::Duration;
 use tepui_commands::To;
+use tepui_core::resources::Role;
 use tepui_sim::units::parse_duration;
 
 const EXIT_CODES: &str = "\
@@ -52,6 +53,9 @@ pub struct Flags {
     /// Lose a different `host`, or a different value of an attribute such as `rack`, in each run.
     #[arg(long, value_name = "FIELD", conflicts_with = "lose")]
     pub(crate) lose_any: Option<String>,
+    /// Assume that this role is preemptible, so that the master may stop its tasks for the change.
+    #[arg(long, value_name = "ROLE", value_parser = role)]
+    pub(crate) preemptible: Vec<Role>,
     #[command(flatten)]
     pub(crate) programs: Programs,
     /// How many instances must be ready at all times; applies to every app if none is given. By
@@ -139,6 +143,10 @@ fn count(text: &str) -> Result<(String, u32), String> {
 fn named_count(text: &str) -> Result<(String, u32), String> {
     let named = Some(count(text)?).filter(|(app, _)| !app.is_empty());
     named.ok_or_else(|| "name the app too, as in /shop=4".into())
+}
+
+fn role(text: &str) -> Result<Role, String> {
+    Role::new(text).map_err(|error| error.to_string())
 }
 
 fn time(text: &str) -> Result<Duration, String> {

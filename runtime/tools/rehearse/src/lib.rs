@@ -7,6 +7,7 @@
 //! | `cluster` | that export, with its apps, jobs and hosts |
 //! | `flags`, `file`, `change` | the requested change |
 //! | `scenario` | one run as a scenario, which is all that the simulator receives |
+//! | `preemption` | the tasks that the simulated master may stop, and those that it has stopped |
 //! | `uncertainties`, `rivals` | what a rehearsal cannot determine |
 //! | `runs`, `rehearsal` | runs seeds, and finds the smallest run that fails |
 //! | `remedies`, `words` | what would help; the output text |
@@ -17,6 +18,7 @@ mod copy;
 mod described;
 mod file;
 mod flags;
+mod preemption;
 mod rehearsal;
 mod remedies;
 mod rivals;
@@ -122,6 +124,7 @@ pub fn rehearse(
     write(flags.save.as_deref(), &|| {
         format!("{}\n", tepui_export::file::write(&cluster.export))
     })?;
+    preemption::mark(&mut cluster, &flags.preemptible)?;
     let change = Change::of(flags, file.as_ref(), &cluster, programs.as_ref())?;
     if !change.deploys() && !change.removes_hosts() {
         let agents = cluster.machines.len();
@@ -268,7 +271,14 @@ fn as_json(rehearsal: &Rehearsal) -> Value {
     let times = rehearsal.times().map(
         |[median, most]| json!({ "median": median.as_secs_f64(), "most": most.as_secs_f64() }),
     );
+    let preempted = rehearsal.preempted().iter().map(|one| {
+        json!({
+            "task_id": one.task_id.as_str(), "of": one.work, "role": one.role.as_str(),
+            "host": one.host,
+        })
+    });
     json!({
+        "preempted": Value::from_iter(preempted),
         "answer": rehearsal.answer(), "notes": rehearsal.notes, "done_after_s": times,
         "runs": rehearsal.count, "runs_wrong": rehearsal.wrong,
         "removes": rehearsal.change.orders.removed, "unknown": rehearsal.uncertainties,

@@ -10,6 +10,7 @@ use crate::uncertainties;
 use crate::words;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
+use tepui_capacity::Preempted;
 use tepui_node::cli::Failure;
 
 /// Receives lines of output.
@@ -206,6 +207,15 @@ impl Rehearsal {
         (self.wrong == 0).then(|| [times[times.len() / 2], times[times.len() - 1]])
     }
 
+    /// The preempted tasks of the failed run that is shown, or else of the run with the most.
+    pub fn preempted(&self) -> &[Preempted] {
+        let most = self.runs.iter().max_by_key(|run| run.preempted.len());
+        match most {
+            Some(run) if self.wrong == 0 => &run.preempted,
+            _ => &self.shown().preempted,
+        }
+    }
+
     pub fn answer(&self) -> String {
         let run = self.shown();
         let mut sentences = vec![match &run.wrong {
@@ -215,6 +225,13 @@ impl Rehearsal {
             }
             None => words::fits(run, self.count, self.times().unwrap_or_default()),
         }];
+        if !self.preempted().is_empty() {
+            let tasks = Preempted::in_words(self.preempted());
+            match sentences[0].strip_prefix("Fits.") {
+                Some(rest) => sentences[0] = format!("Fits by stopping {tasks}.{rest}"),
+                None => sentences.push(format!("The master stops {tasks}.")),
+            }
+        }
         sentences.extend(self.removal.clone());
         sentences.join(" ")
     }

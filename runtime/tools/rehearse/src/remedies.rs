@@ -46,6 +46,7 @@ pub fn find(runner: &Runner<'_>, change: &Change, failed: &[&RunResult]) -> Vec<
     if is_stuck {
         trials.extend(fewer(change, run));
         trials.extend(without_limits(runner, change, run));
+        trials.extend(crate::preemption::marks(runner.cluster, change));
         trials.extend(longer(runner, change, run));
     }
     trials.extend(starting_first(change));

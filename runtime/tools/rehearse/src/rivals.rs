@@ -43,8 +43,12 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
         return None;
     }
     let verdicts = verdicts(cluster, change, seeds)?;
-    if verdicts.contains(&Verdict::CannotTell(Uncertainty::HiddenLoad)) {
-        return Some(Uncertainty::HiddenLoad.to_string());
+    for verdict in &verdicts {
+        if let Verdict::CannotTell(why @ (Uncertainty::HiddenLoad | Uncertainty::Claimed(_))) =
+            verdict
+        {
+            return Some(why.to_string());
+        }
     }
     let lacks_room = |verdict: &Verdict| match verdict {
         Verdict::DoesNotFit(_) => true,
@@ -55,7 +59,7 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
                 | Uncertainty::TooManyApps(_)
                 | Uncertainty::TooLarge
         ),
-        Verdict::Fits => false,
+        Verdict::Fits | Verdict::FitsByPreempting(_) => false,
     };
     if !verdicts.iter().any(lacks_room) {
         return None;

@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use tepui_capacity::Preempted;
 use tepui_node::cli::Failure;
 use tepui_services::{FailedDeployment, PathId, Services};
 use tepui_sim::explain;
@@ -64,6 +65,8 @@ pub struct RunResult {
     pub last_change: Duration,
     pub events: u64,
     pub apps: BTreeMap<String, Serving>,
+    /// The tasks of the snapshot that the master has stopped for other work.
+    pub preempted: Vec<Preempted>,
 }
 
 /// Rehearses changes by running simulations of one cluster.
@@ -218,6 +221,7 @@ impl Runner<'_> {
             wrong,
             took: end.since(begin.min(end)).saturating_sub(change.aftermath()),
             events: outcome.events,
+            preempted: crate::preemption::stopped(cluster, world),
             apps,
         }
     }

@@ -57,10 +57,11 @@ pub fn jobs<'a>(cluster: &'a Cluster, change: &'a Change, seed: u64) -> Vec<&'a 
 pub fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
     let mut export = cluster.export.clone();
     let simulated = simulated(cluster, change, seed);
-    export.retain_frameworks(&|framework| framework.apps().is_some());
     let keeps = |id: &tepui_services::PathId| {
         simulated.contains(id.as_str()) || !cluster.apps.contains_key(id.as_str())
     };
+    export.operator.preemptible.extend(change.marked.clone());
+    crate::preemption::retain_victims(&mut export, &keeps);
     (export.retain_apps(&keeps)).expect("the scheduler was restored from these entries");
     if !crate::uncertainties::lists_all_secrets(&export) {
         let names = change

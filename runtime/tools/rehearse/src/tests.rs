@@ -1,6 +1,7 @@
 //! Tests rehearsals on saved snapshots.
 
 mod network;
+mod preemption;
 mod troubled;
 mod uncertainties;
 

@@ -13,7 +13,7 @@ use tepui_formats::TaskIdParts;
 use tepui_page::text::counted;
 use tepui_services::placement::{Reliability, needs_by_default};
 use tepui_services::{App, Publication};
-use tepui_workload::DiskKind;
+use tepui_workload::{Census, DiskKind};
 
 /// Whether the export lists all secrets, so that an unlisted secret does not exist.
 pub fn lists_all_secrets(export: &Export) -> bool {
@@ -66,7 +66,10 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
             Gap::Described => {
                 uncertainties.extend(after().filter_map(|app| of_old_copy(cluster, app)));
             }
-            Gap::HiddenQuota(_) | Gap::HiddenDeployment(_) | Gap::HiddenJobs => {}
+            Gap::HiddenQuota(_)
+            | Gap::HiddenDeployment(_)
+            | Gap::HiddenJobs
+            | Gap::HiddenPreemptible => {}
             Gap::HiddenSecrets | Gap::SchedulerSettings(_) | Gap::NotRecorded(_) => {}
         }
     }
@@ -208,8 +211,7 @@ fn cluster_network(
     let orders = &change.orders;
     if let Some(job) = &orders.job
         && job.network_group.is_some()
-        && let Some(found) =
-            networks.of_run(&cluster.export, &named(job.name.as_str()), &job.needs())
+        && let Some(found) = networks.of_run(&cluster.export, &named(job.name.as_str()), job)
     {
         return Some(found.to_string());
     }
@@ -227,14 +229,18 @@ fn cluster_network(
     for (app, count) in starting {
         if app.network.is_cluster() && count > 0 {
             let needs = needs_by_default(&Arc::new(app.clone()));
-            demands.push((named(app.id.as_str()), needs, count));
+            let asks_for_regions = Census::new(&app.constraints).asks_for_regions();
+            demands.push((named(app.id.as_str()), needs, count, asks_for_regions));
         }
     }
-    let joining = demands.iter().map(|(name, needs, count)| Joining {
-        name,
-        needs,
-        count: *count,
-    });
+    let joining = demands
+        .iter()
+        .map(|(name, needs, count, asks_for_regions)| Joining {
+            name,
+            needs,
+            count: *count,
+            asks_for_regions: *asks_for_regions,
+        });
     let found = networks.of_instances(&cluster.export, &Vec::from_iter(joining))?;
     Some(found.to_string())
 }

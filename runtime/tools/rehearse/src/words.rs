@@ -271,6 +271,7 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<Strin
         tasks.filter(|task| !is_simulated(task)).count(),
     ));
     all.push("Masters and schedulers do not fail.".into());
+    all.extend(crate::preemption::assumed(cluster, change));
     all.extend(routed_drain(cluster, change));
     all.extend(adaptive(cluster, change, run));
     all.extend((run.apps.keys()).filter_map(|id| defect(&cluster.defects, id)));

@@ -44,6 +44,8 @@ pub struct Change {
     pub added: (usize, usize),
     /// A role whose quota limit is removed in the simulation. Only set when testing a remedy.
     pub unlimited: Option<Role>,
+    /// A further role that is preemptible in the simulation. Only set when testing a remedy.
+    pub marked: Option<Role>,
     /// Only set when testing a remedy: ignores the instances that are already waiting, so that they
     /// do not compete for capacity.
     pub is_alone: bool,
@@ -86,6 +88,7 @@ impl Change {
             within: flags.within,
             added: (0, 0),
             unlimited: None,
+            marked: None,
             is_alone: false,
         };
         for (name, count) in &flags.at_least {

@@ -264,6 +264,7 @@ impl Adoption<'_> {
                 id: executor.executor_id.clone(),
                 agent_id: agent_id.clone(),
                 resources: executor.resources.clone(),
+                is_default: true,
             });
         }
         for task in &tasks {
@@ -278,6 +279,8 @@ impl Adoption<'_> {
                 executor_id: executor.as_ref().map(|one| one.executor_id.clone()),
                 state: TaskState::Running,
                 is_healthy: None,
+                started_at: TAKEN_AT,
+                is_preempted: false,
             });
             let status = running(&task);
             self.event(&Event::Update { status });

@@ -220,6 +220,8 @@ fn add_work(
                 executor_id: ExecutorId::new(text(&page["executor_id"])).ok(),
                 state: TaskState::Running,
                 is_healthy: None,
+                started_at: TAKEN_AT,
+                is_preempted: false,
             });
         }
     }
@@ -229,6 +231,7 @@ fn add_work(
                 id: ExecutorId::new(text(&page["executor_id"])).map_err(failure)?,
                 agent_id,
                 resources,
+                is_default: false,
             });
         }
     }

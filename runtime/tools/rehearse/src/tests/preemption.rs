@@ -1,0 +1,44 @@
+//! Tests rehearsals of clusters that are full of batch work.
+
+use super::Directory;
+use serde_json::Value;
+use std::process::ExitCode;
+use tepui_capacity::sample::{Cluster, add_batch, app, batch_role};
+
+/// Two agents with 4 CPUs. `/web` has an instance on each, and Spark uses all other CPUs.
+fn saved(is_marked: bool) -> Directory {
+    let mut cluster = Cluster::new(&[4, 4]);
+    cluster.start_on(&app("/web", 2, 1.0), &[0, 1]);
+    let mut export = cluster.export();
+    add_batch(&mut export, &[0, 0, 0, 1, 1, 1]);
+    export
+        .operator
+        .preemptible
+        .extend(is_marked.then(batch_role));
+    Directory::with(|copy| *copy = tepui_export::file::write(&export))
+}
+
+#[test]
+fn the_master_stops_preemptible_tasks_and_the_answer_names_them() {
+    let directory = saved(true);
+    let parts = ["Fits by stopping 2 preemptible tasks (2 of spark on "];
+    directory.expect("--scale /web=4 --scenario @s.yaml", 0, &parts);
+    assert_eq!(directory.repeat("s.yaml"), ExitCode::SUCCESS);
+    let (_, out) = directory.run("--lose host0 --json");
+    let answer: Value = serde_json::from_str(&out).unwrap();
+    assert_eq!(answer["verdict"], "fits", "{answer}");
+    let preempted = answer["preempted"].as_array().unwrap();
+    assert_eq!(preempted.len(), 1, "{answer}");
+    assert_eq!(preempted[0]["host"], "host1");
+}
+
+#[test]
+fn a_mark_is_suggested_and_can_be_tried() {
+    let directory = saved(false);
+    let change = "--scale /web=3 --within 1min";
+    directory.expect(change, 1, &["Make role batch preemptible"]);
+    let parts = ["Fits by stopping 1 preemptible task", "(--preemptible)"];
+    directory.expect(&format!("{change} --preemptible batch"), 0, &parts);
+    let parts = ["no framework has the role bacth"];
+    directory.expect(&format!("{change} --preemptible bacth"), 3, &parts);
+}
