@@ -10,7 +10,7 @@
 //! - [`cluster`]: machines, tasks, and the rules for where a task may run.
 //! - [`place`]: places tasks on machines, and proves how many machines are needed at least.
 //! - [`input`]: reads a cluster from a live master or from lists.
-//! - [`fit`], [`compact`], [`grow`], [`replay`], [`churn`]: each answers one question.
+//! - [`fit`], [`compact`], [`grow`], [`replay`], [`churn`], [`sharing`]: each answers one question.
 //!
 //! Two packages build on this one: `what-if` answers with the simulator, and `cli` has the flags,
 //! YAML files and reports of `tepui plan`, and the tests of all three.
@@ -28,5 +28,6 @@ pub mod lists;
 pub mod parallel;
 pub mod place;
 pub mod replay;
+pub mod sharing;
 
 pub use error::{InvalidValue, PlanError};

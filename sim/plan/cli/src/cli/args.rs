@@ -7,6 +7,7 @@ use super::fragmentation::Fragmentation;
 use super::generate::Generate;
 use super::grow::Grow;
 use super::replay::Replay;
+use super::sharing::Sharing;
 use super::what_if::WhatIf;
 use clap::{Parser, Subcommand};
 
@@ -85,6 +86,14 @@ pub(super) enum Command {
     /// `changed` and `lost` each have a `state`: `machines`, `runs`, `waits`, `frag_pct`, `roles`
     /// (share, guarantee, limit), `applications`, `waiting` (why), `headroom`.
     WhatIf(WhatIf),
+    /// Show how many machines services and batch work need apart, and how many if they share them.
+    ///
+    /// JSON: `apart`, `shared`, `saved` (machines; null if no number is enough), `saved_pct`;
+    /// `needs_preemption` (for that saving); `clusters` (`services`, `batch`, `shared` and
+    /// `shared_with_preemption`, each with its `machines`, `cpu_milli`, `memory_mib`, `gpus`,
+    /// `preemptions`, the run time that these destroy as `lost_s`, and `service_waits` and
+    /// `batch_waits` with `tasks`, how many `waited`, `mean_s` and `longest_s`).
+    Sharing(Sharing),
     /// Generate a small random cluster and its tasks, to try the other commands with.
     #[command(hide = true)]
     Generate(Generate),

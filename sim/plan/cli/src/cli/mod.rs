@@ -13,6 +13,7 @@ mod own_apps;
 mod rearrange;
 mod replay;
 mod session;
+mod sharing;
 mod source;
 mod steps;
 mod verdict;
@@ -65,6 +66,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
         Command::Generate(flags) => generate::run(flags),
         Command::Grow(flags) => grow::run(flags, &start(&flags.outputs)),
         Command::WhatIf(flags) => what_if::run(flags, &start(&flags.outputs)),
+        Command::Sharing(flags) => sharing::run(flags, &start(&flags.outputs)),
         Command::AgentOrder(flags) => agent_order::run(flags, &start(&flags.outputs)),
     };
     match result {

@@ -5,7 +5,7 @@ use crate::report::Headline;
 use crate::report::words::{count, first_of};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-use tepui_capacity::{Capacity, Cause, Outage, STEPS_DEFAULT, Shortfall, Uncertainty};
+use tepui_capacity::{Capacity, Cause, Outage, Preempted, STEPS_DEFAULT, Shortfall, Uncertainty};
 use tepui_core::ids::AgentId;
 use tepui_export::Gap;
 use tepui_plan::PlanError;
@@ -18,18 +18,26 @@ const STEPS_MAX: u64 = 4 * STEPS_DEFAULT;
 /// The maximum number of apps to name in the first line of the answer.
 const NAMED_MAX: usize = 3;
 
+/// In a larger cluster, the tasks that would be preempted are not named, because that takes a pass
+/// over all agents for each loss.
+const VICTIMS_NAMED_UP_TO_AGENTS: usize = 200;
+
 /// The effect of the simulated machine losses on the apps of Tepui's own scheduler.
 struct OwnApps {
     /// The name of the simulated loss that leaves the most instances without capacity, and the apps
     /// that then lack instances.
     worst: Option<(String, Vec<Shortfall>)>,
     failed: usize,
+    /// The loss for which the most tasks are preempted, and these tasks.
+    preempted: Option<(String, Vec<Preempted>)>,
+    /// Whether tasks may be preempted without being in `preempted`.
+    omits_victims: bool,
     /// The first loss for which no verdict could be reached, and the reason.
     uncertainty: Option<(String, Uncertainty)>,
     /// A description of the machine losses that were tried, such as `any one host`.
     name: String,
-    /// Whether this verdict alone decides the outcome. That is the case if no other framework has
-    /// tasks, because the simulation then adds no information.
+    /// Whether this verdict alone decides the outcome. That is the case if other frameworks have
+    /// only preemptible tasks, because the simulation then adds no information.
     decides: bool,
 }
 
@@ -108,6 +116,12 @@ impl OwnApps {
         let mut capacity =
             Capacity::of(export).map_err(|why| PlanError::Mismatch(why.to_string()))?;
         capacity.set_steps(STEPS_MAX);
+        let omits_victims = !export.operator.preemptible.is_empty()
+            && any.field.is_some()
+            && export.agents.len() > VICTIMS_NAMED_UP_TO_AGENTS;
+        if omits_victims {
+            capacity.skip_victims();
+        }
         let machines = &given.snapshot.machines;
         let always = changes.lost(machines)?;
         let named = Vec::from_iter(changes.lose.iter().map(ToString::to_string));
@@ -115,13 +129,17 @@ impl OwnApps {
         let mut own = OwnApps {
             worst: None,
             failed: 0,
+            preempted: None,
+            omits_victims,
             uncertainty: None,
             name: match any.field {
                 Some(field) if any.times == 1 => format!("any one {field}"),
                 Some(field) => format!("any {} of {field}", any.times),
                 None => named.join(" and "),
             },
-            decides: frameworks.all(|one| one.apps().is_some() || one.tasks.is_empty()),
+            decides: frameworks.all(|one| {
+                one.apps().is_some() || one.tasks.iter().all(|task| export.is_preemptible(task))
+            }),
         };
         let domains = any.field.map_or(Vec::new(), |one| domains(machines, one));
         let times = any.field.map_or(0, |_| any.times.min(domains.len()));
@@ -151,6 +169,12 @@ impl OwnApps {
         let missing = |all: &[Shortfall]| all.iter().map(|one| one.missing).sum::<usize>();
         match verdict {
             tepui_capacity::Verdict::Fits => {}
+            tepui_capacity::Verdict::FitsByPreempting(victims) => {
+                let most = self.preempted.as_ref();
+                if most.is_none_or(|(_, most)| victims.len() > most.len()) {
+                    self.preempted = Some((loss, victims));
+                }
+            }
             tepui_capacity::Verdict::CannotTell(uncertainty) => {
                 self.uncertainty.get_or_insert((loss, uncertainty));
             }
@@ -177,8 +201,8 @@ impl OwnApps {
             headline.verdict =
                 format!("Cannot tell whether the apps survive {loss}. {uncertainty}");
             Verdict::CannotTell
-        } else if self.decides && simulated != Verdict::Survives {
-            headline.verdict = format!("The cluster survives the loss of {}.", self.name);
+        } else if self.decides && (simulated != Verdict::Survives || self.preempted.is_some()) {
+            headline.verdict = self.survival();
             Verdict::Survives
         } else {
             return simulated;
@@ -200,6 +224,21 @@ impl OwnApps {
             Some(_) => true,
             None => false,
         }
+    }
+
+    fn survival(&self) -> String {
+        let how = match &self.preempted {
+            Some((loss, victims)) if *loss == self.name => {
+                format!(" by stopping {}", Preempted::in_words(victims))
+            }
+            Some((loss, victims)) => format!(
+                " by stopping at worst {}, after the loss of {loss}",
+                Preempted::in_words(victims)
+            ),
+            None if self.omits_victims => ", but preemptible tasks may be stopped".to_owned(),
+            None => String::new(),
+        };
+        format!("The cluster survives the loss of {}{how}.", self.name)
     }
 
     fn failure(&self, loss: &str, shortfalls: &[Shortfall]) -> String {

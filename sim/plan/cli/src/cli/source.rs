@@ -7,10 +7,12 @@ use crate::yaml::parse_cluster;
 use clap::Args;
 use std::path::PathBuf;
 use tepui_core::placement::{Free, Measure, Policy};
+use tepui_core::resources::Role;
 use tepui_core::rng::SplitMix64;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{
-    Daemons, Machine, Order, Running, Snapshot, Task, Workload, arrivals_up_to_load, unmatched,
+    Daemons, Machine, Order, Running, Snapshot, Task, Workload, arrivals_up_to_load, some_of,
+    unmatched,
 };
 use tepui_plan::grow::{places, why_nowhere};
 use tepui_plan::input::{self, Ask, ColumnName, Given, Mapping};
@@ -91,6 +93,8 @@ pub(super) enum Needs {
     Tasks,
     /// The tasks that run or wait, and also those that have ended.
     History,
+    /// The tasks, with their times if a list has any.
+    Times,
     /// The command plans a purchase, so the input may have no machines. It needs the individual
     /// tasks only if `grows` is set.
     Purchase { grows: bool },
@@ -217,6 +221,7 @@ impl Source {
             columns: self.columns.clone(),
             attributes: self.attributes.clone(),
             out_of_use: self.out_of_use.clone(),
+            reads_times: needs == Needs::Times,
         };
         // An order file refers to positions in the whole list, so finished tasks must be kept.
         if needs == Needs::History || self.has_order() {
@@ -432,8 +437,26 @@ fn together(
 }
 
 /// Warnings for the result: parts of the input that were not understood, constraints on attributes
-/// that no machine has, and per-host daemons.
+/// that no machine has, per-host daemons, and preemptible roles.
 pub(super) fn warnings(given: &Given, snapshot: &Snapshot) -> Vec<String> {
+    let mut warnings = input_warnings(given, snapshot);
+    let marks = given
+        .export
+        .iter()
+        .flat_map(|one| &one.export.operator.preemptible);
+    let roles = Vec::from_iter(marks.map(Role::as_str));
+    if !roles.is_empty() {
+        warnings.push(format!(
+            "the figures below count the tasks of preemptible roles ({}) like any others. `tepui \
+             rehearse` shows what fits by stopping them.",
+            some_of(&roles)
+        ));
+    }
+    warnings
+}
+
+/// Like [`warnings`], for a command that models preemption.
+pub(super) fn input_warnings(given: &Given, snapshot: &Snapshot) -> Vec<String> {
     let mut warnings = Vec::from_iter(given.unmodelled.sentence(given.platform));
     warnings.extend_from_slice(&given.warnings);
     warnings.extend(unmatched(&snapshot.constraints, &snapshot.machines));

@@ -16,6 +16,7 @@ mod losses;
 pub mod moves;
 pub mod rearrange;
 pub mod replay;
+pub mod sharing;
 mod states;
 pub mod what_if;
 pub(crate) mod words;

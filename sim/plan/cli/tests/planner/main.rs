@@ -24,6 +24,7 @@ mod price_bound;
 mod purchases;
 mod reasons;
 mod rules;
+mod sharing;
 mod spread;
 mod survival;
 mod together;

@@ -91,6 +91,15 @@ impl Unmodelled {
     }
 }
 
+/// When a task of a trace arrives, and how long it runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lifetime {
+    /// The time of its arrival, in seconds since any fixed moment.
+    pub arrives_s: i64,
+    /// Its run time in seconds; `None` if it never ends.
+    pub runs_s: Option<i64>,
+}
+
 /// The current state of a cluster, and the tasks that will arrive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Given {
@@ -98,6 +107,9 @@ pub struct Given {
     pub snapshot: Snapshot,
     /// Tasks that will arrive.
     pub arrivals: Vec<Task>,
+    /// The tasks that have times, if [`Mapping::reads_times`](super::Mapping::reads_times) is set.
+    /// They are neither among the running tasks nor among the arrivals.
+    pub trace: Vec<(Task, Lifetime)>,
     /// Notes for the user on how the input was interpreted.
     pub notes: Vec<String>,
     /// Those notes that say why an answer may be wrong, such as columns that were not recognised.

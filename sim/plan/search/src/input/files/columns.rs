@@ -102,6 +102,9 @@ pub struct Mapping {
     pub attributes: Vec<String>,
     /// Words in a status that mean that a machine accepts no tasks, or that a task has ended.
     pub out_of_use: Vec<String>,
+    /// Whether the times and the class of service of tasks are read. The class then stands for the
+    /// role of a task that has none.
+    pub reads_times: bool,
 }
 
 impl Mapping {

@@ -6,6 +6,7 @@ use super::grid::{Grid, Row};
 use super::running::{self, Listed};
 use super::table::{Kept, Table};
 use super::text::{ITEMS_MAX, ListText, check_count, read_text};
+use super::times::TRACE_COLUMNS;
 use super::totals::is_total;
 use crate::PlanError;
 use crate::cluster::{Constraint, Machine, ModelNames, Task, Workload};
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use tepui_core::placement::{Capacity, GPUS_MAX, Models, Shape, WHOLE_GPU_MILLI};
+use tepui_core::words::counted;
 
 /// The columns of a list of machines. Other columns are ignored, unless they are attributes such as
 /// `rack`.
@@ -66,11 +68,20 @@ const TASK_COLUMNS: [(&str, Kept); 14] = [
     ("agent", Kept::Optional),
 ];
 
+fn task_columns(mapping: &Mapping) -> Vec<(&'static str, Kept)> {
+    let mut columns = TASK_COLUMNS.to_vec();
+    if mapping.reads_times {
+        columns.extend(TRACE_COLUMNS);
+    }
+    columns
+}
+
 /// Checks that the mapping uses only names of columns that lists can have.
 fn check(mapping: &Mapping) -> Result<(), PlanError> {
+    let task_columns = task_columns(mapping);
     let known: Vec<&str> = MACHINE_COLUMNS
         .iter()
-        .chain(&TASK_COLUMNS)
+        .chain(&task_columns)
         .map(|(name, _)| *name)
         .chain(["status"])
         .collect();
@@ -151,7 +162,7 @@ pub fn read_texts(
             attributes: Vec::new(),
             ..mapping.clone()
         };
-        let table = Table::read(tasks, &TASK_COLUMNS, &mapping, List::Tasks)?;
+        let table = Table::read(tasks, &task_columns(&mapping), &mapping, List::Tasks)?;
         let all_little = table.has_little_memory() && tables.iter().any(Table::has_little_memory);
         for table in tables.iter().chain([&table]) {
             table.ask_units(&mapping, all_little)?;
@@ -161,6 +172,7 @@ pub fn read_texts(
         let sizes = shapes.map(|shape| (shape.cpu_milli, shape.memory_mib));
         given.notes.extend(table.note());
         given.warnings.extend(table.warnings(sizes));
+        let read = without_trace(&mut given, &table, read);
         let (placed, arrivals): (Vec<_>, Vec<_>) =
             read.into_iter().partition(|task| !task.agent.is_empty());
         given
@@ -184,6 +196,26 @@ pub fn read_texts(
     given.snapshot.models = models.0;
     given.notes.extend(given.warnings[known..].iter().cloned());
     Ok(given)
+}
+
+/// Moves the tasks that have times to the trace of `given`, and returns the others.
+fn without_trace(given: &mut Given, table: &Table, all: Vec<Listed>) -> Vec<Listed> {
+    let unknown = table.rows.iter().filter(|row| table.never_ran(row)).count();
+    if unknown > 0 {
+        given.warnings.push(format!(
+            "{}: leaves out {} without a scheduled_time, whose run time is unknown",
+            table.path,
+            counted(&unknown, "line")
+        ));
+    }
+    let mut others = Vec::new();
+    for listed in all {
+        match listed.lifetime {
+            Some(lifetime) => given.trace.push((listed.task, lifetime)),
+            None => others.push(listed),
+        }
+    }
+    others
 }
 
 /// Rejects a `--column` mapping that names a column which none of the lists has.
@@ -375,7 +407,7 @@ impl Table {
     ) -> Result<Vec<Listed>, PlanError> {
         let mut tasks = Vec::with_capacity(self.rows.len());
         let rows = self.rows.iter().zip(self.counts(12, "tasks")?);
-        for (row, count) in rows.filter(|(row, _)| !row.is_out) {
+        for (row, count) in rows.filter(|(row, _)| !row.is_out && !self.never_ran(row)) {
             let name = self.name(row)?;
             let application = match (self.text(row, 9), self.places[12]) {
                 // In a list with counts, a row without an application is an application of its own.
@@ -387,14 +419,17 @@ impl Table {
                 name: name.clone(),
                 shape: self.shape(row, models)?,
                 role: self.read_cell(row, 8, |text| match text {
-                    "" => Ok(Arc::default()),
+                    "" if self.qos(row).is_empty() => Ok(Arc::default()),
+                    "" => Ok(Arc::from(self.qos(row))),
                     role => texts::role(role).map_err(|error| error.to_string()),
                 })?,
                 application,
                 cost: self.amount(row, 11, AMOUNT_MAX)?,
             };
+            let lifetime = self.lifetime(row)?;
             let listed = |task| Listed {
                 task,
+                lifetime,
                 agent: self.text(row, 13).to_owned(),
                 line: row.line,
             };

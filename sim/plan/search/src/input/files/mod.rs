@@ -11,6 +11,7 @@ mod running;
 mod status;
 mod table;
 mod text;
+mod times;
 mod totals;
 
 pub use cells::{price, reservations};

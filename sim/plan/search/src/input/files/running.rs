@@ -9,6 +9,7 @@ use crate::cluster::roles::Roles;
 use crate::cluster::{
     Demand, Machine, Rules, Running, Snapshot, Task, amount_alone, amount_in_words,
 };
+use crate::input::given::Lifetime;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Capacity, Devices, Dimension, Free, Shape};
@@ -26,6 +27,7 @@ pub(super) struct Listed {
     /// The machine on which the task runs; empty if the list does not name one.
     pub(super) agent: String,
     pub(super) line: usize,
+    pub(super) lifetime: Option<Lifetime>,
 }
 
 /// Places each task on the machine that its line names.
@@ -52,7 +54,10 @@ pub(super) fn placed(
         }
     }
     let mut tasks = Vec::with_capacity(listed.len());
-    for Listed { task, agent, line } in listed {
+    for Listed {
+        task, agent, line, ..
+    } in listed
+    {
         let Some(machine) = places.get(agent.as_str()) else {
             let problem = format!(
                 "'{}' runs on '{agent}', which is not a machine of --nodes",
@@ -63,7 +68,9 @@ pub(super) fn placed(
         tasks.push((task, *machine));
     }
     let mut running = on_machines(&snapshot.machines, &tasks).map_err(|number| {
-        let Listed { task, agent, line } = &listed[number];
+        let Listed {
+            task, agent, line, ..
+        } = &listed[number];
         let problem = format!(
             "'{}' does not fit on '{agent}' beside the tasks of the lines before{}",
             task.name,
