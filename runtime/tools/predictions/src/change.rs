@@ -2,6 +2,7 @@
 
 use crate::apps::{Drawn, Kind, pick};
 use crate::cluster::Cluster;
+use crate::sharing::{Batch, draw_job};
 use crate::state::State;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -14,6 +15,8 @@ use tepui_services::PathId;
 pub enum Action {
     /// `tepui run` with this app, pod or group.
     Run(Value),
+    /// `tepui run` with this job, which runs at once.
+    RunJob(Value),
     Scale(String, u32),
     Restart(String),
     Drain {
@@ -78,6 +81,14 @@ impl Change {
         if hosts.is_empty() {
             return None;
         }
+        if matches!(cluster.batch, Batch::Jobs { .. }) && rng.chance(1, 2) {
+            let change = Change {
+                action: Action::RunJob(draw_job(rng)),
+                force: false,
+            };
+            let features = cluster.features.iter().chain(&["a run of a job"]);
+            return Some((change, features.map(ToString::to_string).collect()));
+        }
         let app = pick(rng, &cluster.apps);
         // No tool can predict that health checks will fail for a new version, or for an app that
         // has no running task. So an app with failing checks gets no new version, and is skipped if
@@ -102,7 +113,9 @@ impl Change {
     /// The scenario step that applies the change, without its time.
     pub fn step(&self) -> Value {
         match &self.action {
-            Action::Run(definition) => json!({ "deploy": { "definitions": [definition] } }),
+            Action::Run(definition) | Action::RunJob(definition) => {
+                json!({ "deploy": { "definitions": [definition] } })
+            }
             Action::Scale(app, count) => json!({ "scale": { "app": app, "instances": count } }),
             Action::Restart(app) => json!({ "restart_app": app }),
             Action::Drain { host, starts_first } => {
@@ -116,7 +129,7 @@ impl Change {
     pub fn rehearsal(&self, directory: &Path) -> Vec<String> {
         let mut words = Vec::new();
         match &self.action {
-            Action::Run(definition) => {
+            Action::Run(definition) | Action::RunJob(definition) => {
                 let file = directory.join("app.json");
                 std::fs::write(&file, definition.to_string()).expect("it is writable");
                 words.push(file.display().to_string());
@@ -137,7 +150,7 @@ impl Change {
     pub fn host(&self) -> Option<&str> {
         match &self.action {
             Action::Drain { host, .. } | Action::Lose(host) => Some(host),
-            Action::Run(_) | Action::Scale(..) | Action::Restart(_) => None,
+            Action::Run(_) | Action::RunJob(_) | Action::Scale(..) | Action::Restart(_) => None,
         }
     }
 
@@ -156,7 +169,7 @@ impl Change {
                 mode: Mode::Update,
             },
             Action::Restart(id) => Request::Restart(path(id)),
-            Action::Drain { .. } | Action::Lose(_) => return None,
+            Action::RunJob(_) | Action::Drain { .. } | Action::Lose(_) => return None,
         })
     }
 }

@@ -2,6 +2,7 @@
 //! change under test.
 
 use crate::apps::{Drawn, Kind, ROLE, SECRET, TEAM, pick};
+use crate::sharing::Batch;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,9 @@ pub struct Cluster {
     pub first: Vec<Value>,
     /// How many tasks a competing framework wants to run in the cluster.
     pub other_tasks: u64,
+    /// The CPUs of each of these tasks.
+    pub other_cpus: f64,
+    pub batch: Batch,
     /// The scenario steps that make up the simulated cluster's history.
     pub steps: Vec<Value>,
     /// The app whose health checks fail from the end of the history on, if there is one.
@@ -112,6 +116,7 @@ fn scheduler(rng: &mut Rng) -> Framework {
             gpu_resources: true,
             task_killing_state: true,
             reservation_refinement: true,
+            long_running: true,
             ..Capabilities::default()
         },
         principal: None,
@@ -140,8 +145,11 @@ fn scheduler(rng: &mut Rng) -> Framework {
 impl Cluster {
     /// The first and the last port of each agent.
     pub const PORTS: (u16, u16) = (31_000, 31_060);
+
     /// The resources of each task of the other framework.
-    pub const OTHER_TASK: &str = "cpus:0.5;mem:64";
+    pub fn other_task(&self) -> String {
+        format!("cpus:{};mem:64", self.other_cpus)
+    }
 
     /// Generates a cluster. Each host name is `prefix` followed by a digit.
     pub fn draw(rng: &mut Rng, prefix: &str) -> Cluster {
@@ -159,6 +167,8 @@ impl Cluster {
             apps: Vec::new(),
             first: vec![json!({ "id": format!("/{TEAM}"), "enforceRole": true, "apps": [] })],
             other_tasks: 0,
+            other_cpus: 0.5,
+            batch: Batch::None,
             steps: Vec::new(),
             failing: None,
             features: Vec::new(),

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `cluster`, `apps`, `change` | generate clusters with quotas, regions, constraints and ports |
 //! | `network` | puts some of the simulated clusters on the cluster network |
+//! | `sharing` | fills some clusters with batch work, which may be preemptible |
 //! | `operated` | generates histories and changes with the simulator's random operator |
 //! | `simulated`, `tools` | run a case in the simulator, and call the tools in this process |
 //! | [`real`] | runs a case on real processes, and runs the tools as commands |
@@ -21,6 +22,7 @@ mod operated;
 pub mod real;
 mod report;
 mod results;
+mod sharing;
 mod simulated;
 mod state;
 mod tools;
@@ -47,6 +49,15 @@ const OPERATED_EVERY: u64 = 3;
 
 /// One in this many seeds has the cluster network, unless it uses the random operator.
 const NETWORK_EVERY: u64 = 5;
+
+/// One in this many seeds has batch work, unless it uses the random operator.
+const SHARING_EVERY: u64 = 4;
+
+/// Whether the cluster of a seed is shared with batch work.
+#[must_use]
+pub const fn has_sharing(seed: u64) -> bool {
+    seed % SHARING_EVERY == SHARING_EVERY - 1 && !seed.is_multiple_of(OPERATED_EVERY)
+}
 
 impl Results {
     /// Simulates the test case for `seed`, and adds its result. The case's files are written to
@@ -79,6 +90,9 @@ fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     let mut cluster = Cluster::draw(&mut rng, "host-");
     if seed.is_multiple_of(NETWORK_EVERY) {
         cluster.add_network(&mut rng.fork("network"));
+    }
+    if has_sharing(seed) {
+        cluster.add_sharing(&mut rng.fork("sharing"), true);
     }
     let before = simulated::state(&cluster, None, seed)?;
     let Some((change, features)) = Change::draw(&mut rng, &cluster, &before) else {
@@ -120,10 +134,12 @@ fn simulated_case(
         &tepui_export::file::write(&before.export),
     )?;
     write(directory, "before.txt", before)?;
+    let mut has_preempted = false;
     let truth = match before.accepts(change) {
         Ok(changed) => {
             let after = after()?;
             write(directory, "after.txt", &after)?;
+            has_preempted = after.preemptions > before.preemptions;
             after.judge(before, change, &changed)
         }
         Err(refusal) => refusal,
@@ -151,6 +167,7 @@ fn simulated_case(
         change: change.step().to_string(),
         features: Vec::new(),
         truth,
+        has_preempted,
         answers,
     })
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tepui_harness::contain::{Contained, contain};
-use tepui_predictions::{Results, Setting, real};
+use tepui_predictions::{Results, Setting, has_sharing, real};
 
 /// How many test cases on real processes run at once per CPU core. Such a case spends most of its
 /// time waiting, so one core can run several.
@@ -35,6 +35,9 @@ struct Flags {
     first: u64,
     /// The last seed.
     last: u64,
+    /// Skips the seeds whose clusters have no batch work.
+    #[arg(long)]
+    sharing: bool,
     /// Leaves the files of each seed in this directory.
     #[arg(long)]
     keep: Option<PathBuf>,
@@ -54,6 +57,9 @@ fn run(flags: &Flags, next: &AtomicU64, add: AddCase<'_>) -> io::Result<(Results
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed > flags.last {
             return Ok((results, is_sound));
+        }
+        if flags.sharing && !has_sharing(seed) {
+            continue;
         }
         let temporary = tempfile::tempdir()?;
         let parent = flags.keep.as_deref().unwrap_or(temporary.path());
@@ -94,6 +100,7 @@ fn compare(flags: &Flags, setting: Setting, add: AddCase<'_>) -> io::Result<Exit
             ("false fits", &score.false_fits),
             ("false alarms", &score.false_alarms),
             ("no verdict", &score.no_verdict),
+            ("unannounced preemptions", &score.unannounced),
         ];
         for (name, lines) in lists {
             for line in lines {
@@ -104,14 +111,16 @@ fn compare(flags: &Flags, setting: Setting, add: AddCase<'_>) -> io::Result<Exit
         let cases = score.cases;
         let wrong = score.wrong;
         let counts = counts.join(", ");
-        eprintln!("{tool}: {cases} cases, {wrong} went wrong; {counts}");
+        let preempting = score.preempting;
+        eprintln!("{tool}: {cases} cases, {wrong} went wrong, {preempting} preempted; {counts}");
         is_sound &= score.false_fits.is_empty();
     }
     if let Some(path) = &flags.report {
         let first = flags.first;
         let last = flags.last;
+        let only = if flags.sharing { " --sharing" } else { "" };
         let command =
-            format!("cargo run -p tepui-predictions {words} {first} {last} --report FILE");
+            format!("cargo run -p tepui-predictions {words} {first} {last}{only} --report FILE");
         std::fs::write(path, results.report(setting, &command))?;
     }
     Ok(match is_sound {

@@ -1,6 +1,6 @@
 //! Writes the counts of correct and incorrect predictions as a Markdown report.
 
-use crate::{OPERATED_EVERY, RUNS, RUNS_DEFAULT, Results, real};
+use crate::{OPERATED_EVERY, RUNS, RUNS_DEFAULT, Results, SHARING_EVERY, real};
 use std::fmt::Write;
 
 /// Where the changes were carried out to test the predictions about them.
@@ -18,7 +18,7 @@ fn method(setting: Setting) -> String {
             "Each seed draws a simulated cluster, its history and a change. The tools predict from \
              the master's export, and then the change is carried out in that cluster. For one seed \
              in {OPERATED_EVERY}, the history and the change come from the simulator's random \
-             operator.\n\n\
+             operator. Of the others, one in {SHARING_EVERY} is filled with batch work.\n\n\
              - `rehearse` is the command with {RUNS} runs. If these go well and the change does \
              not, it gets its default of {RUNS_DEFAULT}. With the random operator, outages during \
              a change are not measured, so it gets `--at-least 0`.\n\
@@ -49,8 +49,9 @@ impl Results {
         };
         let mut text = format!(
             "# Predictions beside what happens {place}\n\n\
-             | tool | changes | went wrong | false \"Fits\" | false alarms | no verdict |\n\
-             |---|---:|---:|---:|---:|---:|\n",
+             | tool | changes | went wrong | false \"Fits\" | false alarms | no verdict | \
+             fitted by preemption | of these, unannounced |\n\
+             |---|---:|---:|---:|---:|---:|---:|---:|\n",
         );
         for (tool, score) in &self.scores {
             let tool = tool.name();
@@ -58,7 +59,11 @@ impl Results {
             let wrong = score.wrong;
             let lists = [&score.false_fits, &score.false_alarms, &score.no_verdict];
             let counts = lists.map(|lines| lines.len().to_string()).join(" | ");
-            let _ = writeln!(text, "| `{tool}` | {cases} | {wrong} | {counts} |");
+            let preempting = format!("{} | {}", score.preempting, score.unannounced.len());
+            let _ = writeln!(
+                text,
+                "| `{tool}` | {cases} | {wrong} | {counts} | {preempting} |"
+            );
         }
         let _ = write!(
             text,

@@ -55,6 +55,10 @@ pub struct Score {
     pub false_alarms: Vec<String>,
     /// A line for each change without a verdict.
     pub no_verdict: Vec<String>,
+    /// How many changes succeeded while the master preempted tasks.
+    pub preempting: u64,
+    /// A line for each such change that the tool said fits, without mentioning preemption.
+    pub unannounced: Vec<String>,
 }
 
 /// How well the tools predicted the changes, summed over a set of seeds.
@@ -74,6 +78,8 @@ pub(crate) struct Case {
     /// The features of the cluster and of the change.
     pub features: Vec<String>,
     pub truth: Truth,
+    /// Whether the master preempted a task after the change began.
+    pub has_preempted: bool,
     pub answers: Vec<(Tool, Answer)>,
 }
 
@@ -87,6 +93,8 @@ impl Results {
             score.false_fits.extend(more.false_fits);
             score.false_alarms.extend(more.false_alarms);
             score.no_verdict.extend(more.no_verdict);
+            score.preempting += more.preempting;
+            score.unannounced.extend(more.unannounced);
         }
         for (feature, count) in other.wrong_with {
             *self.wrong_with.entry(feature).or_default() += count;
@@ -99,6 +107,7 @@ impl Results {
             change,
             features,
             truth,
+            has_preempted,
             answers,
         } = case;
         for (tool, (prediction, answer)) in answers {
@@ -110,8 +119,15 @@ impl Results {
             if !went_well {
                 score.wrong += 1;
             }
+            if went_well && has_preempted {
+                score.preempting += 1;
+            }
+            // The planner prints its own answer, so only its exit status is known here.
+            let omits_victims =
+                has_preempted && tool != Tool::WhatIf && !answer.to_lowercase().contains("preempt");
             let lines = match prediction {
                 Prediction::Fits if !went_well => &mut score.false_fits,
+                Prediction::Fits if omits_victims => &mut score.unannounced,
                 Prediction::Wrong if went_well => &mut score.false_alarms,
                 Prediction::NoVerdict => &mut score.no_verdict,
                 Prediction::Fits | Prediction::Wrong => continue,

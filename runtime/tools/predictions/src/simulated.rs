@@ -5,11 +5,13 @@
 
 use crate::change::Change;
 use crate::cluster::Cluster;
+use crate::sharing::BATCH;
 use crate::state::State;
 use serde_json::{Value, json};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_core::master::leading::Leading;
 use tepui_export::{Everything, Source};
 use tepui_services::{PathId, Services};
 use tepui_sim::framework::Schedulers;
@@ -57,10 +59,11 @@ pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
     let mut workload = vec![apps];
     if cluster.other_tasks > 0 {
         workload.push(json!({ "service": {
-            "name": "other", "instances": cluster.other_tasks, "resources": Cluster::OTHER_TASK,
-            "framework": { "role": "batch" },
+            "name": "other", "instances": cluster.other_tasks, "resources": cluster.other_task(),
+            "framework": { "role": BATCH },
         }}));
     }
+    workload.extend(cluster.batch.workload());
     let copy = tepui_export::file::write(&cluster.empty);
     let cluster = json!({ "masters": 1, "agents": agents, "copy": copy });
     ending_at(
@@ -104,6 +107,7 @@ pub(crate) fn run(
         now,
         serving: BTreeMap::new(),
         fewest: None,
+        preemptions: master.leading().map_or(0, Leading::preemptions),
     };
     Ok((state, outcome))
 }

@@ -2,6 +2,7 @@
 //! `sim/docs/rehearse.md`.
 
 use crate::change::{Action, Change};
+use crate::sharing::JOB;
 use std::collections::BTreeMap;
 use std::fmt;
 use tepui_core::ids::AgentId;
@@ -36,6 +37,8 @@ pub struct State {
     pub serving: BTreeMap<PathId, u64>,
     /// The fewest ready instances of each app since the change; `None` if that was not measured.
     pub fewest: Option<BTreeMap<PathId, u64>>,
+    /// How many tasks the master has preempted; 0 if that was not measured.
+    pub preemptions: u64,
 }
 
 /// Lists the apps and their tasks, for debugging a case.
@@ -71,6 +74,19 @@ impl fmt::Display for State {
                 let mem = own.app.mem;
                 writeln!(f, "  {:?} on {host}: {version}, {mem} MiB", task.state())?;
             }
+        }
+        for framework in self
+            .export
+            .frameworks
+            .iter()
+            .filter(|one| one.apps().is_none())
+        {
+            for task in &framework.tasks {
+                writeln!(f, "{} on {}: {}", task.id, task.agent_id, task.resources)?;
+            }
+        }
+        for claim in &self.export.claims {
+            writeln!(f, "{claim:?}")?;
         }
         Ok(())
     }
@@ -151,6 +167,12 @@ impl State {
             && !self.has_drained(host)
         {
             return Truth::NotDone(format!("the moves from {host} wait"));
+        }
+        if let Action::RunJob(_) = &change.action {
+            let mut tasks = self.export.frameworks.iter().flat_map(|one| &one.tasks);
+            if !tasks.any(|task| task.name.ends_with(JOB)) {
+                return Truth::NotDone("the job waits".into());
+            }
         }
         let mut truth = Truth::Well;
         for view in self.services.apps(&PathId::root()) {

@@ -113,13 +113,20 @@ pub fn preview(export: &Export, change: &Change) -> Option<Answer> {
             replaced: Vec::new(),
         },
         Action::Run(app) => of_app(app["id"].as_str()?, AppQuestion::Define(app.clone())),
+        Action::RunJob(job) => {
+            let scheduler = export.frameworks.iter().find(|one| one.jobs().is_some())?;
+            RoomQuestion::Run {
+                framework_id: scheduler.info.id.as_ref()?.to_string(),
+                job: job.clone(),
+            }
+        }
         Action::Scale(id, count) => of_app(id, AppQuestion::Scale(*count)),
         Action::Restart(id) => of_app(id, AppQuestion::Restart),
         Action::Drain { starts_first, .. } if *starts_first => {
             let capacity = Capacity::of(export).expect("the master created the export");
             let verdict = capacity.outage(&agents, Outage::StartFirst);
             let prediction = match verdict {
-                Verdict::Fits => Prediction::Fits,
+                Verdict::Fits | Verdict::FitsByPreempting(_) => Prediction::Fits,
                 Verdict::DoesNotFit(_) => Prediction::Wrong,
                 Verdict::CannotTell(_) => Prediction::NoVerdict,
             };

@@ -21,7 +21,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
-use tepui_export::{AgentState, Framework};
+use tepui_export::{AgentState, Export, Framework};
 use tepui_services::{PathId, Phase};
 
 /// How long a change may take to complete, both on the real cluster and in its rehearsals.
@@ -44,7 +44,10 @@ impl Results {
         let mut rng = Rng::from_seed(seed, "predictions");
         // Each case has its own loopback addresses, because tasks bind fixed ports.
         let prefix = format!("127.{}.{}.1", 1 + seed / 250 % 250, seed % 250);
-        let cluster = Cluster::draw(&mut rng, &prefix);
+        let mut cluster = Cluster::draw(&mut rng, &prefix);
+        if crate::has_sharing(seed) {
+            cluster.add_sharing(&mut rng.fork("sharing"), false);
+        }
         let mut nodes = Nodes::start(tepui, directory, &cluster)?;
         live_through(&mut nodes, &cluster)?;
         let before = state(&nodes)?;
@@ -69,10 +72,23 @@ impl Results {
             change: change.step().to_string(),
             features,
             truth,
+            has_preempted: has_lost_batch_work(&before.export, &nodes.export()?, &change),
             answers,
         });
         Ok(())
     }
+}
+
+/// Whether a task of batch work has ended on a host that the change leaves alone. Such tasks only
+/// end if they are preempted.
+fn has_lost_batch_work(before: &Export, after: &Export, change: &Change) -> bool {
+    let others = before.frameworks.iter().filter(|one| one.apps().is_none());
+    others.flat_map(|one| &one.tasks).any(|task| {
+        let mut remaining = after.frameworks.iter().flat_map(|one| &one.tasks);
+        Some(&*before.agents[&task.agent_id].info.hostname) != change.host()
+            && before.answers(&task.agent_id)
+            && !remaining.any(|one| one.id == task.id)
+    })
 }
 
 /// Replaces the simulated commands and checks in an app or group definition with ones that real
@@ -127,6 +143,7 @@ fn state(nodes: &Nodes) -> io::Result<State> {
         export,
         serving: program::serving(&nodes.directory),
         fewest: Some(BTreeMap::new()),
+        preemptions: 0,
     })
 }
 
@@ -149,7 +166,7 @@ fn settle(nodes: &Nodes) -> io::Result<()> {
 
 fn live_through(nodes: &mut Nodes, cluster: &Cluster) -> io::Result<()> {
     for _ in 0..cluster.other_tasks {
-        let resources = format!("--resources={}", Cluster::OTHER_TASK);
+        let resources = format!("--resources={}", cluster.other_task());
         let words = [
             "execute",
             "--role=batch",
@@ -225,7 +242,9 @@ fn text(output: &Output) -> String {
 /// The command that applies a change without waiting for it. There is none for a lost host.
 fn order(change: &Change, directory: &Path) -> Vec<String> {
     let line = match &change.action {
-        Action::Run(_) => format!("run {} --no-wait", change.rehearsal(directory)[0]),
+        Action::Run(_) | Action::RunJob(_) => {
+            format!("run {} --no-wait", change.rehearsal(directory)[0])
+        }
         Action::Scale(app, count) => format!("scale {app} {count} --no-wait"),
         Action::Restart(app) => format!("restart {app} --no-wait"),
         Action::Drain { host, starts_first } if *starts_first => {
@@ -282,7 +301,7 @@ fn carry_out(
             let mut drain = nodes.command(&order(change, &nodes.directory));
             nodes.spawn(&mut drain, "drain");
         }
-        Action::Run(_) | Action::Scale(..) | Action::Restart(_) => {
+        Action::Run(_) | Action::RunJob(_) | Action::Scale(..) | Action::Restart(_) => {
             let output = nodes.run(&order(change, &nodes.directory))?;
             if !output.status.success() {
                 return Ok(Truth::NotDone(text(&output)));

@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use tepui_core::model::AgentInfo;
+use tepui_core::registry::OperatorState;
 use tepui_core::resources::Resource;
 use tepui_export::Export;
 use tepui_harness::client::Api;
@@ -85,6 +86,8 @@ impl Nodes {
             "--state_dir=state".into(),
             domain("home"),
         ]);
+        let holds = cluster.empty.settings.hold_timeout;
+        master.args(holds.map(|timeout| format!("--hold_timeout={}secs", timeout.as_secs())));
         nodes.spawn(&mut master, "master");
         for agent in cluster.empty.agents.values() {
             nodes.start_agent(&agent.info)?;
@@ -111,7 +114,19 @@ impl Nodes {
         secret
             .stdin(std::fs::File::open(directory.join("secret"))?)
             .output()?;
+        nodes.set_roles(&cluster.empty.operator)?;
         Ok(nodes)
+    }
+
+    fn set_roles(&self, operator: &OperatorState) -> io::Result<()> {
+        for role in &operator.preemptible {
+            self.run(&["quota", "preemptible", role.as_str(), "--yes"])?;
+        }
+        for (role, quota) in &operator.quotas {
+            let guarantee = format!("--guarantee=cpus={}", quota.guarantees.milli("cpus") / 1000);
+            self.run(&["quota", "set", role.as_str(), &guarantee, "--yes"])?;
+        }
+        Ok(())
     }
 
     fn start_agent(&mut self, info: &AgentInfo) -> io::Result<()> {
