@@ -103,12 +103,17 @@ pub async fn answer(
     Ok(answer)
 }
 
+/// Whether a master or a scheduler instance runs release 0.2.0 or an earlier one.
+pub fn has_nodes_before_0_3(api: &Api) -> bool {
+    const WIRE_VERSION_OF_0_3: u16 = 7;
+    let oldest = api.instance.status().oldest_version;
+    oldest.is_some_and(|version| version < WIRE_VERSION_OF_0_3)
+}
+
 /// Refuses the settings that release 0.2.0 would ignore, while a master or scheduler instance runs
 /// that release or an earlier one.
 fn check_newest_settings(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
-    const WIRE_VERSION_OF_0_3: u16 = 7;
-    let oldest = api.instance.status().oldest_version;
-    if oldest.is_none_or(|version| version >= WIRE_VERSION_OF_0_3) {
+    if !has_nodes_before_0_3(api) {
         return Ok(());
     }
     for Post { job, .. } in posts {
@@ -116,6 +121,8 @@ fn check_newest_settings(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
             "a networkGroup"
         } else if !job.secrets.file_access.is_empty() {
             "an owner or a mode of a secret file"
+        } else if job.revocable {
+            "revocable resources"
         } else {
             continue;
         };
@@ -161,14 +168,14 @@ async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), R
     }
 }
 
-fn parse(body: &[u8]) -> Result<Value, String> {
+pub(crate) fn parse(body: &[u8]) -> Result<Value, String> {
     tepui_node::json_file::parse(body)
         .map_err(|error| format!("the body is not valid JSON: {error}"))
 }
 
 /// Estimates the cost of parsing a body, for [`aside`]. Even a short body is slow if its
 /// constraints contain patterns.
-fn effort(body: &[u8]) -> usize {
+pub fn effort(body: &[u8]) -> usize {
     const SEARCHED_MAX: usize = 1 << 20;
     // Look for the constraint operator LIKE. A zero byte suggests UTF-16 or UTF-32, in which the
     // search would miss the word, so assume that it is present.

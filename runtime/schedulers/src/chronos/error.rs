@@ -46,9 +46,21 @@ impl From<Unavailable> for Refusal {
 impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         let status = match error {
+            Error::Queue(error) => return Refusal::from(error),
             Error::HasChildren { .. } | Error::Limit { .. } => StatusCode::CONFLICT,
             // Chronos returns 400 for unknown jobs and tasks too.
             _ => StatusCode::BAD_REQUEST,
+        };
+        Refusal(status, error.to_string())
+    }
+}
+
+impl From<tepui_queue::Error> for Refusal {
+    fn from(error: tepui_queue::Error) -> Refusal {
+        let status = match error {
+            tepui_queue::Error::Invalid { .. } => StatusCode::BAD_REQUEST,
+            tepui_queue::Error::Unknown(_) => StatusCode::NOT_FOUND,
+            _ => StatusCode::CONFLICT,
         };
         Refusal(status, error.to_string())
     }

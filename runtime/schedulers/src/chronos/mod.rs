@@ -5,6 +5,7 @@
 //! - `write`: formats the scheduler's state as JSON and text. `tepui-formats` reads and writes the
 //!   definitions.
 //! - `changes` and `queries`: the handlers.
+//! - `queue`: the routes of the queue, which Chronos does not have.
 //! - `notify`: notifications about failures.
 
 mod changes;
@@ -12,6 +13,7 @@ mod error;
 mod notify;
 mod parameters;
 mod queries;
+mod queue;
 mod rights;
 mod route;
 #[cfg(test)]
@@ -150,6 +152,7 @@ async fn answer(
     let answer = match Route::of(&method, uri.path()) {
         Ok(Route::Change(change)) => changes::answer(&api, change, &parameters, body).await,
         Ok(Route::Query(query)) => queries::answer(&api, query, &parameters).await,
+        Ok(Route::Queue(route)) => queue::answer(&api, route, &parameters, body).await,
         Err(refusal) => Err(refusal),
     };
     answer.unwrap_or_else(Refusal::into_response)

@@ -51,11 +51,11 @@ pub async fn answer(api: &Api, query: Query, asked: &Parameters) -> Result<Respo
             asked.get("tepui").is_some_and(|on| on == "true"),
         ),
         Query::Metrics => {
-            let totals = api.instance.read(|jobs, _| jobs.metrics()).await?;
+            let totals = api.instance.read(|jobs, _| metrics::of(jobs)).await?;
             metrics::json(&totals, all(api).await?)
         }
         Query::Prometheus => {
-            let totals = api.instance.read(|jobs, _| jobs.metrics()).await?;
+            let totals = api.instance.read(|jobs, _| metrics::of(jobs)).await?;
             metrics::prometheus(&totals).into_response()
         }
         Query::Statuses => statuses(api, asked).await?,

@@ -2,7 +2,7 @@
 
 use super::error::Refusal;
 use super::route::{Change, Query, Route};
-use super::{Api, PREFIXES};
+use super::{Api, PREFIXES, queue};
 use crate::rights::may_launch;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -11,7 +11,7 @@ use tepui_jobs::{Error, Job, JobName, Jobs, Request, Trigger};
 use tepui_node::access::{Caller, Need};
 
 /// One example path for each route, relative to the prefixes.
-const BELOW: [&str; 25] = [
+const BELOW: [&str; 29] = [
     "iso8601",
     "dependency",
     "check",
@@ -35,6 +35,10 @@ const BELOW: [&str; 25] = [
     "status/{name}",
     "calendar",
     "preview",
+    "queue",
+    "queue/{id}",
+    "queue/{id}/cancel",
+    "queue/{id}/retry",
     "ping",
     "leader",
 ];
@@ -59,10 +63,14 @@ pub fn need(head: &Parts) -> Option<Need> {
     }
     Some(match Route::of(&head.method, path).ok()? {
         Route::Query(Query::Metrics | Query::Prometheus) => Need::Whole(Action::GetEndpoints),
-        Route::Query(_) | Route::Change(Change::Check) => Need::Partly(Action::ViewJobs),
+        Route::Query(_)
+        | Route::Change(Change::Check)
+        | Route::Queue(queue::Route::List | queue::Route::Show(_)) => {
+            Need::Partly(Action::ViewJobs)
+        }
         // Require only the permission to run jobs here, because every other permission that changes
         // jobs includes it.
-        Route::Change(_) => Need::Partly(Action::RunJobs),
+        Route::Change(_) | Route::Queue(_) => Need::Partly(Action::RunJobs),
     })
 }
 
@@ -83,7 +91,7 @@ impl Api {
     }
 
     /// Checks that the caller may define what this job runs.
-    fn check_job(&self, job: &Job) -> Result<(), Refusal> {
+    pub(super) fn check_job(&self, job: &Job) -> Result<(), Refusal> {
         self.require(Action::UpdateJobs, &job.name)?;
         if self.caller.rights().is_admin() {
             return Ok(());
@@ -177,7 +185,10 @@ impl Api {
                 self.require(Action::RunJobs, &status.job().name)
             }
             Request::KillAll => whole(Action::RunJobs),
-            Request::Secrets(_) | Request::StoreSettings { .. } => whole(Action::Administer),
+            // The routes of the queue check their own requests.
+            Request::Secrets(_) | Request::StoreSettings { .. } | Request::Queue(_) => {
+                whole(Action::Administer)
+            }
         }
     }
 }

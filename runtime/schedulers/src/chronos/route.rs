@@ -1,7 +1,7 @@
 //! Parses the method and path of an HTTP request into a route of the Chronos API.
 
-use crate::chronos::PREFIXES;
 use crate::chronos::error::Refusal;
+use crate::chronos::{PREFIXES, queue};
 use crate::instance::unescaped;
 use axum::http::{Method, StatusCode};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use tepui_jobs::Statistics;
 pub enum Route {
     Change(Change),
     Query(Query),
+    Queue(queue::Route),
 }
 
 /// A request that changes jobs. The strings are job names or task ids.
@@ -88,6 +89,9 @@ impl Route {
 }
 
 fn find(method: &str, parts: &[&str]) -> Option<Route> {
+    if let ["queue", below @ ..] = parts {
+        return queue::Route::find(method, below).map(Route::Queue);
+    }
     if method == "GET" {
         return query(parts).map(Route::Query);
     }

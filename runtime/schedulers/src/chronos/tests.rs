@@ -11,14 +11,14 @@ use tepui_node::access::Identity;
 const LATER: &str = "R5/2999-01-31T02:30:00Z/P1M";
 
 /// A test client for the API of a job scheduler that receives no offers.
-struct Client(Router);
+pub(super) struct Client(pub Router);
 
 impl Client {
-    fn new() -> Client {
+    pub fn new() -> Client {
         Client(Client::router().layer(axum::Extension(Caller::of(Identity::open()))))
     }
 
-    fn router() -> Router {
+    pub fn router() -> Router {
         let now = Now {
             mono: Time::ZERO,
             wall: changes::now(),
@@ -33,7 +33,7 @@ impl Client {
     }
 
     /// Sends a request. `line` is the method and the path, separated by a space.
-    async fn send(&self, line: &str, body: &str) -> (u16, String) {
+    pub async fn send(&self, line: &str, body: &str) -> (u16, String) {
         let (method, path) = line.split_once(' ').unwrap();
         let request = Request::builder().method(method).uri(path);
         let request = request.body(Body::from(body.to_owned())).unwrap();
@@ -54,7 +54,7 @@ impl Client {
         assert_eq!(answer, (204, String::new()), "{job}");
     }
 
-    async fn get(&self, path: &str) -> Value {
+    pub async fn get(&self, path: &str) -> Value {
         let (status, body) = self.send(&format!("GET /v1/scheduler/{path}"), "").await;
         assert_eq!(status, 200, "{path}: {body}");
         serde_json::from_str(&body).unwrap()

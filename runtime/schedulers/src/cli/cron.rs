@@ -2,6 +2,7 @@
 
 use super::CRON;
 use super::flags::InstanceFlags;
+use super::queue::QueueFlags;
 use super::unneeded::Unneeded;
 use crate::chronos::{Defaults, Receiver, ReceiverKind, Settings};
 use clap::Args;
@@ -61,6 +62,8 @@ pub struct Flags {
     #[arg(long, env = "TEPUI_MATTERMOST_URL", hide_env_values = true)]
     mattermost_url: Option<String>,
     #[command(flatten)]
+    queue: QueueFlags,
+    #[command(flatten)]
     unneeded: Unneeded,
 }
 
@@ -100,6 +103,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         disable_after_failures: flags.disable_after_failures,
         history: flags.job_results_max,
         user: flags.instance.default_user()?,
+        queue: flags.queue.config(),
         ..Config::default()
     };
     let settings = Settings {
@@ -122,7 +126,10 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     super::run::<Jobs>(
         &flags.instance,
         CRON,
-        |_| config,
+        |info| Config {
+            framework: Some(info.clone()),
+            ..config
+        },
         crate::chronos::refuse,
         router,
     )

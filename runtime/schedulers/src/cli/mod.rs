@@ -4,6 +4,7 @@
 mod api;
 pub mod cron;
 mod flags;
+mod queue;
 pub mod service;
 mod unneeded;
 

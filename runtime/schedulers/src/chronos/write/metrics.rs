@@ -6,11 +6,41 @@ use serde_json::{Value, json};
 use std::iter::once;
 use std::sync::Arc;
 use tepui_http::server::prometheus::{head, sample};
-use tepui_jobs::{JobStatus, Metrics};
+use tepui_jobs::{JobStatus, Jobs, Metrics};
 
-/// The name, description and value of each metric that covers all jobs. Counter names end with
-/// `_total`, and counters restart at zero with each leader.
-fn figures(all: &Metrics) -> [(&'static str, &'static str, f64); 13] {
+/// The name, description and value of a metric. Counter names end with `_total`, and counters
+/// restart at zero with each leader.
+type Figure = (&'static str, &'static str, f64);
+
+/// The metrics that cover all jobs or the whole queue, each with the name of its group.
+pub fn of(jobs: &Jobs) -> Vec<(&'static str, Figure)> {
+    let of_jobs = figures(&jobs.metrics()).map(|figure| ("jobs", figure));
+    let of_queue = queue_figures(&jobs.queue().metrics()).map(|figure| ("queue", figure));
+    of_jobs.into_iter().chain(of_queue).collect()
+}
+
+fn queue_figures(all: &tepui_queue::Metrics) -> [Figure; 10] {
+    let submissions = all.submissions as u64;
+    let figures = [
+        ("submissions", "Unfinished submissions.", submissions),
+        ("waiting", "Members that wait.", all.waiting),
+        ("running", "Members that run.", all.running),
+        ("bytes", "The size of the stored submissions.", all.bytes),
+        ("launches_total", "Launched attempts.", all.launches),
+        (
+            "backfills_total",
+            "Attempts that filled a gap.",
+            all.backfills,
+        ),
+        ("succeeded_total", "Members that succeeded.", all.succeeded),
+        ("failed_total", "Members that failed.", all.failed),
+        ("preempted_total", "Preempted attempts.", all.preempted),
+        ("evicted_total", "Evicted attempts.", all.evicted),
+    ];
+    figures.map(|(name, help, value)| (name, help, value as f64))
+}
+
+fn figures(all: &Metrics) -> [Figure; 13] {
     let results = all.results;
     let sum = all.lateness_sum;
     let max = all.lateness_max;
@@ -55,22 +85,23 @@ fn figures(all: &Metrics) -> [(&'static str, &'static str, f64); 13] {
     ]
 }
 
-pub fn prometheus(all: &Metrics) -> String {
-    let lines = figures(all).map(|(name, help, value)| {
+pub fn prometheus(all: &[(&str, Figure)]) -> String {
+    let lines = all.iter().map(|&(group, (name, help, value))| {
         let kind = if name.ends_with("_total") {
             "counter"
         } else {
             "gauge"
         };
-        let name = format!("tepui_jobs_{name}");
+        let name = format!("tepui_{group}_{name}");
         head(&name, kind, Some(help)) + &sample(&name, &[], &value)
     });
-    lines.concat()
+    lines.collect()
 }
 
-pub fn json(all: &Metrics, jobs: Vec<Arc<JobStatus>>) -> Response {
-    let gauges =
-        figures(all).map(|(name, _, value)| (format!("jobs.{name}"), json!({ "value": value })));
+pub fn json(all: &[(&str, Figure)], jobs: Vec<Arc<JobStatus>>) -> Response {
+    let gauges = all
+        .iter()
+        .map(|(group, (name, _, value))| (format!("{group}.{name}"), json!({ "value": value })));
     let gauges = Value::from_iter(gauges);
     let open = format!(
         r#"{{"version":"3.0.0","gauges":{gauges},"meters":{{}},"timers":{{}},"counters":{{"#

@@ -1,0 +1,322 @@
+//! The API of the queue, below `/scheduler/queue`.
+//!
+//! The permissions for a submission are those for a job with its name. In addition, only its
+//! submitter or an operator may change it.
+
+mod read;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use super::error::{Refusal, aside};
+use super::parameters::{parameter, switch};
+use super::write::json as respond;
+use super::{Api, changes};
+use crate::hints::Hints;
+use crate::instance::Parameters;
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tepui_core::access::{Action, Object, Verb};
+use tepui_core::time::Now;
+use tepui_jobs::Jobs;
+use tepui_node::access::Caller;
+use tepui_queue::{
+    Done, Error, INDEX_MAX, MemberState, MemberStatus, Queue, Request, Submission, SubmissionId,
+    Summary,
+};
+use write::{Detail, Row};
+
+/// The submitter in an insecure cluster, if the request names none.
+const ANONYMOUS: &str = "anonymous";
+
+/// The default and the maximum number of submissions, members or users in one response.
+const LISTED: usize = 100;
+const LISTED_MAX: usize = 1_000;
+
+#[derive(Clone, Copy)]
+pub enum Route {
+    List,
+    Show(SubmissionId),
+    Submit,
+    Cancel(SubmissionId),
+    Retry(SubmissionId),
+    Forget(SubmissionId),
+}
+
+impl Route {
+    /// `parts` are the segments of the path that follow `queue`.
+    pub fn find(method: &str, parts: &[&str]) -> Option<Route> {
+        // No submission has the id 0, so anything but a number is reported as unknown.
+        let id = |text: &str| text.parse().unwrap_or(0);
+        Some(match (method, parts) {
+            ("GET", []) => Route::List,
+            ("GET", [text]) => Route::Show(id(text)),
+            ("POST", []) => Route::Submit,
+            ("POST", [text, "cancel"]) => Route::Cancel(id(text)),
+            ("POST", [text, "retry"]) => Route::Retry(id(text)),
+            ("DELETE", [text]) => Route::Forget(id(text)),
+            _ => return None,
+        })
+    }
+}
+
+pub async fn answer(
+    api: &Api,
+    route: Route,
+    asked: &Parameters,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    match route {
+        Route::List => list(api, asked).await,
+        Route::Show(id) => show(api, id, asked).await,
+        Route::Submit => submit(api, body, switch(asked, "dryRun")?).await,
+        Route::Cancel(id) => change(api, id, "cancel", Request::Cancel(id)).await,
+        Route::Retry(id) => change(api, id, "retry", Request::Retry(id)).await,
+        Route::Forget(id) => change(api, id, "delete", Request::Forget(id)).await,
+    }
+}
+
+fn sees(caller: &Caller, summary: &Summary) -> bool {
+    caller.may(Action::ViewJobs, &Object::job(&summary.submission.name))
+}
+
+/// A hidden submission is reported as unknown, because a refusal would reveal its name.
+fn visible(caller: &Caller, queue: &Queue, id: SubmissionId) -> Result<Summary, Error> {
+    match queue.summary(id) {
+        Some(summary) if sees(caller, &summary) => Ok(summary),
+        _ => Err(Error::Unknown(id)),
+    }
+}
+
+async fn ask(api: &Api, request: Request) -> Result<Done, Refusal> {
+    let request = tepui_jobs::Request::Queue(request);
+    match api.instance.ask(request).await?? {
+        tepui_jobs::Done::Queue(done) => Ok(done),
+        other => unreachable!("the queue answered {other:?}"),
+    }
+}
+
+async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Refusal> {
+    if changes::has_nodes_before_0_3(api) {
+        return Err(Refusal::from(String::from(
+            "the queue accepts nothing until the masters and all instances of `tepui cron` are \
+             upgraded, because an earlier release would ignore it",
+        )));
+    }
+    let hints = Hints::default();
+    let collected = hints.clone();
+    let defaults = api.settings.defaults;
+    let posted = aside(changes::effort(&body), move || {
+        read::posted(changes::parse(&body)?, &defaults, &collected)
+    });
+    let posted = posted.await?;
+    let checked = api.check_job(&posted.job);
+    if is_dry_run {
+        api.caller.audit_only_refusals();
+    }
+    checked?;
+    let submission = posted.submission(owner(&api.caller, &posted)?);
+    submission.validate()?;
+    warn_of_missing_secrets(api, &submission, &hints).await?;
+    if is_dry_run {
+        let members = submission.indices().len();
+        return Ok(respond(
+            &json!({ "members": members, "hints": hints.list() }),
+        ));
+    }
+    let name = submission.name.clone();
+    let done = ask(api, Request::Submit(Arc::new(submission))).await?;
+    let Done::Submitted { id, is_repeat } = done else {
+        unreachable!("the queue answered a submission with {done:?}");
+    };
+    api.caller.specify(&format!("submit {id}, job {name}"));
+    let status = if is_repeat {
+        StatusCode::OK
+    } else {
+        StatusCode::CREATED
+    };
+    let body = json!({ "id": id, "repeated": is_repeat, "hints": hints.list() });
+    Ok((status, respond(&body)).into_response())
+}
+
+/// The user whose share a submission counts against.
+fn owner<'a>(caller: &'a Caller, posted: &'a read::Posted) -> Result<&'a str, Refusal> {
+    match (caller.name(), posted.submitter.as_deref()) {
+        (Some(name), Some(other)) if name != other => {
+            let object = Object::job(posted.job.name.as_str());
+            let what = "submit as another user: leave out 'submitter'";
+            let why = caller.forbid(Action::UpdateJobs, &object, what);
+            Err(Refusal(StatusCode::FORBIDDEN, why))
+        }
+        (Some(name), _) => Ok(name),
+        (None, claimed) => Ok(claimed.unwrap_or(ANONYMOUS)),
+    }
+}
+
+async fn warn_of_missing_secrets(
+    api: &Api,
+    submission: &Submission,
+    hints: &Hints,
+) -> Result<(), Refusal> {
+    let secrets = submission.template.spec.secrets.clone();
+    if secrets.is_empty() {
+        return Ok(());
+    }
+    let name = submission.name.clone();
+    let missing = move |jobs: &Jobs, _| jobs.secrets().hint(&name, &secrets);
+    if let Some(hint) = api.instance.read(missing).await? {
+        hints.add(&hint);
+    }
+    Ok(())
+}
+
+/// Sends `request` for an existing submission. `verb` names it for the audit log and for refusals.
+async fn change(
+    api: &Api,
+    id: SubmissionId,
+    verb: &str,
+    request: Request,
+) -> Result<Response, Refusal> {
+    let caller = api.caller.clone();
+    let find = move |jobs: &Jobs, _| visible(&caller, jobs.queue(), id);
+    let Summary { submission, .. } = api.instance.read(find).await??;
+    let caller = &api.caller;
+    let forbidden = |why| Refusal(StatusCode::FORBIDDEN, why);
+    let object = Object::job(&submission.name);
+    let rights = caller.rights();
+    let is_operator = rights.is_admin() || rights.may.contains(&Verb::Operate);
+    if !is_operator && caller.name() != Some(submission.owner.as_str()) {
+        let owner = &submission.owner;
+        let what = format!("{verb} submission {id} of {owner}: that needs the verb 'operate'");
+        return Err(forbidden(caller.forbid(Action::RunJobs, &object, &what)));
+    }
+    let decided = caller.decide(Action::RunJobs, &object);
+    decided.map_err(|refusal| forbidden(refusal.message))?;
+    caller.specify(&format!("{verb} {id}, {object}"));
+    Ok(match ask(api, request).await? {
+        Done::Cancelled { members } | Done::Retried { members } => {
+            respond(&json!({ "members": members }))
+        }
+        Done::Forgotten | Done::Submitted { .. } => StatusCode::NO_CONTENT.into_response(),
+    })
+}
+
+async fn list(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
+    let offset = parameter(asked, "offset", 0, usize::MAX)?;
+    let limit = parameter(asked, "limit", LISTED, LISTED_MAX)?;
+    let text = |key| asked.get(key).unwrap_or_default().to_owned();
+    let part = text("name");
+    let submitter = text("submitter");
+    let states = states(&text("status"))?;
+    let caller = api.caller.clone();
+    let read = move |jobs: &Jobs, now: Now| {
+        let queue = jobs.queue();
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut chosen = Vec::new();
+        for summary in queue.summaries().rev() {
+            let Submission { name, owner, .. } = &*summary.submission;
+            let is_wanted = name.contains(&part) && (submitter.is_empty() || *owner == submitter);
+            if !is_wanted || !sees(&caller, &summary) {
+                continue;
+            }
+            let state = summary.counts.state();
+            *counts.entry(state.name()).or_default() += 1;
+            if states.is_empty() || states.contains(&state) {
+                chosen.push(summary);
+            }
+        }
+        chosen.sort_by_key(|summary| summary.counts.is_finished());
+        let total = chosen.len();
+        let positions: BTreeMap<SubmissionId, usize> = queue.order().into_iter().zip(1..).collect();
+        let page = chosen.into_iter().skip(offset).take(limit);
+        let rows = page.map(|summary| Row {
+            wait: jobs.why_submission_waits(summary.id),
+            position: positions.get(&summary.id).copied(),
+            summary,
+        });
+        let mut users = queue.users(now.wall);
+        let sees_all = caller.may(Action::ViewJobs, &Object::CLUSTER);
+        users.retain(|user| sees_all || caller.name() == Some(user.name.as_str()));
+        (total, counts, Vec::from_iter(rows), users)
+    };
+    let (total, counts, rows, mut users) = api.instance.read(read).await?;
+    users.sort_by(|one, other| other.usage.total_cmp(&one.usage));
+    Ok(respond(&json!({
+        "total": total,
+        "counts": counts,
+        "submissions": Value::from_iter(rows.iter().map(write::row)),
+        "users": Value::from_iter(users.iter().take(LISTED).map(write::user)),
+    })))
+}
+
+/// Reads a list of states that are separated by commas.
+fn states(text: &str) -> Result<Vec<MemberState>, String> {
+    use MemberState::{Cancelled, Failed, Running, Succeeded, Waiting};
+    let all = [Waiting, Running, Succeeded, Failed, Cancelled];
+    let mut states = Vec::new();
+    for word in text.split(',').filter(|word| !word.is_empty()) {
+        let Some(state) = all.into_iter().find(|state| state.name() == word) else {
+            let names = all.map(MemberState::name).join(", ");
+            return Err(format!("'status' must list some of: {names}"));
+        };
+        if !states.contains(&state) {
+            states.push(state);
+        }
+    }
+    Ok(states)
+}
+
+async fn show(api: &Api, id: SubmissionId, asked: &Parameters) -> Result<Response, Refusal> {
+    let from = match asked.get("from") {
+        Some(_) => Some(parameter(asked, "from", 0, INDEX_MAX as usize)? as u32),
+        None => None,
+    };
+    let limit = parameter(asked, "limit", LISTED, LISTED_MAX)?;
+    let is_brief = switch(asked, "brief")?;
+    let caller = api.caller.clone();
+    let read = move |jobs: &Jobs, _| {
+        let queue = jobs.queue();
+        let summary = visible(&caller, queue, id)?;
+        let members = match from {
+            None if summary.counts.total() as usize > limit => notable(queue, id, limit),
+            _ => queue.members(id, from.unwrap_or(0)).take(limit).collect(),
+        };
+        let mut position = None;
+        let mut indices = Vec::new();
+        if !is_brief {
+            position = queue.order().iter().position(|other| *other == id);
+            let states = [MemberState::Failed, MemberState::Cancelled];
+            indices.extend(states.map(|state| (state, queue.indices(id, state))));
+        }
+        let row = Row {
+            wait: jobs.why_submission_waits(id),
+            position: position.map(|index| index + 1),
+            summary,
+        };
+        Ok::<Detail, Error>(Detail {
+            row,
+            members,
+            indices,
+        })
+    };
+    let detail = api.instance.read(read).await??;
+    Ok(respond(&write::detail(&detail, api.user())))
+}
+
+/// The members of a large array that a user most likely looks for: those that failed or run.
+fn notable(queue: &Queue, id: SubmissionId, limit: usize) -> Vec<MemberStatus> {
+    let mut members = Vec::new();
+    if limit < 2 {
+        return members;
+    }
+    for state in [MemberState::Failed, MemberState::Running] {
+        let indices = queue.indices(id, state);
+        let first = indices.iter_from(0).take(limit / 2);
+        members.extend(first.filter_map(|index| queue.member(id, index)));
+    }
+    members
+}
