@@ -3,7 +3,7 @@
 
 use crate::answer::{Answer, Context, Refusal};
 use crate::pages::access::{audit, principals, secrets, tokens};
-use crate::pages::schedulers::{apps, change, define, jobs, log};
+use crate::pages::schedulers::{apps, change, define, jobs, log, queue};
 use crate::pages::{
     act, agents, files, frameworks, map, others, overview, roles, sandboxes, tasks, terminal, why,
 };
@@ -121,6 +121,7 @@ pub const ROUTES: &[Route] = &[
     get("roles", Verb::ViewRoles, all, roles::list),
     get("roles/*", Verb::ViewRoles, role, roles::one),
     get("offers", Verb::ViewOffers, all, others::offers),
+    get("claims", Verb::ViewOffers, all, others::claims),
     get(
         "maintenance",
         Verb::GetMaintenanceSchedules,
@@ -144,6 +145,9 @@ pub const ROUTES: &[Route] = &[
     get("jobs/*", Verb::ViewJobs, job, jobs::one),
     get("calendar", Verb::ViewJobs, all, jobs::calendar),
     get("graph", Verb::ViewJobs, all, jobs::graph),
+    // The handlers also require a permission on jobs or apps.
+    get("queue", Verb::ViewCluster, all, queue::list),
+    get("queue/*", Verb::ViewCluster, all, queue::one),
     get("secrets", Verb::ViewSecrets, all, secrets::list),
     get("secrets/set", Verb::UpdateSecrets, secret, secrets::set),
     get("secrets/set", Verb::UpdateSecrets, secret, secrets::set).posted(),

@@ -3,6 +3,7 @@
 mod agents;
 mod hostile;
 mod others;
+mod queue;
 mod random;
 mod schedulers;
 mod tasks;

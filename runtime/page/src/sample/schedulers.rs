@@ -223,6 +223,7 @@ fn of_jobs(parts: &[&str]) -> Option<Value> {
     Some(match parts {
         ["status"] => json!({ "counts": { "success": 2, "failure": 1 }, "jobs": JOBS.map(job) }),
         ["status", name] => job(name)?,
+        ["queue", below @ ..] => super::queue::get(below)?,
         ["calendar"] => json!({ "jobs": JOBS.map(row) }),
         ["graph", "csv"] => json!(GRAPH),
         ["preview"] => json!({ "nextRuns": ["2026-12-18T02:30:00.000+01:00"] }),

@@ -16,6 +16,7 @@ pub(crate) mod editor;
 mod graph;
 mod jobs;
 mod pods;
+pub mod queue;
 mod rollout;
 pub(crate) mod routing;
 mod settings;

@@ -134,21 +134,24 @@ impl JobDetail {
     /// Summarizes the job's settings, except for its schedule.
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
-        let job = &self.definition;
-        let cpus = job["cpus"].as_f64().map(|cpus| super::counted(cpus, "CPU"));
-        let amounts = cpus
-            .into_iter()
-            .chain(job["mem"].as_f64().map(|mem| format!("{mem} MiB")));
-        let owner = [word(&job["ownerName"]), word(&job["owner"])];
-        given([
-            ("command", word(&job["command"])),
-            ("image", word(&job["container"]["image"])),
-            ("needs", joined(amounts, ", ")),
-            ("network group", word(&job["networkGroup"])),
-            ("retries", word(&job["retries"])),
-            ("constraints", each(&job["constraints"], constraint)),
-            ("secrets", secrets(job)),
-            ("owner", joined(owner.into_iter(), " ")),
-        ])
+        of_job(&self.definition)
     }
+}
+
+pub(super) fn of_job(job: &Value) -> Vec<Setting> {
+    let cpus = job["cpus"].as_f64().map(|cpus| super::counted(cpus, "CPU"));
+    let amounts = cpus
+        .into_iter()
+        .chain(job["mem"].as_f64().map(|mem| format!("{mem} MiB")));
+    let owner = [word(&job["ownerName"]), word(&job["owner"])];
+    given([
+        ("command", word(&job["command"])),
+        ("image", word(&job["container"]["image"])),
+        ("needs", joined(amounts, ", ")),
+        ("network group", word(&job["networkGroup"])),
+        ("retries", word(&job["retries"])),
+        ("constraints", each(&job["constraints"], constraint)),
+        ("secrets", secrets(job)),
+        ("owner", joined(owner.into_iter(), " ")),
+    ])
 }

@@ -1,11 +1,13 @@
 //! Tests all pages on sample clusters, without a browser.
 
 mod access;
+mod claims;
 mod crawl;
 mod data;
 mod forms;
 mod html;
 mod log;
+mod queue;
 mod rights;
 mod rollouts;
 mod room;

@@ -56,7 +56,9 @@ fn from_form(context: &Context<'_>) -> Result<(Change, Sent), serde_json::Error>
     let mut fields = Map::new();
     for (name, text) in context.parameters.iter() {
         let value = match name {
-            "do" | "app" | "job" | "version" | "deployment" | "volumes" => text.into(),
+            "do" | "app" | "job" | "version" | "deployment" | "volumes" | "submission" => {
+                text.into()
+            }
             "wipe" | "early" => (text == "true").into(),
             "instances" => text.trim().parse::<u32>().map_or(text.into(), Value::from),
             "definition" => serde_json::from_str(text)?,
@@ -138,6 +140,10 @@ pub(super) fn page(links: &Links<'_>, change: &Change, may_be_absent: bool) -> S
         }
         // Link to the list, because volumes can belong to an app that was already destroyed.
         (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => links.address(&[list], &[]),
+        (Change::Submit { .. }, _) => links.address(&["queue"], &[]),
+        (Change::CancelSubmission { .. } | Change::RetrySubmission { .. }, _) => {
+            links.address(&["queue", name], &[])
+        }
         (Change::PutGroup { .. }, _) => links.address(&[list], &[("q", name)]),
         (Change::RunJob { .. }, _) => links.address(&[list, name], &[]),
         _ if may_be_absent => links.address(&[list], &[]),

@@ -5,6 +5,7 @@ pub mod change;
 pub mod define;
 pub mod jobs;
 pub mod log;
+pub mod queue;
 
 use super::{Button, Frame};
 use crate::answer::{Answer, Context, Need, Refusal, html};

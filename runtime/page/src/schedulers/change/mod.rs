@@ -3,6 +3,7 @@
 mod apps;
 mod fit;
 mod jobs;
+mod queue;
 mod rollout;
 mod routing;
 mod volumes;
@@ -144,6 +145,18 @@ pub enum Change {
     DeleteJob {
         job: String,
     },
+    /// Add work to the queue.
+    Submit {
+        definition: Value,
+    },
+    /// Kill the running members of a submission, and start no others.
+    CancelSubmission {
+        submission: String,
+    },
+    /// Queue the failed and the cancelled members of a submission again.
+    RetrySubmission {
+        submission: String,
+    },
 }
 
 /// What a change will do.
@@ -177,6 +190,12 @@ pub struct Done {
     pub apps: Vec<String>,
     /// The id of the run that the change started, or null.
     pub run: Value,
+    /// The id of the submission, if the change has submitted work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submission: Option<u64>,
+    /// Whether an earlier request with the same key had already submitted that work.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeated: bool,
 }
 
 /// A validated change, together with the scheduler request that applies it.
@@ -254,8 +273,12 @@ impl Change {
     #[must_use]
     pub const fn verb(&self) -> Verb {
         match self {
-            Change::RunJob { .. } | Change::Abort { .. } => Verb::RunJobs,
+            Change::RunJob { .. }
+            | Change::Abort { .. }
+            | Change::CancelSubmission { .. }
+            | Change::RetrySubmission { .. } => Verb::RunJobs,
             Change::PutJob { .. }
+            | Change::Submit { .. }
             | Change::Disable { .. }
             | Change::Enable { .. }
             | Change::DeleteJob { .. } => Verb::UpdateJobs,
@@ -271,19 +294,26 @@ impl Change {
             Change::PutGroup { .. } | Change::Rollback { .. } | Change::Cancel { .. } => {
                 Object::All
             }
+            // The scheduler checks the submission's name and its submitter.
+            Change::CancelSubmission { .. } | Change::RetrySubmission { .. } => Object::All,
             _ if self.api() == Api::Marathon => Object::App(absolute(self.name())),
             _ => Object::Job(self.name().to_string()),
         }
     }
 
-    /// The name of the app, group, deployment or job that is changed.
+    /// The name of the app, group, deployment, job or submission that is changed.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Change::PutApp { definition }
             | Change::PutPod { definition }
             | Change::PutGroup { definition } => definition["id"].as_str().unwrap_or_default(),
-            Change::PutJob { definition } => definition["name"].as_str().unwrap_or_default(),
+            Change::PutJob { definition } | Change::Submit { definition } => {
+                definition["name"].as_str().unwrap_or_default()
+            }
+            Change::CancelSubmission { submission } | Change::RetrySubmission { submission } => {
+                submission
+            }
             Change::Scale { app, .. }
             | Change::Restart { app }
             | Change::Revert { app, .. }
@@ -337,6 +367,9 @@ impl Change {
             Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
                 volumes::plan(self, volumes, to)
             }
+            Change::Submit { definition } => queue::submit(to, self.name(), definition),
+            Change::CancelSubmission { submission } => queue::cancel(to, submission),
+            Change::RetrySubmission { submission } => queue::retry(to, submission),
             _ if self.api() == Api::Marathon => apps::plan(&long, to, may_force),
             _ => jobs::plan(&long, to),
         }?;
@@ -470,6 +503,8 @@ impl Plan {
             version: self.continued.version.or(text("version")),
             apps: self.apps,
             run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
+            submission: body.get("repeated").and_then(|_| body["id"].as_u64()),
+            repeated: body["repeated"] == true,
         })
     }
 }

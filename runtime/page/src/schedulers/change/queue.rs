@@ -1,0 +1,73 @@
+//! Plans the changes that a user requests of the queue.
+
+use super::Plan;
+use crate::answer::Refusal;
+use crate::schedulers::queue::{self, Address, PATH, check_release};
+use crate::schedulers::{Call, Connection, Stop, counted};
+use serde_json::Value;
+
+pub(super) fn submit(to: &mut Connection<'_>, name: &str, work: &Value) -> Result<Plan, Stop> {
+    let [reply] = to.ask([Call::new("POST", format!("{PATH}?dryRun=true"), Some(work))])?;
+    check_release(reply)?;
+    let checked: Value = reply.read()?;
+    let call = Call::new("POST", PATH.to_string(), Some(work));
+    let mut plan = Plan::new(["Submit", "Submitted"], name, call);
+    plan.planned.only_adds = true;
+    plan.warn(&checked["hints"]);
+    let members = counted(checked["members"].as_u64().unwrap_or(1), "member");
+    plan.say(match work["hosts"].as_u64() {
+        Some(hosts @ 2..) => format!("Adds {members} on {hosts} hosts to the queue."),
+        _ => format!("Adds {members} to the queue."),
+    });
+    Ok(plan)
+}
+
+pub(super) fn cancel(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {
+    let (mut plan, counts) = of_existing(to, id, ["Cancel", "Cancelled"])?;
+    // The form's other button is named "Cancel".
+    plan.planned.preview.button = "Cancel the submission".to_string();
+    plan.planned.preview.ends = counts.running as usize;
+    if counts.running > 0 {
+        plan.say(format!(
+            "Kills {}.",
+            counted(counts.running, "running member")
+        ));
+    }
+    if counts.waiting > 0 {
+        let members = counted(counts.waiting, "waiting member");
+        plan.say(format!("Does not start {members}."));
+    }
+    if counts.unfinished() == 0 {
+        plan.say("It has finished, so nothing changes.");
+    }
+    Ok(plan)
+}
+
+pub(super) fn retry(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {
+    let (mut plan, counts) = of_existing(to, id, ["Retry", "Retried"])?;
+    if counts.unsuccessful() == 0 {
+        let text = format!("Submission {id} has no member that failed or was cancelled.");
+        return Err(Refusal::Invalid(text).into());
+    }
+    plan.planned.only_adds = true;
+    let members = counted(counts.unsuccessful(), "failed or cancelled member");
+    plan.say(format!("Queues {members} again."));
+    Ok(plan)
+}
+
+/// The first of `verbs` is also the last segment of the request's path.
+fn of_existing(
+    to: &mut Connection<'_>,
+    id: &str,
+    verbs: [&str; 2],
+) -> Result<(Plan, queue::Counts), Stop> {
+    let verb = verbs[0].to_lowercase();
+    if let Some(Address { id, index: Some(_) }) = Address::parse(id) {
+        let text = format!("You can {verb} only a whole submission: use {id}.");
+        return Err(Refusal::Invalid(text).into());
+    }
+    let row = queue::one(to, id, true)?.row;
+    let call = Call::new("POST", format!("{PATH}/{}/{verb}", row.id), None);
+    let what = format!("submission {} ({}, by {})", row.id, row.name, row.submitter);
+    Ok((Plan::new(verbs, &what, call), row.counts))
+}
