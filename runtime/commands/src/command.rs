@@ -28,6 +28,8 @@ pub enum Command {
     /// List jobs, or show one in detail. They are managed by `tepui cron`. Times are in UTC.
     #[command(alias = "job")]
     Jobs(Box<schedulers::Jobs>),
+    /// Submit batch work, and list the queue. Work waits there until it can run. Times are in UTC.
+    Queue(Box<scheduled::queue::Flags>),
     #[command(flatten)]
     Scheduled(Scheduled),
     /// List and manage persistent volumes. Subcommands save, restore, recover, move and wipe them.
@@ -229,6 +231,7 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         Command::Status(flags) => with(around, &flags.to, |at| status::run(at, flags)),
         Command::Apps(flags) => with(around, &flags.of.to, |at| schedulers::apps(at, flags)),
         Command::Jobs(flags) => with(around, &flags.of.to, |at| schedulers::jobs(at, flags)),
+        Command::Queue(flags) => with(around, &flags.to, |at| scheduled::queue::run(at, flags)),
         Command::Scheduled(command) => with(around, command.to(), |at| command.run(at)),
         Command::Volumes(flags) => with(around, &flags.to, |at| volumes::run(at, flags)),
         Command::Tasks(flags) => with(around, &flags.to, |at| tasks::run(at, flags)),

@@ -32,7 +32,8 @@ const REASON_MAX: usize = 300;
 /// Flags of `tepui logs`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A task, an app or a pod (shows all its instances), or a job (shows its last run).
+    /// A task, an app or a pod (shows all its instances), a job (shows its last run), or a
+    /// submission of the queue, as in q12 or q12.3.
     #[arg(value_name = "TASK")]
     name: String,
     /// Keep printing new output as it is written.

@@ -8,7 +8,7 @@ const DAILY_GROUPS: [(&str, &str); 3] = [
     ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
-        "apps jobs tasks scale restart rollback destroy exec secret volumes domains",
+        "apps jobs queue tasks scale restart rollback destroy exec secret volumes domains",
     ),
     (
         "The cluster",
@@ -26,8 +26,8 @@ pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
     ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
-        "apps jobs scale restart rollback promote pause resume destroy disable enable abort \
-         volumes import",
+        "apps jobs queue scale restart rollback promote pause resume destroy disable enable \
+         abort volumes import",
     ),
     ("Network and domains", "network balancer domains acme"),
     ("Tasks", "tasks execute exec kill ls cat cp"),

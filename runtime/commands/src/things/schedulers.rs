@@ -222,7 +222,11 @@ fn search<D: DeserializeOwned>(
     found.ok_or(missing)
 }
 
-fn find<D: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str, name: &str) -> Option<D> {
+pub(super) fn find<D: DeserializeOwned>(
+    session: &mut Session<'_, '_>,
+    list: &str,
+    name: &str,
+) -> Option<D> {
     search(session, list, name).ok()
 }
 
@@ -250,12 +254,12 @@ pub fn task_of_job(session: &mut Session<'_, '_>, name: &str) -> Option<String> 
         .map(|last| last.task_id)
 }
 
-fn state(word: &str) -> Cell {
+pub(super) fn state(word: &str) -> Cell {
     let tone = match word {
         "failed" | "delayed" => Tone::Bad,
         "waiting" | "degraded" | "missed" | "paused" => Tone::Warning,
         "deploying" | "queued" => Tone::Coming,
-        "suspended" | "sleeping" | "disabled" | "new" => Tone::Quiet,
+        "suspended" | "sleeping" | "disabled" | "new" | "cancelled" => Tone::Quiet,
         _ => Tone::Plain,
     };
     Cell::new(word, tone)
@@ -306,7 +310,7 @@ fn lines(texts: impl Iterator<Item = String>) -> String {
 }
 
 /// Joins the parts that are not empty.
-fn joined(parts: &[&str]) -> String {
+pub(super) fn joined(parts: &[&str]) -> String {
     let parts = parts.iter().copied().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join(", ")
 }
@@ -426,8 +430,8 @@ fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
     facts
 }
 
-/// Handles `tepui why` for an app or job, using its scheduler's reasons. Returns false if no
-/// responding scheduler has this name.
+/// Handles `tepui why` for an app, a job or a submission, using its scheduler's reasons. Returns
+/// false if no responding scheduler has this name.
 pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool, Failure> {
     let now = session.now();
     let mut sentences: Vec<String> = Vec::new();
@@ -448,6 +452,7 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
             sentences.extend(attention::of_agents(session));
         }
         sentences.extend(app.progress.why_not_ready().map(str::to_owned));
+        attention::add_claim(session, &app.id, &mut sentences);
         not_reachable = app.progress.not_reachable;
         let rollout = app.progress.rollout;
         let load = app.progress.autoscale;
@@ -478,7 +483,10 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
             sentences.extend(attention::of_agents(session));
         }
         sentences.extend(job.waiting.iter().map(|one| one.text.clone()));
+        attention::add_claim(session, &format!("job {}", job.name), &mut sentences);
         sentences.extend(job.trouble());
+    } else if let Some(of_submission) = super::queue::why(session, name) {
+        sentences = of_submission;
     } else {
         return Ok(false);
     }

@@ -271,14 +271,19 @@ pub fn one(
     Err(ambiguous(session, name, &rows, total))
 }
 
-/// The task with the short id `name`, or one of the tasks of the app, pod or job `name`.
+/// The task with the short id `name`, or one of the tasks of the app, pod, job or submission
+/// `name`.
 fn by_other_name(session: &mut Session<'_, '_>, name: &str) -> Result<Option<TaskRow>, Failure> {
     if let Ok([task]) = <[TaskRow; 1]>::try_from(with_short_id(session, name)?) {
         return Ok(Some(task));
     }
     match Workload::find(session, name)? {
         Some(workload) => workload.choose(session),
-        None => Ok(None),
+        None => match super::queue::task_of(session, name)? {
+            // The scheduler's answer is untrusted, so make sure that this recursion ends.
+            Some(task_id) if task_id.starts_with("ct:") => one(session, &task_id, None).map(Some),
+            _ => Ok(None),
+        },
     }
 }
 

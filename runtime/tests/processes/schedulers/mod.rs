@@ -12,6 +12,7 @@ mod masters;
 mod moves;
 mod outcomes;
 mod pages;
+mod queue;
 mod rehearse;
 mod volume_faults;
 mod volumes;

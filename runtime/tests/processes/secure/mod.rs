@@ -17,6 +17,7 @@ mod gate;
 mod hosts;
 mod marked_hosts;
 mod previous_release;
+mod queue;
 mod rotation;
 mod secrets;
 mod trust;

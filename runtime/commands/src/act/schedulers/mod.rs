@@ -2,6 +2,7 @@
 
 mod file;
 mod once;
+pub mod queue;
 pub mod run;
 mod unserved;
 mod wait;
@@ -288,19 +289,23 @@ fn deploy(
     wait::deployment(session, &common.of, &done, waiting)
 }
 
-/// Sends a change. `beside` holds the request's other fields, such as `force` and `dry_run`.
-fn send<T: DeserializeOwned>(
-    session: &mut Session<'_, '_>,
-    change: &Change,
-    of: &Scheduler,
-    mut beside: serde_json::Value,
-) -> Result<T, Failure> {
+/// The body of a change. `beside` holds the request's other fields, such as `force` and `dry_run`.
+fn request(change: &Change, of: &Scheduler, mut beside: serde_json::Value) -> String {
     let fields = json!(change);
     for (key, value) in fields.as_object().into_iter().flatten() {
         beside[key] = value.clone();
     }
     beside["framework"] = json!(of.framework.as_deref().unwrap_or_default());
-    let answer = session.post("change", &beside.to_string());
+    beside.to_string()
+}
+
+fn send<T: DeserializeOwned>(
+    session: &mut Session<'_, '_>,
+    change: &Change,
+    of: &Scheduler,
+    beside: serde_json::Value,
+) -> Result<T, Failure> {
+    let answer = session.post("change", &request(change, of, beside));
     answer.map_err(|failure| match failure.code {
         // This is not a usage error: the scheduler rejected the change.
         code::USAGE => Failure::new(code::FAILED, failure.message),

@@ -1,7 +1,9 @@
 //! `tepui run -- COMMAND`: runs a command as a temporary job, at most once.
 
-mod job;
+pub mod job;
 mod stream;
+
+pub use stream::Streams;
 
 use super::run::{Flags, result_of};
 use super::{make, report, send, wait};
@@ -12,12 +14,19 @@ use crate::things::schedulers::Scheduler;
 use crate::world::Request;
 use clap::Args;
 use serde_json::json;
-use stream::Streams;
 use tepui_formats::short::{Kind, expand};
 use tepui_page::schedulers::{Change, Done, Run};
+use tepui_page::time::SECOND;
 
 /// Exit codes above this one stand for a signal.
-const SIGNAL_BASE: u8 = 128;
+pub const SIGNAL_BASE: u8 = 128;
+
+/// How long a command waits for capacity before the user is told of the queue.
+const QUEUE_HINT_AFTER: u64 = 10 * SECOND;
+
+const QUEUE_HINT: &str = "`tepui run` gives up if it finds no capacity within about a minute. \
+                          `tepui queue submit --wait` takes the same flags, and waits for its \
+                          turn.";
 
 /// The flags of `tepui run` that describe a one-off command.
 #[derive(Clone, Debug, Default, Args)]
@@ -25,24 +34,30 @@ pub struct OnceFlags {
     /// Run this command at most once, show its output, and return its exit code. Ctrl-C stops it.
     #[arg(last = true, value_name = "COMMAND", conflicts_with = "no_wait")]
     words: Vec<String>,
+    #[command(flatten)]
+    command: CommandFlags,
+}
+
+/// The surroundings of a command, for `tepui run` and for the queue.
+#[derive(Clone, Debug, Default, Args)]
+pub struct CommandFlags {
     /// Give the command this app's image, variables, secrets, user, resources and network.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["file", "job"])]
+    #[arg(long, value_name = "ID")]
     app: Option<String>,
     /// Run the command in this image, such as postgres:17. It replaces the image of --app.
-    #[arg(long, conflicts_with_all = ["file", "job"])]
+    #[arg(long)]
     image: Option<String>,
     /// An environment variable for the command. May be repeated.
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
-    #[arg(conflicts_with_all = ["file", "job"])]
-    env: Vec<(String, String)>,
+    pub env: Vec<(String, String)>,
     /// CPUs for the command, if not those of --app [default: 0.1].
-    #[arg(long, value_parser = cpus, conflicts_with_all = ["file", "job"])]
+    #[arg(long, value_parser = cpus)]
     cpus: Option<f64>,
     /// Memory for the command in MiB, if not that of --app [default: 128].
-    #[arg(long, value_parser = mem, conflicts_with_all = ["file", "job"])]
+    #[arg(long, value_parser = mem)]
     mem: Option<f64>,
     /// Run the command on the cluster network, as a member of this group, such as /shop.
-    #[arg(long = "network_group", value_name = "GROUP", conflicts_with_all = ["file", "job"])]
+    #[arg(long = "network_group", value_name = "GROUP")]
     network_group: Option<String>,
 }
 
@@ -65,7 +80,15 @@ fn amount(key: &str, text: &str) -> Result<f64, String> {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let definition = job::definition(session, &flags.once, flags.user.as_deref())?;
+    let id = format!("{}-{}", session.now().0, std::process::id());
+    let wanted = job::Wanted {
+        flags: &flags.once.command,
+        words: &flags.once.words,
+        user: flags.user.as_deref(),
+        name: job::Name::Like(&format!("run-{id}")),
+        suffix: &id,
+    };
+    let definition = job::definition(session, &wanted)?;
     let create = Change::PutJob { definition };
     let job = create.name().to_owned();
     let of = &flags.common.of;
@@ -136,12 +159,18 @@ fn unfinished(mut failure: Failure, of: &Scheduler, job: &str) -> Failure {
     failure
 }
 
+fn last_task(run: &Run) -> Option<&str> {
+    Some(&run.attempts.last()?.task_id)
+}
+
 /// Shows the output of the run until it has ended, and stops it if the user interrupts.
 fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) -> Outcome<()> {
     let of = &flags.common.of;
     let consent = flags.common.consent;
     let mut streams = Streams::default();
     let mut is_stopped = false;
+    let began = session.now();
+    let mut has_hinted = false;
     let mut on_poll = |session: &mut Session<'_, '_>, run: &Run, framework: &str| {
         if !is_stopped && session.around.world.interrupts() > 0 {
             let abort = Change::Abort { job: job.into() };
@@ -152,8 +181,13 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
                 session.hint(format_args!("{text}"));
             }
         }
+        let is_late = run.status == "queued" && session.now().since(began) >= QUEUE_HINT_AFTER;
+        if is_late && !has_hinted {
+            has_hinted = true;
+            session.hint(format_args!("{QUEUE_HINT}"));
+        }
         if !consent.json && run.status == "running" {
-            streams.show_new(session, run, framework);
+            streams.show_new(session, last_task(run), framework);
         }
     };
     let waiting = flags.deploying.waiting;
@@ -163,10 +197,13 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
         Err(failure) if failure.code == code::INTERRUPTED => return Ok(Err(failure)),
         Err(failure) => return Err(unfinished(failure, of, job)),
     };
+    if run.status == "missed" && !has_hinted {
+        session.hint(format_args!("{QUEUE_HINT}"));
+    }
     let shown = if consent.json {
         report(session, consent, &run, "")
     } else {
-        streams.show_rest(session, &run, &framework)
+        streams.show_rest(session, last_task(&run), &framework)
     };
     Ok(match result_of(session, &run) {
         // A command that succeeded before it could be stopped has had its effect.

@@ -17,18 +17,22 @@ use tepui_page::schedulers::{Change, Done, Planned, Run};
 /// The maximum number of bytes shown of a run's standard error.
 const ERROR_BYTES_MAX: u64 = 1 << 20;
 
+/// The flags that apply only to a one-off command.
+const OF_COMMANDS: [&str; 6] = ["app", "image", "env", "cpus", "mem", "network_group"];
+
 /// Flags of `tepui run`.
 #[derive(Clone, Debug, Default, Args)]
 #[command(group(ArgGroup::new("what").required(true).args(["file", "job", "words"])))]
 pub struct Flags {
     /// A JSON or YAML file that defines apps, pods, groups or jobs, or - for standard input.
     /// Definitions are deployed in order, and replace existing ones.
+    #[arg(conflicts_with_all = OF_COMMANDS)]
     file: Option<PathBuf>,
     /// Refuse a file that has an unknown key, instead of warning about it.
     #[arg(long, requires = "file", conflicts_with = "job")]
     strict: bool,
     /// Run this job now, show its output, and return its exit code.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with_all = OF_COMMANDS)]
     job: Option<String>,
     #[command(flatten)]
     pub(super) once: OnceFlags,

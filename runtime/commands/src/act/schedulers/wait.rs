@@ -31,7 +31,7 @@ const NAMED: usize = 3;
 
 /// The state of a command that is waiting, including the progress messages that it has printed so
 /// far.
-struct Watch {
+pub struct Watch {
     end: Option<Moment>,
     progress: String,
     why: String,
@@ -42,11 +42,11 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(now: Moment, waiting: Waiting) -> Watch {
+    pub fn new(now: Moment, timeout: Option<Duration>) -> Watch {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let end = |time| Moment(now.0.saturating_add(millis(time)));
         Watch {
-            end: waiting.timeout.map(end),
+            end: timeout.map(end),
             progress: String::new(),
             why: String::new(),
             why_at: Moment(now.0 + QUIET),
@@ -55,14 +55,23 @@ impl Watch {
     }
 
     /// Reads an API path, retrying during an election.
-    fn read<T: DeserializeOwned>(
+    pub fn read<T: DeserializeOwned>(
         &self,
         session: &mut Session<'_, '_>,
         path: &str,
     ) -> Result<T, Failure> {
+        self.repeat(session, |session| session.view(path))
+    }
+
+    /// Sends a request that is safe to repeat, retrying during an election.
+    pub fn repeat<T>(
+        &self,
+        session: &mut Session<'_, '_>,
+        send: impl Fn(&mut Session<'_, '_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let first = session.now();
         loop {
-            match session.view(path) {
+            match send(session) {
                 Err(failure) if is_outage(&failure) && session.now().since(first) < OUTAGE_MAX => {
                     self.pause(session)?;
                 }
@@ -71,7 +80,7 @@ impl Watch {
         }
     }
 
-    fn pause(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+    pub fn pause(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         if self.end.is_some_and(|end| session.now() >= end) {
             let text = "--timeout expired; the scheduler continues with the change";
             return Err(Failure::new(code::TIMEOUT, text));
@@ -84,7 +93,7 @@ impl Watch {
         Ok(())
     }
 
-    fn show(&mut self, session: &mut Session<'_, '_>, progress: String, why: Option<&str>) {
+    pub fn show(&mut self, session: &mut Session<'_, '_>, progress: String, why: Option<&str>) {
         let now = session.now();
         if progress != self.progress {
             session.hint(format_args!("{}", session.shown(progress.trim_end())));
@@ -123,7 +132,7 @@ pub fn deployment(
     let Some(id) = &done.deployment else {
         return Ok(false);
     };
-    let mut watch = Watch::new(session.now(), waiting);
+    let mut watch = Watch::new(session.now(), waiting.timeout);
     if let Some(app) = until_ended(session, of, id, &mut watch)? {
         let [promote, back] = ["promote", "rollback"].map(|verb| of.command(verb, &app));
         let text = format!(
@@ -289,7 +298,7 @@ pub fn any_run(
     of: &Scheduler,
     job: &str,
 ) -> Result<Option<serde_json::Value>, Failure> {
-    let watch = Watch::new(session.now(), Waiting::default());
+    let watch = Watch::new(session.now(), None);
     let view: JobDetail = watch.read(session, &of.path("jobs", job))?;
     let mut runs = view.runs.into_iter().chain(view.history);
     Ok(runs.next().map(|run| run.id))
@@ -307,7 +316,7 @@ pub fn run(
     waiting: Waiting,
     on_poll: OnPoll<'_>,
 ) -> Result<(Run, String), Failure> {
-    let mut watch = Watch::new(session.now(), waiting);
+    let mut watch = Watch::new(session.now(), waiting.timeout);
     loop {
         let view: JobDetail = watch.read(session, &of.path("jobs", job))?;
         if let Some(run) = view.history.into_iter().find(|run| run.id == done.run) {

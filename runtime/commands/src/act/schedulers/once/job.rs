@@ -1,6 +1,6 @@
 //! Builds the definition of the job that runs a one-off command.
 
-use super::OnceFlags;
+use super::CommandFlags;
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::things::schedulers::find_app;
@@ -14,26 +14,40 @@ use tepui_services::App;
 const DEFAULT_CPUS: f64 = 0.1;
 const DEFAULT_MEM: f64 = 128.0;
 
-pub fn definition(
-    session: &mut Session<'_, '_>,
-    flags: &OnceFlags,
-    user: Option<&str>,
-) -> Result<Value, Failure> {
-    let id = format!("{}-{}", session.now().0, std::process::id());
-    let mut job = match &flags.app {
-        None => plain(&new_name(session, &id)?),
-        Some(name) => {
+/// A command and its surroundings.
+pub struct Wanted<'a> {
+    pub flags: &'a CommandFlags,
+    pub words: &'a [String],
+    pub user: Option<&'a str>,
+    /// The job's name without `--app`.
+    pub name: Name<'a>,
+    /// With `--app`, what follows the app's id in the job's name. It must not contain a dot.
+    pub suffix: &'a str,
+}
+
+#[derive(Clone, Copy)]
+pub enum Name<'a> {
+    Exactly(&'a str),
+    /// This name, with a prefix if the caller's permissions require one.
+    Like(&'a str),
+}
+
+pub fn definition(session: &mut Session<'_, '_>, wanted: &Wanted<'_>) -> Result<Value, Failure> {
+    let mut job = match (&wanted.flags.app, wanted.name) {
+        (None, Name::Exactly(name)) => plain(name),
+        (None, Name::Like(name)) => plain(&permitted_name(session, name.to_owned())?),
+        (Some(name), _) => {
             let app = read_app(session, name)?;
             if app.is_resident() {
                 let text = "The command does not get the app's persistent volumes. To use them, \
                             run `tepui exec`.";
                 session.hint(format_args!("{text}"));
             }
-            of_app(&one_off::job_name(app.id.as_str(), &id), app)
+            of_app(&one_off::job_name(app.id.as_str(), wanted.suffix), app)
         }
     };
-    apply(flags, &mut job);
-    if let Some(user) = user {
+    apply(wanted.flags, wanted.words, &mut job);
+    if let Some(user) = wanted.user {
         job["runAsUser"] = json!(user);
     }
     Ok(job)
@@ -91,7 +105,7 @@ fn of_app(name: &str, app: App) -> Value {
     job
 }
 
-fn apply(flags: &OnceFlags, job: &mut Value) {
+fn apply(flags: &CommandFlags, words: &[String], job: &mut Value) {
     if let Some(image) = &flags.image {
         if job["container"].is_null() {
             job["container"] = json!({ "type": "MESOS" });
@@ -99,11 +113,7 @@ fn apply(flags: &OnceFlags, job: &mut Value) {
         job["container"]["image"] = json!(image);
     }
     for (name, value) in &flags.env {
-        let own = job["environmentVariables"].as_array();
-        let mut variables = own.cloned().unwrap_or_default();
-        variables.retain(|variable| variable["name"] != *name);
-        variables.push(json!({ "name": name, "value": value }));
-        job["environmentVariables"] = json!(variables);
+        set_variable(job, json!({ "name": name, "value": value }));
     }
     if let Some(cpus) = flags.cpus {
         job["cpus"] = json!(cpus);
@@ -114,7 +124,22 @@ fn apply(flags: &OnceFlags, job: &mut Value) {
     if let Some(group) = &flags.network_group {
         job["networkGroup"] = json!(group);
     }
-    set_command(&flags.words, job);
+    set_command(words, job);
+}
+
+/// Adds an entry to the job's variables, in place of any with the same name.
+pub fn set_variable(job: &mut Value, entry: Value) {
+    let own = job["environmentVariables"].as_array();
+    let mut variables = own.cloned().unwrap_or_default();
+    variables.retain(|variable| variable["name"] != entry["name"]);
+    variables.push(entry);
+    job["environmentVariables"] = json!(variables);
+}
+
+/// Joins words into a line for the shell.
+pub fn quoted(words: &[String]) -> String {
+    let quote = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
+    Vec::from_iter(words.iter().map(quote)).join(" ")
 }
 
 fn set_command(words: &[String], job: &mut Value) {
@@ -139,16 +164,11 @@ fn set_command(words: &[String], job: &mut Value) {
             job["arguments"] = json!(words);
             job["shell"] = json!(false);
         }
-        _ => {
-            let quoted = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
-            job["command"] = json!(Vec::from_iter(words.iter().map(quoted)).join(" "));
-        }
+        _ => job["command"] = json!(quoted(words)),
     }
 }
 
-/// Generates a name for a one-off job, with a prefix that the caller is permitted to use.
-fn new_name(session: &mut Session<'_, '_>, id: &str) -> Result<String, Failure> {
-    let job = format!("run-{id}");
+fn permitted_name(session: &mut Session<'_, '_>, job: String) -> Result<String, Failure> {
     if !secure::is_on() {
         return Ok(job);
     }
@@ -188,13 +208,13 @@ mod tests {
         });
         let app = tepui_formats::apps(&app).unwrap().remove(0);
         let mut job = of_app("tepui-run.shop_back_db.1", app);
-        let flags = OnceFlags {
-            words: vec!["migrate".into(), "a b".into()],
+        let words = [String::from("migrate"), String::from("a b")];
+        let flags = CommandFlags {
             image: Some("postgres:17".into()),
             env: vec![("MODE".into(), "c".into())],
-            ..OnceFlags::default()
+            ..CommandFlags::default()
         };
-        apply(&flags, &mut job);
+        apply(&flags, &words, &mut job);
         let (job, _) = tepui_formats::job(&job, Wall(0)).unwrap();
         assert_eq!(job.validate(), Ok(()));
         let container = job.container.unwrap();
@@ -206,7 +226,7 @@ mod tests {
         assert_eq!(job.secrets.files.len() + job.secrets.variables.len(), 2);
         assert_eq!(job.network_group.as_deref(), Some("/shop/back"));
         assert_eq!(job.user.as_deref(), Some("postgres"));
-        assert_eq!(job.arguments, flags.words);
+        assert_eq!(job.arguments, words);
         assert_eq!((job.retries, job.shell), (0, false));
     }
 }

@@ -8,7 +8,6 @@ use crate::text::plain_line;
 use crate::world::Request;
 use std::io::{self, BufRead, BufReader, Read};
 use tepui_page::Text;
-use tepui_page::schedulers::Run;
 use tepui_page::view::TaskDetail;
 
 /// The maximum number of reads in one poll, so that a fast writer does not delay Ctrl-C.
@@ -35,12 +34,17 @@ struct Task {
 }
 
 impl Streams {
-    /// Shows what the run has written since the last call. Failed reads are left to the next call.
-    pub fn show_new(&mut self, session: &mut Session<'_, '_>, run: &Run, framework: &str) {
+    /// Shows what the task has written since the last call. Failed reads are left to the next call.
+    pub fn show_new(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        task_id: Option<&str>,
+        framework: &str,
+    ) {
         if self.write_failure.is_some() {
             return;
         }
-        let Ok(Some(task)) = self.task(session, run, framework) else {
+        let Ok(Some(task)) = self.task(session, task_id, framework) else {
             return;
         };
         for _ in 0..READS_MAX {
@@ -55,20 +59,20 @@ impl Streams {
         }
     }
 
-    /// Shows the remaining output of a run that has ended.
+    /// Shows the remaining output of a task that has ended.
     ///
     /// # Errors
     /// If standard output was closed.
     pub fn show_rest(
         mut self,
         session: &mut Session<'_, '_>,
-        run: &Run,
+        task_id: Option<&str>,
         framework: &str,
     ) -> Result<(), Failure> {
         if let Some(failure) = self.write_failure {
             return Err(failure);
         }
-        let shown = match self.task(session, run, framework) {
+        let shown = match self.task(session, task_id, framework) {
             Ok(Some(task)) => task.show_rest(session),
             Ok(None) => Ok(()),
             Err(failure) => Err(failure),
@@ -84,13 +88,13 @@ impl Streams {
     fn task(
         &mut self,
         session: &mut Session<'_, '_>,
-        run: &Run,
+        task_id: Option<&str>,
         framework: &str,
     ) -> Result<Option<&mut Task>, Failure> {
         if self.task.is_none()
-            && let Some(attempt) = run.attempts.last()
+            && let Some(task_id) = task_id
         {
-            let path = format!("tasks/{}/{}", encoded(framework), encoded(&attempt.task_id));
+            let path = format!("tasks/{}/{}", encoded(framework), encoded(task_id));
             let TaskDetail { row, .. } = session.view(&path)?;
             self.task = Some(Task {
                 path,

@@ -1,0 +1,110 @@
+//! Tests `tepui queue` on real processes.
+
+use crate::support::cluster::{Cluster, leader_of};
+use crate::support::{tepui, until};
+use serde_json::Value;
+use std::fs;
+use std::process::{Command, Stdio};
+
+/// `tepui` with the words of `line`, and then `command` after `--` unless that is empty.
+fn command(cluster: &Cluster, line: &str, command: &str) -> Command {
+    let mut tepui = tepui();
+    tepui.args(line.split(' ')).arg(cluster.master_flag());
+    if !command.is_empty() {
+        tepui.args(["--", command]);
+    }
+    tepui.env("USER", "ana").env_remove("SUDO_USER");
+    tepui.env("XDG_CONFIG_HOME", cluster.directory());
+    tepui
+}
+
+/// Asserts the exit code, and returns standard output followed by standard error.
+#[track_caller]
+fn ends(mut command: Command, code: i32) -> String {
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(code), "{command:?}: {output:?}");
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+fn until_queue(cluster: &Cluster) {
+    until("the leader lists the scheduler", || {
+        let output = command(cluster, "queue", "").output().unwrap();
+        output.status.success().then_some(())
+    });
+}
+
+fn shown(cluster: &Cluster, id: &str) -> Value {
+    let show = command(cluster, &format!("queue show {id} --json"), "");
+    serde_json::from_str(&ends(show, 0)).unwrap()
+}
+
+#[test]
+fn the_failed_members_of_an_array_run_again() {
+    let cluster = Cluster::start(1, 1);
+    let _cron = cluster.cron(&[]);
+    until_queue(&cluster);
+    let run = |line: &str, code| ends(command(&cluster, line, ""), code);
+    let script = cluster.path("render.sh");
+    let text = "#!/bin/sh\necho \"frame $TEPUI_ARRAY_INDEX of $1\"\n\
+                [ $TEPUI_ARRAY_INDEX.$TEPUI_ATTEMPT != 2.1 ]\n";
+    fs::write(&script, text).unwrap();
+    let submit = format!("queue submit --array 1-3 --key film {}", script.display());
+    assert_eq!(ends(command(&cluster, &submit, "a 'film'"), 0), "1\n");
+    let repeated = ends(command(&cluster, &submit, "a 'film'"), 0);
+    assert!(repeated.contains("already submitted, as 1"), "{repeated}");
+    let other = ends(command(&cluster, &submit, "another"), 1);
+    assert!(other.contains("other content"), "{other}");
+
+    let failed = run("queue wait 1", 1);
+    assert!(failed.contains("2 succeeded, 1 failed"), "{failed}");
+    assert_eq!(shown(&cluster, "1")["indices"]["failed"], "2");
+    assert_eq!(run("logs 1.3", 0), "frame 3 of a 'film'\n");
+    assert!(run("logs q1", 3).contains("name one member"));
+    run("queue retry 1", 0);
+    run("queue wait 1", 0);
+    let members = shown(&cluster, "1")["members"].clone();
+    let attempts = [0, 1, 2].map(|index| members[index]["attempts"].as_u64().unwrap());
+    assert_eq!(attempts, [1, 2, 1]);
+    let list = run("queue", 0);
+    assert!(list.contains("render") && list.contains("ana"), "{list}");
+    assert!(run("queue retry 1", 1).contains("no member that failed"));
+    run("queue show 9", 3);
+
+    let single = command(&cluster, "queue submit --wait", "echo out; exit 7");
+    assert!(ends(single, 7).starts_with("out\n"));
+}
+
+#[test]
+fn waiting_work_says_when_it_starts_and_a_wait_outlasts_the_leaders() {
+    let mut cluster = Cluster::start(3, 1);
+    let mut instances = [cluster.cron(&[]), cluster.cron(&[])];
+    until_queue(&cluster);
+    let submit = "queue submit --cpus 8 --time 1h";
+    ends(command(&cluster, submit, "sleep 600"), 0);
+    until("the first runs", || {
+        (shown(&cluster, "1")["status"] == "running").then_some(())
+    });
+    ends(command(&cluster, submit, "echo second"), 0);
+    until("the second has an expected start", || {
+        let why = ends(command(&cluster, "why 2", ""), 0);
+        why.contains("Expected start").then_some(())
+    });
+    let status = ends(command(&cluster, "status", ""), 0);
+    assert!(status.contains("Queue: 1 running, 1 waiting"), "{status}");
+    ends(command(&cluster, "queue wait 2 --timeout 1ms", ""), 124);
+
+    let mut wait = command(&cluster, "queue wait 2", "");
+    let waiting = wait.stdout(Stdio::piped()).spawn().unwrap();
+    instances[leader_of(&instances)].kill();
+    let leader = cluster.leader();
+    cluster.masters[leader].kill();
+    until("the new leaders cancel the first", || {
+        let output = command(&cluster, "queue cancel 1 --yes", "").output();
+        output.unwrap().status.success().then_some(())
+    });
+    let output = waiting.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(output.stdout, b"second\n");
+    let cancelled = ends(command(&cluster, "queue wait 1", ""), 1);
+    assert!(cancelled.contains("was cancelled"), "{cancelled}");
+}
