@@ -88,7 +88,7 @@ pub enum Ending {
     Failed,
     /// The attempt exceeded its time limit.
     TimedOut,
-    /// Somebody other than the queue killed a task.
+    /// An operator or a drain killed a task.
     Killed,
     /// A task's agent became unreachable or was removed. The task may still run there.
     Lost,
@@ -96,7 +96,7 @@ pub enum Ending {
     Cancelled,
     /// The master preempted a task, or its agent took revocable resources back.
     Preempted,
-    /// The queue stopped the member to make room for the first submission.
+    /// The queue stopped the member to free capacity for the first submission.
     Evicted,
     /// A task never reached its agent, or was never started there.
     NotStarted,

@@ -53,6 +53,15 @@ impl Amounts {
         self == Amounts::default()
     }
 
+    /// Only the CPUs, the memory and the GPUs.
+    pub(super) fn without_disk_and_ports(self) -> Amounts {
+        Amounts {
+            disk_mib: 0,
+            ports: 0,
+            ..self
+        }
+    }
+
     /// The larger amount of each resource.
     pub(super) fn largest(self, other: Amounts) -> Amounts {
         self.combine(other, i64::max)

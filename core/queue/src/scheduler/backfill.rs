@@ -86,9 +86,11 @@ impl Queue {
             return (Vec::new(), true);
         }
         let offered = pass.offered.iter().filter_map(|id| self.cluster.host(id));
-        let rooms = offered.chain(self.cluster.with_room(1)).map(Host::room);
+        let rooms = offered
+            .chain(self.cluster.with_capacity(1))
+            .map(Host::available);
         let largest = rooms.fold(Amounts::default(), Amounts::largest);
-        let hosts = self.cluster.hosts_with_room();
+        let hosts = self.cluster.hosts_with_capacity();
 
         let mut candidates = Vec::new();
         let mut is_complete = true;

@@ -48,6 +48,8 @@ pub(super) struct Host {
     pub(super) agent: Arc<Agent>,
     /// What was left of the last offer.
     pub(super) free: Amounts,
+    /// Whether `free` comes from an offer. Otherwise it is zero.
+    pub(super) is_known: bool,
     /// What tasks have released since the last offer.
     released: Amounts,
     /// What tasks use that are about to end.
@@ -61,17 +63,17 @@ pub(super) struct Host {
 
 impl Host {
     /// What is free, or will be in a moment.
-    pub(super) fn room(&self) -> Amounts {
+    pub(super) fn available(&self) -> Amounts {
         self.free + self.released + self.ending
     }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Cluster {
-    /// The agents that have room, or tasks of the queue.
+    /// The agents that have available capacity, or tasks of the queue.
     hosts: BTreeMap<AgentId, Host>,
-    /// The hosts that have room, by its CPUs.
-    by_room: BTreeSet<(i64, AgentId)>,
+    /// The hosts that have available capacity, by their available CPUs.
+    by_capacity: BTreeSet<(i64, AgentId)>,
     runs: BTreeMap<MemberKey, Run>,
     /// The runs with a time limit that are not ending yet.
     by_end: BTreeSet<(Wall, MemberKey)>,
@@ -87,16 +89,17 @@ impl Cluster {
             free: Amounts::default(),
             released: Amounts::default(),
             ending: Amounts::default(),
+            is_known: false,
             is_closed: false,
             tasks: 0,
             seen: Time::ZERO,
         });
-        self.by_room
-            .remove(&(host.room().cpu_milli, agent.id.clone()));
+        self.by_capacity
+            .remove(&(host.available().cpu_milli, agent.id.clone()));
         change(host);
-        if !host.room().is_zero() {
-            self.by_room
-                .insert((host.room().cpu_milli, agent.id.clone()));
+        if !host.available().is_zero() {
+            self.by_capacity
+                .insert((host.available().cpu_milli, agent.id.clone()));
         } else if host.tasks == 0 {
             self.hosts.remove(&agent.id);
         }
@@ -115,6 +118,7 @@ impl Cluster {
             has_grown = !host.free.covers(free);
             host.agent = Arc::clone(agent);
             host.free = free;
+            host.is_known = true;
             host.released = Amounts::default();
             host.is_closed = is_closed;
             host.seen = now;
@@ -129,13 +133,14 @@ impl Cluster {
         };
         self.edit_host(&agent, |host| {
             host.free = Amounts::default();
+            host.is_known = false;
             host.released = Amounts::default();
         });
     }
 
     /// Calls [`Self::forget`] for the agents that have sent no offer after `time`.
     pub(super) fn forget_until(&mut self, time: Time) {
-        let ids = self.by_room.iter().map(|(_, agent_id)| agent_id);
+        let ids = self.by_capacity.iter().map(|(_, agent_id)| agent_id);
         let silent = ids.filter(|agent_id| self.hosts[*agent_id].seen <= time);
         for agent_id in silent.cloned().collect::<Vec<_>>() {
             self.forget(&agent_id);
@@ -211,15 +216,15 @@ impl Cluster {
         self.hosts.values()
     }
 
-    /// Hosts whose room has at least `cpu_milli`, the largest first.
-    pub(super) fn with_room(&self, cpu_milli: i64) -> impl Iterator<Item = &Host> {
-        let largest = self.by_room.iter().rev().take(EXAMINED_MAX);
+    /// Hosts with at least `cpu_milli` available, the largest first.
+    pub(super) fn with_capacity(&self, cpu_milli: i64) -> impl Iterator<Item = &Host> {
+        let largest = self.by_capacity.iter().rev().take(EXAMINED_MAX);
         let enough = largest.take_while(move |(room, _)| *room >= cpu_milli);
         enough.map(|(_, agent_id)| &self.hosts[agent_id])
     }
 
-    pub(super) fn hosts_with_room(&self) -> usize {
-        self.by_room.len()
+    pub(super) fn hosts_with_capacity(&self) -> usize {
+        self.by_capacity.len()
     }
 
     pub(super) fn run(&self, key: MemberKey) -> Option<&Run> {

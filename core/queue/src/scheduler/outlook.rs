@@ -20,14 +20,24 @@ pub(super) struct Need<'a> {
 }
 
 impl<'a> Need<'a> {
-    fn allows(self, host: &Host) -> bool {
-        !host.is_closed && self.census.matches(&host.agent)
+    /// Whether a task fits on `host`, if `freed` is added to what is available there.
+    fn fits(self, host: &Host, freed: Amounts) -> bool {
+        // The master does not offer a full agent's disk and ports, so assume that they suffice. The
+        // offer that follows the end of a task corrects this.
+        let needed = if host.is_known {
+            self.amounts
+        } else {
+            self.amounts.without_disk_and_ports()
+        };
+        (host.available() + freed).covers(needed)
+            && !host.is_closed
+            && self.census.matches(&host.agent)
     }
 
-    /// The hosts that have room for a task now, or in a moment.
+    /// The hosts that have capacity for a task now, or in a moment.
     pub(super) fn hosts_in(self, cluster: &'a Cluster) -> impl Iterator<Item = &'a Host> {
-        let hosts = cluster.with_room(self.amounts.cpu_milli);
-        hosts.filter(move |host| host.room().covers(self.amounts) && self.allows(host))
+        let hosts = cluster.with_capacity(self.amounts.cpu_milli);
+        hosts.filter(move |host| self.fits(host, Amounts::default()))
     }
 }
 
@@ -104,7 +114,7 @@ impl<'a> Outlook<'a> {
             let host = cluster.host(agent_id).expect("a task has a host");
             let freed = self.freed.entry(agent_id).or_default();
             *freed = combine(*freed, task.amounts);
-            if (host.room() + *freed).covers(self.need.amounts) && self.need.allows(host) {
+            if self.need.fits(host, *freed) {
                 self.fitting.insert(agent_id);
             } else {
                 self.fitting.remove(agent_id);
@@ -126,8 +136,11 @@ impl<'a> Outlook<'a> {
     /// time limits and evictable runs are evicted. Returns `None` if that is never enough.
     pub(super) fn reserve(mut self, id: SubmissionId, now: Wall) -> Option<Reservation> {
         let cluster = self.cluster;
-        for key in cluster.evictable_for(id) {
-            self.remove_run(key);
+        // If the member already fits, its capacity must not be traded for further evictions.
+        if !self.fits() {
+            for key in cluster.evictable_for(id) {
+                self.remove_run(key);
+            }
         }
         let mut start = now;
         for (ends, key) in cluster.by_end() {
@@ -143,7 +156,7 @@ impl<'a> Outlook<'a> {
         let mut surplus = BTreeMap::new();
         for agent_id in self.fitting {
             let freed = self.freed.get(agent_id).copied().unwrap_or_default();
-            let room = cluster.host(agent_id)?.room() + freed;
+            let room = cluster.host(agent_id)?.available() + freed;
             surplus.insert(agent_id.clone(), room - self.need.amounts);
         }
         Some(Reservation {

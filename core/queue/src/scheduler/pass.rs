@@ -1,7 +1,7 @@
-//! One decision: starts submissions in order, and then makes room for the first that does not fit.
+//! One decision: starts submissions in order, and then evicts for the first that does not fit.
 //!
 //! A pass runs with each batch of offers, and shortly after other changes. If the queue's picture
-//! of the cluster has room for a submission but the offers do not, the pass stops and asks for
+//! of the cluster has capacity for a submission but the offers do not, the pass stops and asks for
 //! offers, so that later work does not overtake it. That is a *survey*. If the offers do not arrive
 //! in time, the picture is corrected.
 
@@ -37,8 +37,8 @@ const EVICTION_DELAY: Duration = Duration::from_secs(1);
 /// A submission for which members were evicted stays first until it starts, or for this long.
 const EVICTION_TIME: Duration = Duration::from_secs(300);
 /// The first submission is set aside if the master gathers nothing for it after this long, and the
-/// queue cannot make room. For the sake of fair shares, the master may delay a hold by 30 s.
-const PATIENCE: Duration = Duration::from_secs(45);
+/// queue cannot free enough. For the sake of fair shares, the master may delay a hold by 30 s.
+const SET_ASIDE_DELAY: Duration = Duration::from_secs(45);
 /// How often the master is asked again about work that is set aside, and how soon after an agent
 /// has appeared.
 const DOUBT_INTERVAL: Duration = Duration::from_secs(600);
@@ -116,7 +116,7 @@ impl Plan {
     pub(super) fn restart(&mut self, now: Time) {
         if let Some(head) = &mut self.head {
             head.since = now;
-            head.examine_at = now + PATIENCE;
+            head.examine_at = now + SET_ASIDE_DELAY;
         }
         self.request_offers(now);
     }
@@ -163,10 +163,10 @@ impl<'a> Pass<'a> {
 /// Why a member did not fit the offers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Miss {
-    NoRoom,
-    /// There is room, and the pass must stop until it is offered.
+    NoCapacity,
+    /// There is capacity, and the pass must stop until it is offered.
     Surveying,
-    /// There seems to be room, but a survey has just failed to get it.
+    /// There seems to be capacity, but a survey has just failed to get it.
     NotOffered,
     /// The offers have the amounts, but are unsuitable in another way.
     Refused,
@@ -226,7 +226,7 @@ impl Queue {
         }
         let miss = self.start_in_order(&mut pass);
         if miss != Some(Miss::Surveying) && self.can_launch(&pass) {
-            if miss == Some(Miss::NoRoom) {
+            if miss == Some(Miss::NoCapacity) {
                 self.evict(&mut pass);
             }
             self.backfill(&mut pass);
@@ -257,7 +257,7 @@ impl Queue {
             if has_started {
                 head.eviction = None;
             }
-            if matches!(miss, None | Some(Miss::NoRoom | Miss::Refused)) {
+            if matches!(miss, None | Some(Miss::NoCapacity | Miss::Refused)) {
                 head.is_refused = miss == Some(Miss::Refused);
             }
             if miss.is_some() {
@@ -287,7 +287,7 @@ impl Queue {
             self.plan.head = first.map(|id| Head {
                 id,
                 since: now,
-                examine_at: now + PATIENCE,
+                examine_at: now + SET_ASIDE_DELAY,
                 is_refused: false,
                 eviction: None,
             });
@@ -302,7 +302,7 @@ impl Queue {
     }
 
     /// Finds out why no member of a submission fitted the offers, and asks for offers if the
-    /// picture of the cluster has room for one beside `reservation`.
+    /// picture of the cluster has capacity for one beside `reservation`.
     pub(super) fn miss(
         &mut self,
         id: SubmissionId,
@@ -330,7 +330,7 @@ impl Queue {
             was_declined |= is_free && !is_offered;
         }
         if usable < need.hosts {
-            return Miss::NoRoom;
+            return Miss::NoCapacity;
         }
         if is_all_offered {
             return Miss::Refused;
@@ -488,7 +488,7 @@ impl Queue {
         };
         let is_due = head.examine_at <= now;
         if is_due {
-            head.examine_at = now + now.since(head.since).max(PATIENCE);
+            head.examine_at = now + now.since(head.since).max(SET_ASIDE_DELAY);
         }
         let examine_at = head.examine_at;
         self.plan.review_at(examine_at);

@@ -49,7 +49,7 @@ impl Queue {
                 max: self.config.bytes_max,
             });
         }
-        self.check_room_for(&submission.owner)
+        self.check_limits_for(&submission.owner)
     }
 
     fn check_retry(&self, entry: &Entry) -> Result<(), Error> {
@@ -58,20 +58,20 @@ impl Queue {
             return Err(Error::Cancelling(entry.id));
         }
         if counts.is_finished() && counts.succeeded < counts.total() {
-            return self.check_room_for(&entry.submission().owner);
+            return self.check_limits_for(&entry.submission().owner);
         }
         Ok(())
     }
 
     /// Checks that a user may have one more unfinished submission.
-    fn check_room_for(&self, owner: &str) -> Result<(), Error> {
+    fn check_limits_for(&self, owner: &str) -> Result<(), Error> {
         let config = &self.config;
         let (what, max) = if self.line.len() >= config.submissions_max {
             ("unfinished submissions", config.submissions_max)
         } else if self.users.open_of(owner) >= config.submissions_per_user_max {
             let max = config.submissions_per_user_max;
             ("unfinished submissions of one user", max)
-        } else if !self.users.has_room_for(owner) {
+        } else if !self.users.can_add(owner) {
             ("users with unfinished submissions", config.users_max)
         } else {
             return Ok(());

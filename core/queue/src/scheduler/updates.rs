@@ -183,6 +183,7 @@ impl Queue {
         let key = MemberKey::of(task);
         let ended = self.cluster.remove_task(key, task.rank, self.now.mono);
         let ended = ended.expect("the task was live");
+        self.users.ordered_at = self.now.wall;
         storage::put_task(&ended.id, None, &mut self.step);
         if let Some(end) = end {
             self.conclude(key, end);

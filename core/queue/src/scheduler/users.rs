@@ -75,7 +75,7 @@ impl Users {
         self.users.get(name).map_or(0, |user| user.open)
     }
 
-    pub(super) fn has_room_for(&self, name: &str) -> bool {
+    pub(super) fn can_add(&self, name: &str) -> bool {
         self.users.len() < self.users_max
             || self.users.contains_key(name)
             || self.users.values().any(|user| user.open == 0)

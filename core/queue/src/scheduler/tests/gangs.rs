@@ -4,7 +4,7 @@ use super::*;
 use tepui_core::model::Reason;
 
 #[test]
-fn gangs_start_whole_and_one_after_the_other() {
+fn gangs_start_whole_and_one_at_a_time() {
     let mut world = World::new(&[1, 1, 1]);
     let first = world.submit(gang("ann", 2, Some(100)));
     let second = world.submit(gang("ann", 3, Some(100)));

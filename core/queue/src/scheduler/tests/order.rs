@@ -15,10 +15,10 @@ fn the_first_submission_has_a_promise_that_backfilling_keeps() {
     assert_eq!(world.why(long), Some(Wait::Behind { first }));
     assert_eq!(world.queue.order(), [first, long]);
     world.fail_over();
+    world.wait(seconds(1));
     assert_eq!(world.queue.first().unwrap().start, Some(start));
 
     // Waiting costs no steps.
-    world.wait(seconds(1));
     let steps = world.steps;
     world.wait(seconds(40));
     assert_eq!(world.steps, steps);
@@ -67,6 +67,7 @@ fn users_with_endless_work_get_equal_shares() {
         for id in world.running() {
             world.finish(id);
         }
+        world.wait(seconds(2));
         world.obey_kills();
     }
     let users = world.queue.users(world.now.wall);
@@ -92,6 +93,7 @@ fn work_that_never_fits_blocks_nothing_until_it_can() {
     let huge = world.submit(work("ann", 3, None));
     let running = world.submit(work("ann", 2, None));
     let next = world.submit(work("ann", 2, None));
+    world.wait(seconds(1));
     assert!(matches!(world.why(huge), Some(Wait::NeverFits(_))));
     assert_eq!(world.queue.first().unwrap().id, next);
     world.finish(running);

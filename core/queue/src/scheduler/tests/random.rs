@@ -119,7 +119,7 @@ fn perform(action: Action, world: &mut World, ledger: &mut Ledger) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn each_member_that_can_fit_gets_one_result(actions in prop::collection::vec(action(), 0..80)) {

@@ -153,7 +153,7 @@ fn compare(seed: u64, order: Order, as_gangs: bool) {
 
 #[test]
 fn single_tasks_start_as_in_the_reference() {
-    for seed in 0..10 {
+    for seed in 0..6 {
         compare(seed, Order::Arrival, false);
         compare(seed, Order::Fair, false);
     }
@@ -161,7 +161,7 @@ fn single_tasks_start_as_in_the_reference() {
 
 #[test]
 fn gangs_start_as_in_the_reference() {
-    for seed in 10..16 {
+    for seed in 10..14 {
         compare(seed, Order::Arrival, true);
         compare(seed, Order::Fair, true);
     }

@@ -312,7 +312,7 @@ impl World {
         self.wait(MOMENT);
     }
 
-    /// Lets all running tasks of a submission finish, one after the other, with offers in between.
+    /// Lets all running tasks of a submission finish, one at a time, with offers in between.
     pub(super) fn finish(&mut self, id: SubmissionId) {
         for task_id in self.tasks_of(id).iter().rev() {
             self.report(task_id, TaskState::Finished, None);
@@ -321,7 +321,7 @@ impl World {
         self.wait(MOMENT);
     }
 
-    /// Ends the tasks that the queue has killed.
+    /// Stops the tasks that the queue has killed.
     pub(super) fn obey_kills(&mut self) {
         while let Some(task_id) = self.killed.first().cloned() {
             self.end(&task_id, TaskState::Killed);
