@@ -29,6 +29,8 @@ pub fn prepare(
         ("TEPUI_GANG_HOSTFILE", for_open_mpi.clone()),
         ("OMPI_MCA_orte_default_hostfile", for_open_mpi),
         ("OMPI_MCA_plm_rsh_agent", shell.clone()),
+        // Without it, Open MPI warns about accounts that have no login shell, such as `nobody`.
+        ("SHELL", "/bin/sh".into()),
         ("OMPI_MCA_plm_rsh_no_tree_spawn", "1".into()),
         // A daemon that detaches would no longer stop with its connection.
         ("OMPI_MCA_orte_leave_session_attached", "1".into()),

@@ -17,6 +17,7 @@ mod ends;
 mod environment;
 mod exec;
 mod fetches;
+mod gangs;
 mod gpus;
 mod grace;
 mod hostile;

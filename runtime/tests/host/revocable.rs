@@ -4,16 +4,40 @@ use super::Host;
 use crate::support::framework::{Framework, amount, little, task};
 use crate::support::needs::is_root;
 use crate::support::until;
-use serde_json::json;
+use serde_json::{Value, json};
+use std::fs;
+use std::path::{Path, PathBuf};
+use tepui_isolation::cgroup::Groups;
+
+fn revocable(mut resources: Vec<Value>) -> Vec<Value> {
+    for item in &mut resources {
+        item["revocable"] = json!({});
+    }
+    resources
+}
+
+/// Starts an idle task, and returns its framework and a framework that can borrow its resources.
+fn lend(host: &Host) -> [Framework; 2] {
+    let mut owner = host.framework(false);
+    // Request so many CPUs that the task's usage during startup is negligible.
+    let large = [amount("cpus", 40.0), amount("mem", 1024.0)];
+    owner.launch(&[task("idle", "exec sleep 1001", &large)]);
+    owner.until("idle", "TASK_RUNNING");
+    until("its CPUs are lent", || {
+        (host.metric("slave/cpus_revocable_total") >= 30.0).then_some(())
+    });
+    let info = json!({
+        "user": "root",
+        "name": "borrower",
+        "capabilities": [{ "type": "PARTITION_AWARE" }, { "type": "REVOCABLE_RESOURCES" }],
+    });
+    [owner, Framework::subscribe(host.master(), &info)]
+}
 
 /// Launches a task on revocable resources, and waits until it is preempted. Returns whether it
 /// reached the running state first.
 fn runs_until_preempted(borrower: &mut Framework, id: &str) -> bool {
-    let mut resources = little();
-    for item in &mut resources {
-        item["revocable"] = json!({});
-    }
-    borrower.launch(&[task(id, "sleep 1000", &resources)]);
+    borrower.launch(&[task(id, "sleep 1000", &revocable(little()))]);
     let mut has_run = false;
     loop {
         let status = borrower.until_any(id);
@@ -41,20 +65,7 @@ fn unused_resources_are_lent_and_taken_back() {
         "--min_available_memory=1.0",
     ];
     let host = Host::with_resources("cpus:80;mem:4096;disk:4096", &flags);
-    let mut owner = host.framework(false);
-    // Request so many CPUs that the task's usage during startup is negligible.
-    let large = [amount("cpus", 40.0), amount("mem", 1024.0)];
-    owner.launch(&[task("idle", "sleep 1000", &large)]);
-    owner.until("idle", "TASK_RUNNING");
-    until("its CPUs are lent", || {
-        (host.metric("slave/cpus_revocable_total") >= 30.0).then_some(())
-    });
-    let info = json!({
-        "user": "root",
-        "name": "borrower",
-        "capabilities": [{ "type": "PARTITION_AWARE" }, { "type": "REVOCABLE_RESOURCES" }],
-    });
-    let mut borrower = Framework::subscribe(host.master(), &info);
+    let [mut owner, mut borrower] = lend(&host);
     let offer = borrower.offer();
     let offered = offer["resources"].as_array().unwrap();
     assert!(
@@ -76,4 +87,86 @@ fn unused_resources_are_lent_and_taken_back() {
     owner.launch(&[task("other", "true", &little())]);
     owner.until("other", "TASK_FINISHED");
     assert_eq!(host.metric("slave/tasks_running"), 1.0);
+}
+
+/// The `/proc` directory of the task's process with this command line.
+fn process(host: &Host, line: &str) -> PathBuf {
+    until("the task's program runs", || {
+        let mut all = host.processes().into_iter();
+        let (pid, _) = all.find(|(_, own)| own.starts_with(line))?;
+        Some(PathBuf::from(format!("/proc/{pid}")))
+    })
+}
+
+/// A file of a process's cgroup. `None` unless the host mounts cgroups in the usual places.
+fn cgroup_file(process: &Path, controller: &str, name: &str) -> Option<PathBuf> {
+    let groups = fs::read_to_string(process.join("cgroup")).unwrap();
+    groups.lines().find_map(|line| {
+        let [_, controllers, path] = line.splitn(3, ':').collect::<Vec<_>>().try_into().ok()?;
+        let is_meant = controllers.is_empty() || controllers.split(',').any(|it| it == controller);
+        let directory = PathBuf::from(format!("/sys/fs/cgroup/{controllers}{path}"));
+        // In cgroup v2, a container's processes are in a cgroup below the one with its limits.
+        let file = directory.to_str()?.trim_end_matches("/leaf").to_owned() + "/" + name;
+        (is_meant && Path::new(&file).exists()).then(|| PathBuf::from(file))
+    })
+}
+
+#[test]
+fn a_borrower_yields_the_cpu_and_is_killed_before_a_service() {
+    if !is_root() {
+        return;
+    }
+    // The test limits the memory of this cgroup, so no other agent may use it.
+    let root = format!("tepui-test-borrowers-{}", std::process::id());
+    let flags = [
+        "--oversubscribe",
+        "--oversubscribed_resources_interval=200ms",
+        &format!("--cgroups_root={root}"),
+    ];
+    let host = Host::with_resources("cpus:80;mem:4096;disk:4096", &flags);
+    let [mut owner, mut borrower] = lend(&host);
+    let resources = revocable(vec![amount("cpus", 1.0), amount("mem", 256.0)]);
+    borrower.launch(&[task("batch", "exec sleep 1002", &resources)]);
+    borrower.until("batch", "TASK_RUNNING");
+    let service = process(&host, "sleep 1001");
+    let batch = process(&host, "sleep 1002");
+    let read = |file: PathBuf| fs::read_to_string(file).unwrap();
+    assert_eq!(read(batch.join("oom_score_adj")), "1000\n");
+    assert_ne!(read(service.join("oom_score_adj")), "1000\n");
+    if let Some(idle) = cgroup_file(&batch, "cpu", "cpu.idle") {
+        assert_eq!(read(idle), "1\n");
+        let idle = cgroup_file(&service, "cpu", "cpu.idle").unwrap();
+        assert_eq!(read(idle), "0\n");
+    }
+
+    // A limit on the parent of all containers stands for the memory of a small host.
+    let names = ["memory.limit_in_bytes", "memory.max"];
+    let mut limits = names.iter();
+    let limit = limits.find_map(|name| cgroup_file(&batch, "memory", name));
+    let limit = limit.expect("the agent measures memory, so the cgroup has a limit");
+    let parent = limit
+        .ancestors()
+        .find(|path| path.ends_with(&root))
+        .unwrap();
+    fs::write(parent.join(limit.file_name().unwrap()), "100M").unwrap();
+    // `dd` keeps its buffer while the pipe is full, and `sleep` starts once the buffer is filled.
+    let hold = |megabytes| {
+        let reader = format!("head -c 1 >/dev/null; exec sleep {megabytes}00");
+        format!("dd if=/dev/zero bs={megabytes}M count=1 | ({reader})")
+    };
+    borrower.launch(&[task("large", &hold(40), &resources)]);
+    process(&host, "sleep 4000");
+    let resources = [amount("cpus", 1.0), amount("mem", 512.0)];
+    owner.launch(&[task("growing", &hold(70), &resources)]);
+    let status = borrower.until("large", "TASK_FAILED");
+    assert_eq!(status["reason"], "REASON_CONTAINER_PREEMPTED", "{status}");
+    process(&host, "sleep 7000");
+    assert!(service.exists());
+
+    drop(host);
+    let groups = Groups::find(&root);
+    until("the test's cgroup is removed", || {
+        groups.sweep();
+        groups.remove().ok()
+    });
 }
