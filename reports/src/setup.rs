@@ -211,7 +211,7 @@ fn busy_cores() -> f64 {
 }
 
 /// The sum of the CPU times of all cores in `/proc/stat`, excluding `idle` and `iowait`.
-fn busy_ticks(stat: &str) -> u64 {
+pub(crate) fn busy_ticks(stat: &str) -> u64 {
     // Skip the guest times after the eighth column, because `user` already includes them.
     let columns = stat.split_whitespace().skip(1).take(8).enumerate();
     let busy = columns.filter(|(column, _)| !matches!(column, 3 | 4));
