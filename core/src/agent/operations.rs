@@ -121,6 +121,8 @@ impl AgentNode {
             .apply(&steps)
             .map_err(|error| error.to_string())?;
         let used = self.used().map_err(|error| error.to_string())?;
+        // Revocable resources are not part of the total.
+        let used = used.filter(|item| !item.kind.revocable);
         if !total.contains_single(&used) {
             return Err(String::from("the resources of the operation are in use"));
         }

@@ -266,3 +266,16 @@ fn a_task_that_must_not_write_to_its_volume_is_rejected() {
     );
     assert_eq!(bench.state("writes"), Some(TaskState::Staging));
 }
+
+#[test]
+fn a_task_on_revocable_resources_does_not_prevent_an_operation() {
+    let (mut bench, master) = Bench::registered();
+    let mut lent = resources("cpus:1").iter().next().unwrap().clone();
+    lent.kind.revocable = true;
+    let mut borrower = command_task("t");
+    Arc::make_mut(&mut borrower).resources = Resources::new([lent]).unwrap();
+    assert_eq!(launches(&bench.run(master, &[borrower])), 1);
+    let reports = outcomes(&operate(&mut bench, master, 1, reserve("cpus:1")));
+    assert_eq!(reports.len(), 1);
+    assert_eq!(reports[0].status.state, OperationState::Finished);
+}
