@@ -137,6 +137,7 @@ fn the_member_program_runs_in_an_image_without_a_c_library() {
 }
 
 #[test]
+#[ignore = "needs three masters and many CPU seconds: run it on demand"]
 fn mpi_programs_on_three_hosts_continue_through_a_change_of_leader() {
     let Some(programs) = Programs::compile().filter(|_| available(&["ip"])) else {
         return;
