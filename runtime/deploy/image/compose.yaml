@@ -11,24 +11,24 @@ x-part: &part
     TEPUI_MASTERS: *masters
     TEPUI_INSECURE_REGISTRIES: # from your shell, if it is set there
 x-daemon: &daemon {<<: *part, cap_drop: [ALL]}
+x-master: &master
+  <<: *daemon
+  command: master --offer_timeout=30secs --hold_timeout=5mins --agent_order=gpupacking
 x-agent: &agent {<<: *part, privileged: true}
 
 services:
   master1:
-    <<: *daemon
-    command: master
+    <<: *master
     networks: {default: {ipv4_address: 10.248.0.11}}
     ports: ["127.0.0.1:5050:5050"]
     volumes: ["master1:/var/lib/tepui"]
   master2:
-    <<: *daemon
-    command: master
+    <<: *master
     networks: {default: {ipv4_address: 10.248.0.12}}
     ports: ["127.0.0.1:5060:5050"]
     volumes: ["master2:/var/lib/tepui"]
   master3:
-    <<: *daemon
-    command: master
+    <<: *master
     networks: {default: {ipv4_address: 10.248.0.13}}
     ports: ["127.0.0.1:5070:5050"]
     volumes: ["master3:/var/lib/tepui"]
@@ -51,7 +51,7 @@ services:
     ports: ["127.0.0.1:8080:8080"]
   cron:
     <<: *daemon
-    command: cron
+    command: cron --mesos_role=batch
     networks: {default: {ipv4_address: 10.248.0.32}}
     ports: ["127.0.0.1:4400:4400"]
 

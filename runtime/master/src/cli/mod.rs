@@ -31,7 +31,7 @@ use tepui_core::allocator::AgentOrder;
 use tepui_core::ids::MasterId;
 use tepui_core::log::Recovered;
 use tepui_core::master::Config;
-use tepui_core::model::{Domain, MasterInfo};
+use tepui_core::model::{Domain, HOLD_FOR_MAX, MasterInfo};
 use tepui_core::rng::Rng;
 use tepui_mesos::duration;
 use tepui_node::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
@@ -122,7 +122,7 @@ pub struct Flags {
     )]
     pub(crate) allocation_interval: Option<Duration>,
     /// The order in which agents are offered: random, firstfit, bestfit, worstfit, dotprod,
-    /// gpupacking, fgd, fgdx or fgdq40 [default: random].
+    /// gpupacking, fgd, fgdx or fgdq40 [default: random; 'tepui init' sets gpupacking].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
     /// A file with one host name per line, reloaded every second. Agents on other hosts keep their
@@ -139,9 +139,14 @@ pub struct Flags {
     /// them, but only publishes them in /flags.
     #[arg(long = "cluster_settings", hide = true)]
     cluster_settings: Option<String>,
-    /// How long a framework may hold an offer before the offer is rescinded [default: forever].
+    /// How long a framework may hold an offer before the offer is rescinded [default: forever;
+    /// 'tepui init' sets 30secs].
     #[arg(long = "offer_timeout", env = "TEPUI_OFFER_TIMEOUT", value_parser = duration::parse)]
     pub(crate) offer_timeout: Option<Duration>,
+    /// How long capacity that becomes free is held for work that fits nowhere, if no task can be
+    /// preempted for it [default: nothing is held; 'tepui init' sets 5mins].
+    #[arg(long = "hold_timeout", env = "TEPUI_HOLD_TIMEOUT", value_parser = hold_timeout)]
+    hold_timeout: Option<Duration>,
     /// Publishes the leader in ZooKeeper for clients that look for it there:
     /// zk://host:port[,host:port..]/path. The masters' elections do not need ZooKeeper.
     #[cfg(feature = "zookeeper")]
@@ -285,12 +290,24 @@ impl Flags {
             .apply(leading, self.agent_reregister_timeout.is_some());
         leading.agent_order = self.agent_order.unwrap_or(leading.agent_order);
         leading.offer_timeout = self.offer_timeout.or(leading.offer_timeout);
+        leading.hold_timeout = self.hold_timeout.or(leading.hold_timeout);
         leading.region = self.domain.as_ref().map(|domain| domain.region.clone());
         self.tuning.apply(&mut config);
         config.registry.format = format::get().clone();
         config.validate().map_err(wrong)?;
         Ok(config)
     }
+}
+
+fn hold_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = duration::parse(text).map_err(|error| error.to_string())?;
+    if timeout < Duration::from_secs(1) || timeout > HOLD_FOR_MAX {
+        let most = duration::format(HOLD_FOR_MAX);
+        return Err(format!(
+            "use a time from 1secs to {most}, or leave the flag out"
+        ));
+    }
+    Ok(timeout)
 }
 
 impl Flags {

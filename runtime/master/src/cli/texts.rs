@@ -176,6 +176,9 @@ fn configured(config: &Config) -> Vec<(&'static str, String)> {
     if let Some(timeout) = leading.offer_timeout {
         all.push(("offer_timeout", time(timeout)));
     }
+    if let Some(timeout) = leading.hold_timeout {
+        all.push(("hold_timeout", time(timeout)));
+    }
     if let Some(limit) = &leading.agent_removal_rate_limit {
         let rate = format!("{}/{}", limit.permits, time(limit.per));
         all.push(("agent_removal_rate_limit", rate));

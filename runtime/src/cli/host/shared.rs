@@ -14,8 +14,13 @@ const NEW_CLUSTER: &[(Role, &str, &str)] = &[
     (Role::Master, "agent_ping_timeout", "3secs"),
     (Role::Master, "mass_failure_timeout", "10mins"),
     (Role::Master, "secret_history", "5"),
+    (Role::Master, "offer_timeout", "30secs"),
+    (Role::Master, "hold_timeout", "5mins"),
+    // The order with the fewest failed launches in `reports/published/agent-order.md`.
+    (Role::Master, "agent_order", "gpupacking"),
     (Role::Service, "reclaim_volumes", "false"),
     (Role::Service, "require_balance_permission", "true"),
+    (Role::Cron, "mesos_role", "batch"),
 ];
 
 /// Flags that a joining host copies from the cluster, in addition to those listed above.
@@ -42,6 +47,19 @@ pub(super) fn of_new_cluster() -> Shared {
     let all = NEW_CLUSTER.iter();
     all.map(|&(role, key, value)| ((role, key.to_owned()), value.to_owned()))
         .collect()
+}
+
+/// The flags that set `keys` of a component as in a new cluster, for `tepui local`. A key is left
+/// out if its variable is set, because a flag would override the variable.
+pub(in crate::cli) fn flags_of_new_cluster(role: Role, keys: &[&str]) -> Vec<String> {
+    let mut flags = Vec::new();
+    for (own, key, value) in NEW_CLUSTER {
+        let variable = format!("TEPUI_{}", key.to_ascii_uppercase());
+        if *own == role && keys.contains(key) && std::env::var_os(variable).is_none() {
+            flags.push(format!("--{key}={value}"));
+        }
+    }
+    flags
 }
 
 /// The shared settings of a host, as a JSON object with keys such as `service.mesos_role`.

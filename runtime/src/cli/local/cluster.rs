@@ -2,6 +2,8 @@
 
 use super::ports::Ports;
 use super::{Flags, directory};
+use crate::cli::host::config::Role;
+use crate::cli::host::flags_of_new_cluster;
 use crate::cli::supervisor::{Component, READY_PAUSE, Supervisor, WATCH_PAUSE};
 use std::path::Path;
 use tepui_node::cli::{Failure, report};
@@ -40,6 +42,10 @@ impl Cluster<'_> {
         };
         let members = list(true);
         let masters = list(false);
+        let as_init = |role: Role, keys: &[&str]| match directory::has_sharing_settings(directory) {
+            true => flags_of_new_cluster(role, keys),
+            false => Vec::new(),
+        };
         for (n, port) in ports.masters.iter().enumerate() {
             let mut arguments = vec![
                 String::from("master"),
@@ -54,8 +60,10 @@ impl Cluster<'_> {
                 let state = directory.join("state");
                 arguments.push(format!("--state_dir={}", state.display()));
             }
-            if let Some(order) = flags.agent_order {
-                arguments.push(format!("--agent_order={order}"));
+            arguments.extend(as_init(Role::Master, &["offer_timeout", "hold_timeout"]));
+            match flags.agent_order {
+                Some(order) => arguments.push(format!("--agent_order={order}")),
+                None => arguments.extend(as_init(Role::Master, &["agent_order"])),
             }
             if let Some(directory) = &flags.webui_dir {
                 arguments.push(format!("--webui_dir={}", directory.display()));
@@ -76,7 +84,9 @@ impl Cluster<'_> {
         for api in &ports.apis {
             let command = api.kind.command;
             let mut arguments = vec![String::from(command), format!("--master={masters}")];
-            if api.kind != CRON && std::env::var_os("TEPUI_MESOS_ROLE").is_none() {
+            if api.kind == CRON {
+                arguments.extend(as_init(Role::Cron, &["mesos_role"]));
+            } else if std::env::var_os("TEPUI_MESOS_ROLE").is_none() {
                 // Persistent volumes need a role.
                 arguments.push(String::from("--mesos_role=services"));
             }

@@ -12,7 +12,11 @@ const MASTER: &str = "master-";
 
 /// The name prefixes of all entries in a local cluster's directory, other than the masters'
 /// directories.
-const OTHER_NAMES: [&str; 5] = ["agent-", "lock", "logs", "lost+found", "state"];
+const OTHER_NAMES: [&str; 6] = ["agent-", "lock", "logs", "lost+found", SHARING, "state"];
+
+/// An empty file that marks a cluster with the settings for sharing. Release 0.2.0 did not write
+/// it, so the clusters of that release keep their behaviour.
+const SHARING: &str = "sharing";
 
 /// Creates a directory for each master, and lets tasks reach their files.
 ///
@@ -34,12 +38,20 @@ pub(super) fn prepare(directory: &Path, masters: u16) -> Result<(), Failure> {
              another --work_dir"
         )));
     }
+    if found == 0 {
+        fs::write(directory.join(SHARING), "").map_err(failed)?;
+    }
     // Create all directories before the first master starts. If this process is killed soon after,
     // the next one still finds the right number of masters.
     for number in 1..=masters {
         fs::create_dir_all(directory.join(format!("{MASTER}{number}"))).map_err(failed)?;
     }
     let_tasks_pass(directory).map_err(failed)
+}
+
+/// Whether the cluster gets the settings for sharing that `tepui init` gives a new cluster.
+pub(super) fn has_sharing_settings(directory: &Path) -> bool {
+    directory.join(SHARING).exists()
 }
 
 /// Lets tasks that do not run as root traverse the directory, to reach their sandboxes and volumes.

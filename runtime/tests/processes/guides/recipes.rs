@@ -114,6 +114,27 @@ fn compose_and_the_example_for_the_image_keep_volumes_as_init_does() {
 }
 
 #[test]
+fn compose_and_the_example_for_the_image_share_capacity_as_init_does() {
+    let directory = Directory::new();
+    let settings = init(&directory.path().join("node"));
+    for key in [
+        "master.offer_timeout=",
+        "master.hold_timeout=",
+        "master.agent_order=",
+        "cron.mesos_role=",
+    ] {
+        let setting = settings.iter().find(|one| one.starts_with(key)).unwrap();
+        let (part, flag) = setting.split_once('.').unwrap();
+        for file in ["image/compose.yaml", "../docs/cluster/install.md"] {
+            let is_meant = |line: &str| {
+                line.contains(&format!(" {part} --")) && line.contains(&format!(" --{flag}"))
+            };
+            assert!(read(file).lines().any(is_meant), "{file}: {setting}");
+        }
+    }
+}
+
+#[test]
 fn ansible_keeps_the_settings_of_init_and_adds_none_to_an_older_host() {
     if !available(&["ansible-playbook"]) {
         return;

@@ -24,9 +24,13 @@ tepui_init_settings:
   - {part: master, key: agent_ping_timeout, value: 3secs}
   - {part: master, key: mass_failure_timeout, value: 10mins}
   - {part: master, key: secret_history, value: 5}
+  - {part: master, key: offer_timeout, value: 30secs}
+  - {part: master, key: hold_timeout, value: 5mins}
+  - {part: master, key: agent_order, value: gpupacking}
   - {part: service, key: keep_volumes, value: 7days}
   - {part: service, key: reclaim_volumes, value: false}
   - {part: service, key: require_balance_permission, value: true}
+  - {part: cron, key: mesos_role, value: batch}
 tepui_kept_settings: >-
   {% set kept = {'master': {}, 'agent': {}, 'service': {}, 'cron': {}} -%}
   {% for one in tepui_init_settings if one.part ~ '.' ~ one.key in tepui_stored_flags.stdout_lines -%}
