@@ -2,19 +2,20 @@
 //! and `tepui check` share this code, so that they cannot disagree.
 
 use crate::failure::{Failure, code};
-use crate::list::{ListRequest, first};
+use crate::list::{ListRequest, first, term};
 use crate::session::{Session, encoded};
-use crate::text::counted;
+use crate::text::{command, counted};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tepui_page::faults::Fault;
-use tepui_page::faults::notes::{TASKS_FAILED, UNCHECKED};
+use tepui_page::faults::notes::{OFFERS_HOARDED, TASKS_FAILED, UNCHECKED};
+use tepui_page::faults::sharing::OFFERS_HELD;
 use tepui_page::model::Family;
 use tepui_page::schedulers::{
     AppsWithAlerts, Job, Rows, Scheduler, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX,
 };
 use tepui_page::text::ended;
-use tepui_page::view::{AgentRow, Overview, TaskRow};
+use tepui_page::view::{AgentRow, ClaimRow, Overview, TaskRow};
 
 /// Adds the problems and notes of apps, jobs and failed tasks to an overview. Each scheduler must
 /// respond within `timeout`. The master and a scheduler may both report the same app;
@@ -104,16 +105,51 @@ fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault
     Ok((count > 0).then_some(note))
 }
 
-/// Explains which agents are out of service and why. A scheduler only sees that they send no
-/// offers.
+/// The cluster's problems, and the notes about hoarded offers. A failure to fetch them is ignored,
+/// because the scheduler's own reasons are still useful without them.
+fn faults(session: &mut Session<'_, '_>) -> Vec<Fault> {
+    let path = format!("faults?also={OFFERS_HOARDED}");
+    session.view(&path).unwrap_or_default()
+}
+
+/// Names the frameworks that hoard offers, and says what to do.
+fn of_hoarders(faults: &[Fault]) -> impl Iterator<Item = String> {
+    faults.iter().filter_map(|fault| match &*fault.id {
+        OFFERS_HELD => Some(ended(&fault.text)),
+        OFFERS_HOARDED => Some(format!("{}: `{}`.", fault.text, command(&fault.command))),
+        _ => None,
+    })
+}
+
+/// Adds what the leader does for the claim `name` to `sentences`, if there is such a claim: what it
+/// holds, which tasks it stops, and who hoards offers meanwhile.
+pub fn add_claim(session: &mut Session<'_, '_>, name: &str, sentences: &mut Vec<String>) {
+    let filter = term("name", '=', name);
+    // Masters of release 0.2.0 do not have this list.
+    let Ok((claims, _)) = first::<ClaimRow>(session, "claims", &ListRequest::first(&filter, 1))
+    else {
+        return;
+    };
+    for claim in claims {
+        sentences.push(ended(&claim.text));
+        sentences.extend(claim.remedies.into_iter().map(|remedy| remedy.text));
+        for sentence in of_hoarders(&faults(session)) {
+            if !sentences.contains(&sentence) {
+                sentences.push(sentence);
+            }
+        }
+    }
+}
+
+/// Explains which agents are out of service and why, and who hoards offers. A scheduler only sees
+/// that it gets no offers.
 pub fn of_agents(session: &mut Session<'_, '_>) -> Vec<String> {
-    // Ignore a failure to fetch the cluster's problems. The scheduler's own reasons are still
-    // useful without the explanations about agents.
-    let faults = session.view::<Vec<Fault>>("faults").unwrap_or_default();
-    let faults = faults
+    let all = faults(session);
+    let faults = all
         .iter()
         .filter(|fault| fault.page.starts_with("/ui/agents"));
     let mut sentences: Vec<String> = faults.map(|fault| ended(&fault.text)).collect();
+    sentences.extend(of_hoarders(&all));
     // Query the agents that are missing from the whitelist separately, because they are not
     // reported as a problem while other agents are in use.
     let unlisted = first::<AgentRow>(session, "agents", &ListRequest::first("state:unlisted", 1));

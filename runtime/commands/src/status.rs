@@ -110,6 +110,11 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
         session.say(format_args!("There are no agents yet. Start one: {start}"))?;
     } else {
         session.say(format_args!("{}", load(view)))?;
+        if has_leader
+            && let Some(line) = crate::things::queue::status_line(session, SCHEDULER_TIMEOUT)
+        {
+            session.say(format_args!("{line}"))?;
+        }
     }
     // Omit the missing leader here, since the command then fails with a more detailed message.
     let others = view.faults.iter().filter(|fault| fault.id != NO_LEADER);
@@ -177,6 +182,10 @@ pub fn load(view: &Overview) -> String {
         counted(live, "tasks"),
         counted(agents(view), "agents"),
     );
+    if !resources.held.is_zero() {
+        let held = crate::text::resources(&resources.held);
+        text += &format!("; {held} held for waiting work");
+    }
     if let Some(staging) = view.tasks.get(&TaskState::Staging) {
         text += &format!("; {staging} staging");
     }

@@ -68,9 +68,9 @@ pub(super) fn announce(info: &FrameworkInfo, needs: &Resources) -> Result<Framew
 /// `why` is the leader's response.
 fn held_back(why: &[u8]) -> Option<Vec<String>> {
     let why: Why = serde_json::from_slice(why).ok()?;
-    // Report only these causes, which stand for disabled agents, quotas and unanswered offers. The
-    // planner explains all others.
-    let is_policy = |cause: &&Cause| ["A4", "C1", "C2", "D4"].contains(&cause.id.as_str());
+    // Report only these causes, which stand for disabled agents, quotas, unanswered offers and held
+    // capacity. The planner explains all others.
+    let is_policy = |cause: &&Cause| ["A4", "C1", "C2", "D4", "H2"].contains(&cause.id.as_str());
     let cause = why.causes.first().filter(is_policy)?;
     let remedies = cause.remedies.iter().filter(|one| !one.command.is_empty());
     let commands = remedies.map(|one| format!("would help: {}", command_line(&one.command)));

@@ -2,6 +2,8 @@
 
 pub use tepui_render::{is_plain, plain, symbol};
 
+use crate::model::Amounts;
+
 /// Formats a `tepui` command that can be pasted into a shell. Words that contain spaces or shell
 /// metacharacters are quoted.
 pub fn command(words: impl IntoIterator<Item = impl AsRef<str>>) -> String {
@@ -113,6 +115,28 @@ pub fn bytes(size: u64) -> String {
         1024..1_048_576 => format!("{} KiB", size / 1024),
         _ => mib(i64::try_from(size / 1024 * 1000 / 1024).unwrap_or(i64::MAX)),
     }
+}
+
+/// All amounts that are not zero, as in `1 CPU, 512 MiB`.
+#[must_use]
+pub fn resources(amounts: &Amounts) -> String {
+    let mut parts = Vec::new();
+    if amounts.cpus != 0 {
+        parts.push(counted(cpus(amounts.cpus), "CPU"));
+    }
+    if amounts.gpus != 0 {
+        parts.push(counted(cpus(amounts.gpus), "GPU"));
+    }
+    if amounts.mem > 0 {
+        parts.push(mib(amounts.mem));
+    }
+    if amounts.disk > 0 {
+        parts.push(format!("{} of disk", mib(amounts.disk)));
+    }
+    if parts.is_empty() {
+        return "nothing".to_string();
+    }
+    parts.join(", ")
 }
 
 /// Formats a percentage, as in `61 %`. Rounding never gives 0 or 100 unless that is exact.

@@ -24,8 +24,12 @@ const UNDER_PARENT: [(Action, &str); 2] = [
     ),
 ];
 
-/// The Mesos ACL lists that have no corresponding action in Tepui, each with the reason why.
-const MEANINGLESS: [(&str, &str); 2] = [
+/// The ACL lists that have no effect in Tepui, each with the reason why.
+const MEANINGLESS: [(&str, &str); 3] = [
+    (
+        "claim_resources",
+        "grant `operate` on the role with `tepui principal set`",
+    ),
     ("register_agents", "agents join with tokens"),
     (
         "create_block_disks destroy_block_disks create_mount_disks destroy_mount_disks \

@@ -1,4 +1,4 @@
-//! The commands that change the quotas and weights of roles.
+//! The commands that change the quotas and weights of roles, and whether they are preemptible.
 
 use super::{Consent, change};
 use crate::contexts::To;
@@ -7,7 +7,7 @@ use crate::list::{Kind, ListRequest, Terms, first, list, number, text};
 use crate::session::Session;
 use crate::short::Short;
 use crate::text::cpus;
-use crate::things::roles::{most, sure};
+use crate::things::roles::{PREEMPTIBLE, most, sure};
 use clap::{Args, Subcommand};
 use tepui_page::act::Act;
 use tepui_page::model::{Amounts, Limit, milli};
@@ -45,6 +45,16 @@ enum QuotaVerb {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Mark a role as preemptible: its tasks are stopped when work of other roles fits nowhere.
+    /// Tasks with volumes, and those within the role's guarantee, are never stopped.
+    Preemptible {
+        role: String,
+        /// Remove the mark.
+        #[arg(long)]
+        off: bool,
+        #[command(flatten)]
+        consent: Consent,
+    },
 }
 
 const QUOTAS: &Kind<RoleRow> = &Kind {
@@ -55,6 +65,7 @@ const QUOTAS: &Kind<RoleRow> = &Kind {
         text("SURE OF", |row, _| sure(&row.role.guarantee).into()), // words: allow
         number("HAS", |row, _| cpus(row.role.consumed.cpus).into()),
         text("AT MOST", |row, _| most(&row.role.limit).into()),
+        PREEMPTIBLE,
     ],
     name: |row| &row.role.name,
 };
@@ -164,6 +175,13 @@ pub fn quota(session: &mut Session<'_, '_>, flags: &Quota) -> Result<(), Failure
             (name, (guarantee, limit), consent)
         }
         Some(QuotaVerb::Remove { role, consent, .. }) => (role, Default::default(), consent),
+        Some(QuotaVerb::Preemptible { role, off, consent }) => {
+            let act = Act::Preemptible {
+                role: role.clone(),
+                preemptible: !off,
+            };
+            return change(session, &act, *consent).map(drop);
+        }
     };
     let act = Act::Quota {
         role: role.clone(),

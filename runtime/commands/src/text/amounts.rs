@@ -1,7 +1,6 @@
 //! Formats resource amounts compactly, for table columns.
 
-use tepui_page::model::Amounts;
-use tepui_page::text::{self, cpus};
+use tepui_page::text;
 
 /// A whole number with separators, as in `99,812`.
 pub fn count(number: u64) -> String {
@@ -30,25 +29,4 @@ pub fn bytes(size: u64) -> String {
 /// Abbreviates a size, such as `1.5 GiB` to `1.5G`.
 fn short(size: &str) -> String {
     size.replace([' ', 'i', 'B'], "")
-}
-
-/// All amounts that are not zero, as in `1 CPU, 512 MiB`.
-pub fn resources(amounts: &Amounts) -> String {
-    let mut parts = Vec::new();
-    if amounts.cpus != 0 {
-        parts.push(text::counted(cpus(amounts.cpus), "CPU"));
-    }
-    if amounts.gpus != 0 {
-        parts.push(text::counted(cpus(amounts.gpus), "GPU"));
-    }
-    if amounts.mem > 0 {
-        parts.push(text::mib(amounts.mem));
-    }
-    if amounts.disk > 0 {
-        parts.push(format!("{} of disk", text::mib(amounts.disk)));
-    }
-    if parts.is_empty() {
-        return "nothing".to_string();
-    }
-    parts.join(", ")
 }

@@ -3,8 +3,8 @@
 mod amounts;
 mod time;
 
-pub use amounts::{bytes, count, counted, mib, resources};
-pub use tepui_page::text::{cpus, percent, plain};
+pub use amounts::{bytes, count, counted, mib};
+pub use tepui_page::text::{cpus, percent, plain, resources};
 pub use time::{age, clock, day_clock};
 
 use std::borrow::Cow;

@@ -153,6 +153,9 @@ pub fn show(session: &mut Session<'_, '_>, agent: &AgentRow, is_json: bool) -> R
             resources(&row.offered)
         },
     );
+    if !row.held.is_zero() {
+        facts.add("held", format!("{} for waiting work", resources(&row.held)));
+    }
     facts.add("free", resources(&row.free));
     let reserved = detail
         .reserved

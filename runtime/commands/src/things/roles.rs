@@ -39,7 +39,12 @@ pub const COLUMNS: &[Column<RoleRow>] = &[
     wide(number("TURN", |row, _| {
         or_dash(row.role.turn, |turn| turn.to_string())
     })),
+    wide(PREEMPTIBLE),
 ];
+
+pub const PREEMPTIBLE: Column<RoleRow> = text("PREEMPTIBLE", |row, _| {
+    if row.role.preemptible { "yes" } else { "no" }.into()
+});
 
 pub const KIND: &Kind<RoleRow> = &Kind {
     path: "roles",
@@ -109,6 +114,7 @@ pub fn show(session: &mut Session<'_, '_>, name: &str, is_json: bool) -> Result<
     );
     facts.add("guarantee", sure(&role.guarantee));
     facts.add("limit", most(&role.limit));
+    facts.add("preemptible", if role.preemptible { "yes" } else { "" });
     facts.add("weight", role.weight.to_string());
     facts.add(
         "turn",

@@ -207,6 +207,7 @@ fn events_are_followed_without_gaps_or_repetitions() {
                 framework_id: None,
                 task_id: None,
                 by: None,
+                claim: None,
             });
         }
     }

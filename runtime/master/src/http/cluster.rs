@@ -106,6 +106,7 @@ impl Cluster {
             agents_gone: Vec::new(),
             frameworks: Vec::new(),
             frameworks_ended: Vec::new(),
+            claims: Vec::new(),
         };
         Cluster::new(snapshot, settings)
     }

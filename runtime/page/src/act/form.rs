@@ -50,6 +50,10 @@ pub(crate) fn read(form: &Parameters, cluster: &Cluster) -> Result<Act, String> 
             };
             Act::Weight { role, weight }
         }
+        verb @ ("preemptible" | "not-preemptible") => Act::Preemptible {
+            role: one("role")?,
+            preemptible: verb == "preemptible",
+        },
         "schedule" => schedule(form, cluster)?,
         "cancel" => {
             let from = one("from")?;

@@ -4,6 +4,7 @@
 mod data;
 mod fit;
 mod form;
+mod preemptible;
 mod preview;
 mod room;
 
@@ -77,6 +78,11 @@ pub enum Act {
         role: String,
         weight: f64,
     },
+    /// Allow or forbid stopping a role's tasks for the work of other roles.
+    Preemptible {
+        role: String,
+        preemptible: bool,
+    },
     /// Replace the whole maintenance schedule.
     Schedule {
         windows: Vec<Planned>,
@@ -128,7 +134,7 @@ impl Act {
                 Verb::TeardownFrameworks
             }
             Act::Rescind { .. } => Verb::RescindOffers,
-            Act::Quota { .. } => Verb::UpdateQuotas,
+            Act::Quota { .. } | Act::Preemptible { .. } => Verb::UpdateQuotas,
             Act::Weight { .. } => Verb::UpdateWeights,
             Act::Schedule { .. } => Verb::UpdateMaintenanceSchedules,
             Act::Down { .. } => Verb::StartMaintenances,
@@ -182,7 +188,9 @@ impl Act {
             }
             Act::ForgetScheduler { .. } => vec![Object::All],
             Act::Rescind { offers } => offers.iter().cloned().map(Object::Offer).collect(),
-            Act::Quota { role, .. } | Act::Weight { role, .. } => vec![Object::Role(role.clone())],
+            Act::Quota { role, .. } | Act::Weight { role, .. } | Act::Preemptible { role, .. } => {
+                vec![Object::Role(role.clone())]
+            }
             Act::Schedule { windows } => {
                 let all = windows.iter().flat_map(|window| &window.machines);
                 all.map(|machine| Object::Machine(machine.hostname.clone()))

@@ -107,6 +107,9 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
             ..Preview::default()
         },
         Act::Quota { role, .. } | Act::Weight { role, .. } => of_role(act, role, cluster),
+        Act::Preemptible { role, preemptible } => {
+            super::preemptible::preview(role, *preemptible, cluster)?
+        }
         Act::Schedule { .. } | Act::Down { .. } | Act::Up { .. } => maintenance(act, cluster),
     };
     let mut hasher = DefaultHasher::new();

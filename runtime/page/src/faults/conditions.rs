@@ -1,6 +1,6 @@
 //! The conditions that need an operator, each with a function that detects it.
 
-use super::{Condition, Finder, Severity, authority, duplicates};
+use super::{Condition, Finder, Severity, authority, duplicates, sharing};
 use crate::html::{self as h, link};
 use crate::model::{
     Agent, AgentState, Amounts, Cluster, FrameworkState, WaitReason, app_of, job_of,
@@ -101,11 +101,11 @@ pub(super) const ALL: &[Condition] = &[
         find: drain_late,
     },
     Condition {
-        id: "offers_held",
+        id: sharing::OFFERS_HELD,
         severity: Severity::Warning,
         meaning: "A framework has held offers for over a minute, so no other framework can use \
                  them.",
-        find: offers_held,
+        find: sharing::offers_held,
     },
     Condition {
         id: "updates_unacknowledged",
@@ -387,31 +387,6 @@ fn drain_late(cluster: &Cluster, now: Moment, found: &mut Finder) {
             text,
             (path(link::agent(&agent.id)), &command),
         );
-    }
-}
-
-fn offers_held(cluster: &Cluster, now: Moment, found: &mut Finder) {
-    let old = cluster
-        .offers()
-        .values()
-        .filter(|offer| now.since(offer.since) > MINUTE);
-    let mut count = 0;
-    let mut oldest: Option<&crate::model::Offer> = None;
-    for offer in old {
-        count += 1;
-        if oldest.is_none_or(|oldest| offer.since < oldest.since) {
-            oldest = Some(offer);
-        }
-    }
-    if let Some(oldest) = oldest {
-        let name = cluster.framework_name(&oldest.framework_id);
-        let verb = if count == 1 { "is" } else { "are" };
-        let text = format!(
-            "{} {verb} not answered, the oldest by {name}",
-            counted(count, "offer")
-        );
-        let at = (path(link::to(&["offers"])), &["offers"] as &[&str]);
-        found.add(count, Some(oldest.since), text, at);
     }
 }
 

@@ -6,6 +6,7 @@ mod authority;
 mod conditions;
 mod duplicates;
 pub mod notes;
+pub mod sharing;
 
 pub use crate::schedulers::volumes::BACKUP_PROBLEM;
 pub use authority::CA_WARNING_TIME;

@@ -18,6 +18,9 @@ pub const RESERVE_HOST: &str = "reserve_host";
 pub const RESERVE_RACK: &str = "reserve_rack";
 pub const RESERVE_UPGRADE: &str = "reserve_upgrade";
 pub const RESERVE_UNCHECKED: &str = "reserve_unchecked";
+pub const OFFERS_HOARDED: &str = "offers_hoarded";
+pub const CLAIM_WAITS: &str = "claim_waits";
+pub const CLAIM_IMPOSSIBLE: &str = "claim_impossible";
 
 /// The id and the meaning of each kind of note.
 pub const NOTES: &[(&str, &str)] = &[
@@ -61,6 +64,18 @@ pub const NOTES: &[(&str, &str)] = &[
     (
         RESERVE_UNCHECKED,
         "Capacity for failover and rolling updates was not checked for all hosts, racks or apps.",
+    ),
+    (
+        OFFERS_HOARDED,
+        "A framework does not answer its offers, so other work has to wait.",
+    ),
+    (
+        CLAIM_WAITS,
+        "Capacity is held or tasks are stopped for waiting work, or its claim is refused.",
+    ),
+    (
+        CLAIM_IMPOSSIBLE,
+        "Waiting work would not fit even if all agents were empty.",
     ),
 ];
 

@@ -1,10 +1,10 @@
 use super::{
-    Agent, AgentState, AgentWait, Amounts, Duplicate, Event, Framework, FrameworkState, Master,
-    Measured, Offer, Release, Role, Tally, Task, TaskState, Tasks, Window,
+    Agent, AgentState, AgentWait, Amounts, Claim, Duplicate, Event, Framework, FrameworkState,
+    Master, Measured, Offer, Release, Role, Tally, Task, TaskState, Tasks, Window,
 };
 use crate::reserve::Reserve;
 use crate::time::Moment;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 /// How many events the timeline keeps.
@@ -49,6 +49,8 @@ pub struct Totals {
     pub total: Amounts,
     pub free: Amounts,
     pub offered: Amounts,
+    /// Resources that are held for claims, and are neither free nor in an offer.
+    pub held: Amounts,
     /// Free resources on agents that receive no tasks, because they are disabled or out of contact.
     pub aside: Amounts,
     /// Free resources on active agents that have no CPU or no memory left for another task.
@@ -105,6 +107,10 @@ pub struct Cluster {
     pub refused_drivers: Vec<String>,
     pub agent_wait: Option<AgentWait>,
     pub duplicates: Vec<Duplicate>,
+    /// The roles that an operator has marked as preemptible. A mark also covers child roles.
+    pub marked: BTreeSet<tepui_core::resources::Role>,
+    pub(super) claims: Vec<Claim>,
+    pub(super) held_on: HashMap<Arc<str>, Amounts>,
     pub(super) agents: BTreeMap<Arc<str>, Agent>,
     /// Each agent's host name, cached because task lists need it for every row.
     pub(super) hosts: HashMap<Arc<str>, Arc<str>>,
@@ -256,6 +262,7 @@ impl Cluster {
             .total
             .without(&agent.free)
             .without(&self.offered_on(&agent.id))
+            .without(&self.held_on(&agent.id))
     }
 
     /// A framework's name, or its id if it has no name or is unknown.

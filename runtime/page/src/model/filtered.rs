@@ -1,7 +1,8 @@
 //! The cluster as seen by a caller with limited permissions. Pages are rendered from this copy, so
 //! lists, counts, searches and problems need no access checks of their own.
 
-use super::{Agent, Cluster, Event, EventKind, Framework, Role, Task};
+use super::{Agent, Claim, Cluster, Event, EventKind, Framework, Role, Task};
+use crate::schedulers::Api;
 use std::sync::Arc;
 
 /// What one caller may see. Agents, masters and the sums of their resources are always visible.
@@ -10,6 +11,8 @@ pub trait Visible {
 
     /// Whether the app is visible. `id` includes the leading slash.
     fn app(&self, id: &str) -> bool;
+
+    fn job(&self, name: &str) -> bool;
 
     /// Whether the framework is visible. If not, its tasks and offers are hidden without further
     /// checks.
@@ -40,6 +43,7 @@ impl Cluster {
             refused_drivers: self.refused_drivers.clone(),
             agent_wait: self.agent_wait,
             duplicates: self.duplicates.clone(),
+            held_on: self.held_on.clone(),
             hosts: self.hosts.clone(),
             measured: self.measured.clone(),
             agent_states: self.agent_states,
@@ -70,9 +74,29 @@ impl Cluster {
             framework.is_some_and(|framework| visible.task(framework, id, task))
         };
         *own.tasks.failures_mut() = self.tasks.failures().filtered(&is_task);
+        let is_claim = |framework_id: &str, name: &str| {
+            let framework = frameworks.get(framework_id);
+            framework.is_some_and(|framework| is_claim_visible(framework, name, visible))
+        };
+        let claims = self.claims.iter();
+        for claim in claims.filter(|claim| is_claim(&claim.framework_id, &claim.name)) {
+            let mut claim: Claim = claim.clone();
+            claim
+                .victims
+                .retain(|one| is_task(&one.framework_id, &one.task_id));
+            own.claims.push(claim);
+        }
+        let marked = self
+            .marked
+            .iter()
+            .filter(|role| visible.role(role.as_str()));
+        own.marked = marked.cloned().collect();
         let is_event = |event: &&Event| match (event.kind, &event.framework_id, &event.task_id) {
             (EventKind::Master | EventKind::Agent, ..) => true,
-            (EventKind::Framework, Some(id), _) => frameworks.contains_key(id),
+            (EventKind::Framework, Some(id), _) => match &event.claim {
+                Some(name) => is_claim(id, name),
+                None => frameworks.contains_key(id),
+            },
             (EventKind::Task, Some(framework_id), Some(id)) => is_task(framework_id, id),
             (EventKind::Operator, ..) => event.by.as_ref().is_some_and(|by| visible.is_own(by)),
             _ => false,
@@ -94,6 +118,18 @@ impl Cluster {
         });
         own.agents = agents.collect();
         own
+    }
+}
+
+/// Whether the caller may see the work that a claim of this framework is for. The schedulers of
+/// apps and jobs serve all teams, and name each claim after its app or job.
+fn is_claim_visible(framework: &Framework, name: &str, visible: &dyn Visible) -> bool {
+    match framework.api {
+        Some(Api::Marathon) => visible.app(name),
+        Some(Api::Chronos) => name
+            .strip_prefix("job ")
+            .is_some_and(|job| visible.job(job)),
+        None => framework.roles.iter().all(|role| visible.role(role)),
     }
 }
 

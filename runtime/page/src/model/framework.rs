@@ -79,6 +79,9 @@ pub struct OfferHistory {
     pub refused: u64,
     /// The last few offers that the framework received, in chronological order.
     pub newest: Arc<[PastOffer]>,
+    /// Whether the framework's latest offer that has ended was not answered in time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_timing_out: bool,
 }
 
 /// A past offer and its outcome.

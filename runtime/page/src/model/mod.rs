@@ -6,6 +6,7 @@
 
 mod agent;
 mod amounts;
+mod claim;
 mod cluster;
 mod failures;
 mod filtered;
@@ -20,6 +21,7 @@ pub use agent::{
     Agent, AgentState, AgentWait, Duplicate, Executor, Measured, Volume, WaitReason, host_alone,
 };
 pub use amounts::{Amounts, milli};
+pub use claim::{Claim, Victim};
 pub use cluster::{About, Cluster, Totals};
 pub use failures::{Failing, Failures};
 pub use filtered::Visible;

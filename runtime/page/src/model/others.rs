@@ -22,6 +22,9 @@ pub struct Role {
     pub reserved: Amounts,
     /// The role's position in the order in which roles receive the next offers, starting at 1.
     pub turn: Option<u32>,
+    /// Whether the role, or one of its parents, is marked as preemptible.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub preemptible: bool,
 }
 
 /// A role's quota limit: the maximum amount of each resource that the role may use. Memory and disk
@@ -113,6 +116,9 @@ pub struct Event {
     /// The operator who caused the event, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Arc<str>>,
+    /// The name of the framework's claim that the event is about, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claim: Option<Arc<str>>,
 }
 
 impl Event {
@@ -128,6 +134,7 @@ impl Event {
             framework_id: None,
             task_id: None,
             by: None,
+            claim: None,
         }
     }
 }

@@ -1,14 +1,15 @@
-//! The web UI's pages for offers, maintenance, masters, the timeline, search and help.
+//! The web UI's pages for offers, claims, maintenance, masters, the timeline, search and help.
 
 use super::{Button, Frame, Listing, listed};
 use crate::answer::{Answer, Context, Need, Refusal, Response, html};
-use crate::faults::{self, notes::NOTES};
+use crate::faults;
+use crate::faults::notes::{NOTES, OFFERS_HOARDED};
 use crate::html as h;
 use crate::model::{AgentState, Event, EventKind, TaskState, Window};
 use crate::query::{Field, Problem};
 use crate::rights::{Object, Verb};
 use crate::schedulers::Survey;
-use crate::view::{self, List, Masters, OfferRow, Search};
+use crate::view::{self, ClaimRow, List, Masters, OfferRow, Search};
 use askama::Template;
 use askama::filters::Safe;
 
@@ -32,6 +33,23 @@ pub fn offers(context: &Context<'_>) -> Result<Answer, Refusal> {
                 list,
             },
         )
+    })
+}
+
+#[derive(Template)]
+#[template(path = "claims.html")]
+struct Claims<'a> {
+    frame: Frame<'a>,
+    view: &'a List<ClaimRow>,
+    list: Listing<'a>,
+}
+
+/// Shows the claims of waiting work.
+pub fn claims(context: &Context<'_>) -> Result<Answer, Refusal> {
+    let found = view::claims(context.cluster, context.asked(), context.request.now);
+    listed(context, found, "claims", "made", |status, view, list| {
+        let frame = context.frame("more", "Claims");
+        html(status, &Claims { frame, view, list })
     })
 }
 
@@ -194,7 +212,13 @@ pub fn help(context: &Context<'_>) -> Result<Answer, Refusal> {
 
 /// Returns the cluster's current problems as JSON.
 pub fn faults(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let faults = faults::find(context.cluster, context.request.now);
+    let mut faults = faults::find(context.cluster, context.request.now);
+    if context.parameters.get("also") == OFFERS_HOARDED {
+        faults.extend(faults::sharing::hoarders(
+            context.cluster,
+            context.request.now,
+        ));
+    }
     Ok(Answer::Done(crate::answer::json(200, &faults)))
 }
 

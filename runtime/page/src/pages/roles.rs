@@ -67,6 +67,10 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let buttons = vec![
         button("Quota…", Verb::UpdateQuotas, "quota"),
         button("Weight…", Verb::UpdateWeights, "weight"),
+        match view.row.role.preemptible {
+            true => button("Stop preempting…", Verb::UpdateQuotas, "not-preemptible"),
+            false => button("Mark as preemptible…", Verb::UpdateQuotas, "preemptible"),
+        },
     ];
     let frame = context
         .frame("more", name)

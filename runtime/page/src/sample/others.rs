@@ -104,6 +104,7 @@ pub fn add_roles(cluster: &mut Cluster) {
             reserved: Amounts::ZERO,
             turn: (!theirs.is_empty()).then_some(turn as u32 + 1),
             frameworks: theirs,
+            preemptible: false,
         });
     }
     cluster.set_roles(roles);

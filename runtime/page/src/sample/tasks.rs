@@ -242,6 +242,7 @@ fn framework(cluster: &Cluster, index: usize, id: &Arc<str>, has_trouble: bool) 
         registered_at: ago(8 * DAY),
         ends_at: is_away.then_some(Moment(NOW.0 + 7 * DAY - 5 * MINUTE)),
         offers: OfferHistory {
+            is_timing_out: false,
             last_offered_at: Some(ago(if has_trouble { 6 * MINUTE } else { 2 * SECOND })),
             used: 812,
             refused: 40_112,

@@ -20,6 +20,9 @@ pub struct AgentRow {
     pub given: Amounts,
     pub offered: Amounts,
     pub free: Amounts,
+    /// The resources that are held for waiting work, and are not in an offer.
+    #[serde(default, skip_serializing_if = "Amounts::is_zero")]
+    pub held: Amounts,
     /// The measured usage of tasks and executors, if available.
     pub used: Option<Amounts>,
     pub attributes: Pairs,
@@ -128,6 +131,7 @@ impl AgentRow {
             given: cluster.used_on(agent),
             offered: cluster.offered_on(&agent.id),
             free: agent.free,
+            held: cluster.held_on(&agent.id),
             used: cluster.really_used_on(&agent.id),
             attributes: Pairs(agent.attributes.clone()),
             region: agent.region.clone(),

@@ -5,6 +5,7 @@
 //! MiB, and states and ids use Mesos' names.
 
 mod agent;
+mod claim;
 mod framework;
 mod map;
 mod masters;
@@ -20,6 +21,8 @@ mod timeline;
 mod why;
 
 pub use agent::{AgentDetail, AgentRow, agent, agents};
+pub(crate) use claim::named;
+pub use claim::{ClaimDescriber, ClaimRow, VictimRow, claims};
 pub use framework::{FrameworkDetail, FrameworkRow, framework, frameworks};
 pub use map::{Group, Map, agent_at, map, map_in_page};
 pub use masters::{MasterRow, Masters, maintenance, masters};
@@ -85,5 +88,6 @@ pub const FIELDS: &[(&str, &[Field])] = &[
     ("Agents", agent::FIELDS),
     ("Frameworks", framework::FIELDS),
     ("Offers", offer::FIELDS),
+    ("Claims", claim::FIELDS),
     ("Timeline", timeline::FIELDS),
 ];

@@ -54,6 +54,9 @@ pub struct Resources {
     pub idle: Amounts,
     /// Free but unusable: on disabled agents, or on agents with no CPUs or no memory left.
     pub stranded: Amounts,
+    /// The resources that are held for waiting work, and are not in an offer.
+    #[serde(default, skip_serializing_if = "Amounts::is_zero")]
+    pub held: Amounts,
 }
 
 impl Resources {
@@ -61,12 +64,14 @@ impl Resources {
         let totals = cluster.totals();
         let mut stranded = totals.stranded;
         stranded += totals.aside;
+        let taken = totals.total.without(&totals.free);
         Resources {
             total: totals.total,
-            used: totals.total.without(&totals.free).without(&totals.offered),
+            used: taken.without(&totals.offered).without(&totals.held),
             offered: totals.offered,
             idle: totals.free.without(&stranded),
             stranded,
+            held: totals.held,
         }
     }
 }
@@ -86,7 +91,12 @@ pub fn overview(cluster: &Cluster, now: Moment) -> Overview {
             voting: voting.count(),
         },
         faults: faults::find(cluster, now),
-        notes: [faults::notes::find(cluster), crate::reserve::notes(cluster)].concat(),
+        notes: [
+            faults::notes::find(cluster),
+            faults::sharing::notes(cluster, now),
+            crate::reserve::notes(cluster),
+        ]
+        .concat(),
         resources: Resources::of(cluster),
         tasks: cluster.task_counts(),
         agents: agents.into_iter().filter(|(_, count)| *count > 0).collect(),

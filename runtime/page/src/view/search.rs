@@ -62,6 +62,7 @@ const PAGES: &[(&str, &str, &str)] = &[
     ("Roles", "/ui/roles", "quota weight guarantee limit share"),
     ("Why is it waiting?", "/ui/why", "pending stuck offers"),
     ("Offers", "/ui/offers", "rescind"),
+    ("Claims", "/ui/claims", "preemption held waiting"),
     ("Maintenance", "/ui/maintenance", "schedule windows down up"),
     ("Masters", "/ui/masters", "leader quorum replica log"),
     ("Timeline", "/ui/timeline", "events history audit"),

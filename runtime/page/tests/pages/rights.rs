@@ -105,6 +105,10 @@ impl Visible for OneFramework<'_> {
         false
     }
 
+    fn job(&self, _: &str) -> bool {
+        false
+    }
+
     fn role(&self, _: &str) -> bool {
         false
     }

@@ -1,5 +1,6 @@
 //! `/metrics/snapshot`, with Mesos' names.
 
+mod claims;
 mod leader;
 mod placement;
 
@@ -7,6 +8,7 @@ use crate::http::master::MasterHttp;
 use crate::http::{ui, visible};
 use axum::extract::State;
 use axum::response::Response;
+use claims::ClaimMetrics;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -22,6 +24,7 @@ use tepui_core::model::{Offer, OperationState, Quota, TaskState};
 use tepui_core::placement::Mix;
 use tepui_core::registry::Registrar;
 use tepui_core::resources::Role;
+use tepui_core::time::Now;
 use tepui_core::wire;
 use tepui_node::access::Caller;
 use tepui_node::histogram::OF_MASTER;
@@ -80,6 +83,7 @@ struct NodeMetrics {
     frameworks: Vec<FrameworkFigures>,
     operations: BTreeMap<(&'static str, OperationState), usize>,
     mix: Mix,
+    claims: ClaimMetrics,
 }
 
 /// A registered agent and its offers, both at the same moment.
@@ -146,7 +150,7 @@ fn add_agents(
     last.cloned()
 }
 
-fn see(node: &MasterNode) -> NodeMetrics {
+fn see(node: &MasterNode, now: Now) -> NodeMetrics {
     let leading = node.leading();
     NodeMetrics {
         elected: leading.is_some(),
@@ -166,6 +170,9 @@ fn see(node: &MasterNode) -> NodeMetrics {
         frameworks: leading.map(Leading::framework_figures).unwrap_or_default(),
         operations: leading.map(Leading::operation_counts).unwrap_or_default(),
         mix: leading.map_or_else(Mix::default, |leading| leading.task_mix().clone()),
+        claims: leading
+            .map(|leading| ClaimMetrics::read(leading, now))
+            .unwrap_or_default(),
     }
 }
 
@@ -212,6 +219,8 @@ fn add_bytes<'a, V, S: Serialize>(
 
 /// All metrics by name. `None` if the node has stopped.
 pub async fn all(master: &MasterHttp, caller: &Caller) -> Option<BTreeMap<String, f64>> {
+    let clock = master.clock;
+    let see = move |node: &MasterNode| see(node, clock.now());
     let mut seen = master.node.inspect(see).await?;
     seen.agents = in_parts(master, add_agents).await?;
     let leads = |node: &MasterNode| node.leading().is_some();
@@ -245,6 +254,7 @@ pub async fn all(master: &MasterHttp, caller: &Caller) -> Option<BTreeMap<String
         of_resources(&seen, &mut add);
         leader::collect(&master, &seen, &mut add);
         placement::collect(&seen, &mut add);
+        seen.claims.collect(&mut add);
         for (name, count) in master.counters.all() {
             add(name, count as f64);
         }
@@ -351,8 +361,13 @@ fn of_resources(seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
             });
             let offers = seen.agents.iter().flat_map(|known| &known.offers);
             let offered: f64 = offers.map(|o| amount(&o.resources, name, revocable)).sum();
+            let held = if revocable {
+                0.0
+            } else {
+                seen.claims.held(name)
+            };
             // Amounts have exactly three decimals, but floating-point sums do not: round.
-            let used = ((total - free - offered).max(0.0) * 1e3).round() / 1e3;
+            let used = ((total - free - offered - held).max(0.0) * 1e3).round() / 1e3;
             let kind = if revocable { "_revocable" } else { "" };
             add(&format!("master/{name}{kind}_total"), total);
             add(&format!("master/{name}{kind}_used"), used);

@@ -84,7 +84,9 @@ impl MasterHttp {
                 let roles = configs.iter().map(|one| Object::role(&one.role));
                 each(caller, Action::UpdateQuotas, roles.collect())
             }
-            Request::SetQuota { role, .. } | Request::RemoveQuota { role, .. } => {
+            Request::SetQuota { role, .. }
+            | Request::RemoveQuota { role, .. }
+            | Request::SetPreemptible { role, .. } => {
                 decide(caller, Action::UpdateQuotas, &Object::role(role))
             }
             Request::UpdateWeights { weights } => {

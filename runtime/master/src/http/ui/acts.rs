@@ -43,6 +43,12 @@ pub(crate) async fn perform(
     for request in &requests {
         master.authorize(&asked.caller, request).await?;
     }
+    if let Act::Preemptible { role, preemptible } = act
+        && !changes_mark(master, role, *preemptible).await?
+    {
+        let state = if *preemptible { "already" } else { "not" };
+        return Ok(format!("Role {role} is {state} marked as preemptible."));
+    }
     let count = requests.len();
     let done = audit::summary(&requests);
     let mut failures = Vec::new();
@@ -59,6 +65,25 @@ pub(crate) async fn perform(
     audit::record(&master.mirror, &asked.actor, &outcome);
     master.mirror.catch_up().await;
     Ok(outcome)
+}
+
+/// Whether marking or unmarking a role changes anything. The first mark is refused until all nodes
+/// are upgraded, because release 0.2.0 cannot read it.
+async fn changes_mark(master: &MasterHttp, role: &str, preemptible: bool) -> Result<bool, String> {
+    let marked = master
+        .node
+        .inspect(|node| node.registry().operator().preemptible.clone());
+    let marked = marked
+        .await
+        .ok_or("This master is shutting down. Try again.")?;
+    if marked.iter().any(|one| one.as_str() == role) == preemptible {
+        return Ok(false);
+    }
+    if marked.is_empty() {
+        let upgraded = master.security.require_upgraded("A preemptible role");
+        upgraded.await.map_err(|why| why.to_string())?;
+    }
+    Ok(true)
 }
 
 async fn remove_scheduler(master: &MasterHttp, name: &str) -> Result<Request, String> {
@@ -211,6 +236,10 @@ fn of_settings(act: &Act) -> Result<Request, String> {
                 role: role.clone(),
                 weight: *weight,
             }],
+        },
+        Act::Preemptible { role, preemptible } => Request::SetPreemptible {
+            role: role.clone(),
+            preemptible: *preemptible,
         },
         Act::Schedule { windows } => Request::UpdateMaintenanceSchedule {
             windows: windows.iter().map(window).collect(),

@@ -84,6 +84,10 @@ pub fn describe(request: &Request) -> String {
             format!("Set the quota of role {role}: at least {guarantee}.")
         }
         Request::RemoveQuota { role, .. } => format!("Removed the quota of role {role}."),
+        Request::SetPreemptible { role, preemptible } => match preemptible {
+            true => format!("Marked role {role} as preemptible."),
+            false => format!("Removed the mark preemptible from role {role}."),
+        },
         Request::UpdateWeights { weights } => {
             let each = weights
                 .iter()

@@ -1,9 +1,11 @@
 //! Slow queries: why something is pending, and how many more tasks fit.
 
+mod claims;
 mod limited;
 mod remedies;
 mod shape;
 
+use super::mirror::copy::of_quantities;
 use crate::http::master::MasterHttp;
 use shape::{like, of_resources, of_text};
 use std::collections::BTreeSet;
@@ -46,15 +48,50 @@ pub(crate) async fn why(
     caller: &Caller,
     question: &WhyQuestion,
 ) -> Result<Why, String> {
-    let lost = || String::from("No master leads. Try again in a moment.");
     let seen = limited::Seen::new(&master.mirror, caller, question).await?;
     let read = seen.read(|cluster| resolve(cluster, question));
+    let resolved = read.ok_or_else(lost)??;
+    let waiting = &resolved.waiting;
+    let subject = claims::Subject {
+        framework_id: waiting.framework_id.as_ref().map(FrameworkId::as_str),
+        role: waiting.role.as_str(),
+        wanted: waiting
+            .wanted
+            .as_ref()
+            .map(|wanted| of_quantities(&wanted.amounts)),
+    };
+    let read = seen.read(|cluster| {
+        let own = claims::own(&subject, cluster, super::now());
+        (own, claims::held_for_others(&subject, cluster))
+    });
+    let (mut first, held) = read.ok_or_else(lost)?;
+    // A framework's claims say nothing about one of its tasks, or about a hypothetical task.
+    if !question.app.is_empty() || !question.shape.is_empty() {
+        first.clear();
+    }
+    let mut why = by_allocator(master, &seen, resolved, held).await?;
+    why.causes.splice(..0, first);
+    Ok(why)
+}
+
+fn lost() -> String {
+    String::from("No master leads. Try again in a moment.")
+}
+
+/// The allocator's answer. `held` is added if the task fits on no agent, because the allocator
+/// counts held capacity as used.
+async fn by_allocator(
+    master: &MasterHttp,
+    seen: &limited::Seen<'_>,
+    resolved: ResolvedQuestion,
+    held: Option<Cause>,
+) -> Result<Why, String> {
     let ResolvedQuestion {
         waiting,
         asked,
         framework,
         newest,
-    } = read.ok_or_else(lost)??;
+    } = resolved;
     let mut causes: Vec<Cause> = newest.iter().map(state_of).collect();
     let runs = newest
         .as_ref()
@@ -98,6 +135,9 @@ pub(crate) async fn why(
     } else {
         let shown = |all: &Cluster| in_order(&explanation, framework.as_ref(), has_shape, all, now);
         let found = seen.read(shown).ok_or_else(lost)?;
+        if ready == 0 {
+            causes.extend(held);
+        }
         causes.extend(found.into_iter().map(|cause| seen.without_others(cause)));
     }
     let offers = framework.as_ref().map(|framework| &framework.offers);

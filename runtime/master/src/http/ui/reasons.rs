@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::master::MasterNode;
+use tepui_core::model::TaskState;
 use tepui_mesos::convert::status::reason_to_v1;
 use tepui_page::model::{Event, EventKind};
 use tepui_page::text::shortened;
@@ -57,12 +58,19 @@ impl Unexplained {
     }
 }
 
-/// The reason for a task's failure. `None` if the event is not about a known task; `Some(None)` if
+/// The reason for a task's failure. `None` if the event is not about an ended task; `Some(None)` if
 /// the task's status has not arrived yet.
 fn reason(event: &Event, node: &MasterNode) -> Option<Option<String>> {
     let framework_id = FrameworkId::new(event.framework_id.as_ref()?).ok()?;
     let task_id = TaskId::new(event.task_id.as_ref()?).ok()?;
     let task = node.leading()?.known_task(&framework_id, &task_id)?;
+    if matches!(
+        task.state,
+        TaskState::Staging | TaskState::Starting | TaskState::Running | TaskState::Killing
+    ) {
+        // The event is about a preemption, and already has its reason.
+        return None;
+    }
     let last = task.statuses().last();
     Some(last.filter(|last| last.state == task.state).map(|last| {
         let code = last.reason.and_then(reason_to_v1);

@@ -20,6 +20,10 @@ impl Visible for Limits<'_> {
         self.0.may(Action::ViewApps, &Object::app(id))
     }
 
+    fn job(&self, name: &str) -> bool {
+        self.0.may(Action::ViewJobs, &Object::job(name))
+    }
+
     fn framework(&self, framework: &Framework) -> bool {
         owner(framework).is_visible(self.0.rights(), roles(framework))
     }

@@ -13,11 +13,12 @@ use std::thread;
 use std::time::Duration;
 use tepui_core::master::Notice;
 use tepui_core::master::leading::Notice as Of;
-use tepui_core::model::{DrainState, TaskState};
+use tepui_core::model::{ClaimState, DrainState, TaskState};
 use tepui_core::time::Wall;
 use tepui_node::http::client;
 use tepui_page::model::{Cluster, Event, EventKind};
-use tepui_page::time::Moment;
+use tepui_page::query::start;
+use tepui_page::time::{MINUTE, Moment};
 
 /// How many events are kept in memory.
 const EVENTS_MAX: usize = 20_000;
@@ -30,6 +31,16 @@ const WRITES_MAX: usize = 4_096;
 
 /// How often a follower copies the leader's events into its own timeline.
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long an event about a claim is not repeated, in milliseconds. A claim may hold and rest in
+/// turns for hours.
+const CLAIM_REPEAT_AFTER: u64 = 10 * MINUTE;
+
+/// How many of the newest events are searched for such a repetition.
+const CLAIM_LOOK_BACK: usize = 256;
+
+/// The maximum length of a claim's name in an event's text, in bytes.
+const CLAIM_NAME_BYTES_MAX: usize = 100;
 
 /// The maximum number of timeline events in one response.
 pub const ANSWER_MAX: usize = 1_000;
@@ -57,6 +68,16 @@ impl Events {
         }
         self.kept.push_back(event);
         self.count += 1;
+    }
+
+    fn repeats_claim(&self, event: &Event) -> bool {
+        let mut newest = self.kept.iter().rev().take(CLAIM_LOOK_BACK);
+        event.claim.is_some()
+            && newest.any(|old| {
+                event.at.since(old.at) < CLAIM_REPEAT_AFTER
+                    && old.framework_id == event.framework_id
+                    && old.text == event.text
+            })
     }
 
     fn store(&mut self, event: Event) {
@@ -113,6 +134,9 @@ impl Timeline {
     /// Assigns an id to `event`, and adds it to the timeline.
     pub fn add(&self, event: Event) {
         let mut events = self.0.lock();
+        if events.repeats_claim(&event) {
+            return;
+        }
         let id = Arc::from(format!("{}.{}:{}", events.me, events.run, events.count));
         events.store(Event { id, ..event });
     }
@@ -239,6 +263,7 @@ fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
                     ..event(EventKind::Framework, text.to_owned())
                 })
             })
+            .or_else(|| of_claim(notice))
             .or_else(|| of_volume(notice, event))
             .or_else(|| of_task(notice, event)),
         _ => None,
@@ -314,6 +339,54 @@ fn of_framework(notice: &Of) -> Option<(&str, &'static str)> {
         _ => return None,
     };
     Some((id.as_str(), text))
+}
+
+fn of_claim(notice: &Of) -> Option<Event> {
+    match notice {
+        Of::Claim {
+            framework_id,
+            name,
+            state,
+        } => {
+            let outcome = match state {
+                ClaimState::Holding => "what becomes free is held for it",
+                ClaimState::Preempting => "tasks are stopped for it",
+                ClaimState::Resting => "its hold has ended without a launch",
+                ClaimState::OverQuota => "its role would exceed its quota limit",
+                ClaimState::Impossible => "it can never fit",
+                ClaimState::Denied => "it lacks the permission claim_resources",
+                ClaimState::Pending | ClaimState::Waiting | ClaimState::Ready => return None,
+            };
+            let text = format!(
+                "claims capacity for {}: {outcome}",
+                start(name, CLAIM_NAME_BYTES_MAX)
+            );
+            Some(Event {
+                framework_id: Some(Arc::from(framework_id.as_str())),
+                claim: Some(Arc::from(name.as_str())),
+                ..Event::new(Moment(0), EventKind::Framework, text)
+            })
+        }
+        Of::Preempted {
+            framework_id,
+            task_id,
+            agent_id,
+            claim,
+            ..
+        } => {
+            let text = format!(
+                "is preempted: {} needs its capacity",
+                start(claim, CLAIM_NAME_BYTES_MAX)
+            );
+            Some(Event {
+                framework_id: Some(Arc::from(framework_id.as_str())),
+                task_id: Some(Arc::from(task_id.as_str())),
+                agent_id: Some(Arc::from(agent_id.as_str())),
+                ..Event::new(Moment(0), EventKind::Task, text)
+            })
+        }
+        _ => None,
+    }
 }
 
 /// The event for a deleted persistent volume. The volumes of an app's instance are named like a
@@ -407,7 +480,7 @@ fn sentence(event: &Event, cluster: &Cluster) -> Arc<str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_core::ids::AgentId;
+    use tepui_core::ids::{AgentId, FrameworkId};
 
     fn add_unreachable(timeline: &Timeline, number: u32) {
         let notice = Notice::Cluster(Of::AgentUnreachable {
@@ -446,6 +519,22 @@ mod tests {
         add_unreachable(&next, 4);
         assert_eq!(next.copy(3, &mut cluster), 4);
         assert_eq!(cluster.timeline().len(), 4);
+    }
+
+    #[test]
+    fn a_claim_that_holds_and_rests_in_turns_does_not_flood_the_timeline() {
+        let timeline = Timeline::default();
+        for minute in 0..12 {
+            for state in [ClaimState::Holding, ClaimState::Resting] {
+                let notice = Notice::Cluster(Of::Claim {
+                    framework_id: FrameworkId::new("F1").unwrap(),
+                    name: String::from("/web"),
+                    state,
+                });
+                timeline.add(timeline.event(Wall(minute * 60_000), &notice).unwrap());
+            }
+        }
+        assert_eq!(timeline.after("").len(), 4);
     }
 
     #[test]

@@ -31,6 +31,8 @@ pub struct Changed {
     pub tasks: BTreeSet<(FrameworkId, TaskId)>,
     /// Whether offers were made or rescinded.
     pub offers: bool,
+    /// Whether a claim changed its state.
+    pub claims: bool,
     /// Whether the whole state must be read again, because the leader changed or there were too
     /// many changes to track.
     pub everything: bool,
@@ -111,6 +113,7 @@ impl Changed {
                 self.frameworks.insert(framework_id.clone());
                 self.offers = true;
             }
+            Of::Claim { .. } | Of::Preempted { .. } => self.claims = true,
             _ => {}
         }
         if self.tasks.len() + self.agents.len() > NAMED_MAX {
@@ -125,6 +128,6 @@ impl Changed {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let named = self.agents.len() + self.frameworks.len() + self.tasks.len();
-        named == 0 && !self.offers && !self.everything
+        named == 0 && !self.offers && !self.claims && !self.everything
     }
 }

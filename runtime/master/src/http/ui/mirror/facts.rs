@@ -268,8 +268,9 @@ pub fn is_down(operator: &OperatorState, part: &AgentPart) -> bool {
     machine.is_some_and(|(_, machine)| machine.mode == MachineMode::Down)
 }
 
-/// The offers that have not been answered. `None` if the node does not lead.
-pub fn offers(node: &MasterNode) -> Option<Vec<Arc<Offer>>> {
-    let offers = node.leading()?.standing_offers();
-    Some(offers.map(|(_, offer)| Arc::clone(offer)).collect())
+/// The offers that have not been answered, and when each was made. `None` if the node does not
+/// lead.
+pub fn offers(node: &MasterNode) -> Option<Vec<(Arc<Offer>, Wall)>> {
+    let offers = node.leading()?.offers_with_times();
+    Some(offers.map(|(offer, at)| (Arc::clone(offer), at)).collect())
 }

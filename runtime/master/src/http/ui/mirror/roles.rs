@@ -17,13 +17,14 @@ struct Sums {
     reserved: Amounts,
 }
 
-/// All roles that have a framework, a reservation, a weight or a quota, and their parents.
+/// All roles that have a framework, a reservation, a weight, a quota or a mark, and their parents.
 pub fn roles(cluster: &Cluster, operator: &OperatorState) -> Vec<model::Role> {
     let own = sums(cluster);
     let configured = operator
         .weights
         .keys()
         .chain(operator.quotas.keys())
+        .chain(&operator.preemptible)
         .map(Role::as_str);
     let mut names: BTreeSet<&str> = BTreeSet::new();
     for name in own.keys().map(|name| &**name).chain(configured) {
@@ -37,6 +38,7 @@ pub fn roles(cluster: &Cluster, operator: &OperatorState) -> Vec<model::Role> {
             ..model::Role::default()
         };
         if let Ok(known) = Role::new(name) {
+            role.preemptible = operator.is_preemptible(&known);
             let weight = operator.weights.get(&known);
             role.weight = weight.map_or(1.0, |weight| weight.to_f64());
             if let Some(quota) = operator.quotas.get(&known) {

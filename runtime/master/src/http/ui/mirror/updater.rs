@@ -10,13 +10,13 @@ use crate::http::ui::disks::Disks;
 use crate::http::ui::now;
 use crate::http::ui::releases::Releases;
 use crate::http::ui::usage::Usage;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use tepui_core::ids::{AgentId, FrameworkId, TaskId};
+use tepui_core::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use tepui_core::master::MasterNode;
-use tepui_core::master::leading::KnownTask;
+use tepui_core::master::leading::{ClaimView, KnownTask};
 use tepui_core::model::{Offer, TaskState};
 use tepui_core::time::Wall;
 use tepui_page::model::{self, AgentState, Cluster, FrameworkState};
@@ -139,12 +139,17 @@ impl Updater {
         let Some(everything) = self.read(FullState::read).await else {
             return false;
         };
+        let Some(offers) = self.read(offers).await else {
+            return false;
+        };
         self.strings = Interner::default();
         self.ended.clear();
         let mut cluster = Cluster::default();
         cluster.about = self.about(&everything);
         cluster.reserve = tepui_page::reserve::Reserve::pending();
-        self.copy_all(everything, &mut cluster);
+        let made_at = offers.iter().map(|(offer, at)| (&offer.id, *at)).collect();
+        self.put_claims(&everything.snapshot.claims, &mut cluster);
+        self.copy_all(everything, &made_at, &mut cluster);
         self.releases = Releases::default();
         self.releases.ask(&cluster);
         self.releases.wait().await;
@@ -179,7 +184,12 @@ impl Updater {
         }
     }
 
-    fn copy_all(&mut self, everything: FullState, cluster: &mut Cluster) {
+    fn copy_all(
+        &mut self,
+        everything: FullState,
+        made_at: &BTreeMap<&OfferId, Wall>,
+        cluster: &mut Cluster,
+    ) {
         let FullState {
             snapshot,
             unreachable,
@@ -241,7 +251,8 @@ impl Updater {
                 cluster.put_task(copy::task(id, &known, strings));
             }
             for offer in &part.offers {
-                cluster.put_offer(copy::offer(offer, now(), strings));
+                let since = made_at.get(&offer.id).map_or_else(now, |at| moment(*at));
+                cluster.put_offer(copy::offer(offer, since, strings));
             }
         }
         let settled = SlowState::of(&settings, cluster);
@@ -281,6 +292,12 @@ impl Updater {
             let changes = self.put_offers(&offers);
             changed.agents.extend(changes);
         }
+        let shared = Arc::clone(&self.mirror.0);
+        if changed.claims || changed.offers || is_slow {
+            let claims = self.claims().await?;
+            let changes = self.put_claims(&claims, shared.cluster.write().as_mut()?);
+            changed.agents.extend(changes);
+        }
         while !(changed.agents.is_empty()
             && changed.frameworks.is_empty()
             && changed.tasks.is_empty())
@@ -294,7 +311,6 @@ impl Updater {
             changed = rest;
             self.put(facts);
         }
-        let shared = Arc::clone(&self.mirror.0);
         let settled = match &settings {
             // A read lock is enough here, so readers are not blocked.
             Some(settings) => Some(SlowState::of(settings, shared.cluster.read().as_ref()?)),
@@ -328,14 +344,42 @@ impl Updater {
         cluster.as_of = now();
     }
 
+    async fn claims(&self) -> Option<Vec<ClaimView>> {
+        let clock = self.master.clock;
+        self.read(move |node| Some(node.leading()?.claims(clock.now())))
+            .await
+    }
+
+    /// Replaces the claims. Returns the agents that had or have a hold. They must be read again,
+    /// because no notice reports that free capacity has become held, or the reverse.
+    fn put_claims(&mut self, views: &[ClaimView], cluster: &mut Cluster) -> BTreeSet<AgentId> {
+        let strings = &mut self.strings;
+        let claims: Vec<_> = views
+            .iter()
+            .map(|view| copy::claim(view, strings))
+            .collect();
+        let held_on = copy::held_on(views, strings);
+        let with_holds = cluster
+            .claims()
+            .iter()
+            .chain(&claims)
+            .flat_map(|claim| &claim.agents);
+        let agents = with_holds.filter_map(|id| AgentId::new(id).ok()).collect();
+        if cluster.claims() != claims || *cluster.holds() != held_on {
+            self.update.others += 1;
+            cluster.set_claims(claims, held_on);
+        }
+        agents
+    }
+
     /// Replaces the offers. Returns the agents whose free resources changed.
-    fn put_offers(&mut self, offers: &[Arc<Offer>]) -> BTreeSet<AgentId> {
+    fn put_offers(&mut self, offers: &[(Arc<Offer>, Wall)]) -> BTreeSet<AgentId> {
         let shared = Arc::clone(&self.mirror.0);
         let mut lock = shared.cluster.write();
         let Some(cluster) = lock.as_mut() else {
             return BTreeSet::new();
         };
-        let standing: BTreeSet<&str> = offers.iter().map(|offer| offer.id.as_str()).collect();
+        let standing: BTreeSet<&str> = offers.iter().map(|(offer, _)| offer.id.as_str()).collect();
         let known = cluster.offers().keys();
         let old: Vec<Arc<str>> = known
             .filter(|id| !standing.contains(&***id))
@@ -347,9 +391,9 @@ impl Updater {
             let agent = removed.and_then(|offer| AgentId::new(&offer.agent_id).ok());
             agents.extend(agent);
         }
-        for offer in offers {
+        for (offer, made_at) in offers {
             if !cluster.offers().contains_key(offer.id.as_str()) {
-                cluster.put_offer(copy::offer(offer, now(), &mut self.strings));
+                cluster.put_offer(copy::offer(offer, moment(*made_at), &mut self.strings));
                 agents.insert(offer.agent_id.clone());
             }
         }
@@ -453,6 +497,7 @@ impl Updater {
             schedulers,
         } = settled;
         cluster.schedulers = schedulers;
+        cluster.marked.clone_from(&settings.operator.preemptible);
         let names = self.master.security.host_names(&settings.hosts);
         if !Arc::ptr_eq(&names, &cluster.host_names) {
             cluster.host_names = names;

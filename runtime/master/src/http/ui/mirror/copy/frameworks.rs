@@ -1,15 +1,13 @@
 //! Converts frameworks and their offers to the web UI's model.
 
-use super::{Interner, amounts, moment, short};
+use super::{Interner, amounts, moment, of_quantities, short};
 use std::sync::Arc;
 use tepui_core::master::leading::{FrameworkPart, OfferMemory, OfferOutcome};
 use tepui_core::model::{FrameworkInfo, Offer};
 use tepui_core::time::Wall;
 use tepui_mesos::convert::framework::{capabilities_to_v1, to_v1};
 use tepui_page::ASKS_FOR_LABEL;
-use tepui_page::model::{
-    self, Amounts, Cluster, Framework, FrameworkState, OfferHistory, PastOffer,
-};
+use tepui_page::model::{self, Cluster, Framework, FrameworkState, OfferHistory, PastOffer};
 use tepui_page::schedulers::Api;
 use tepui_page::time::{Moment, SECOND, span};
 
@@ -54,22 +52,19 @@ pub fn offers(memory: &OfferMemory, cluster: &Cluster, strings: &mut Interner) -
             OfferOutcome::Expired => "not answered in time".to_owned(),
             OfferOutcome::Disconnected => "its scheduler went away".to_owned(),
         };
-        let milli = |name: &str| past.amounts().milli(name);
         PastOffer {
             at: moment(past.at),
             hostname: Arc::clone(cluster.hostname(&agent_id)),
             agent_id,
             role: strings.share(past.role.as_str()),
-            resources: Amounts {
-                cpus: milli("cpus"),
-                gpus: milli("gpus"),
-                mem: milli("mem"),
-                disk: milli("disk"),
-            },
+            resources: of_quantities(&past.amounts()),
             outcome: strings.share(&outcome),
         }
     });
+    let mut outcomes = memory.recent().rev().map(|past| past.outcome);
+    let last_outcome = outcomes.find(|outcome| *outcome != OfferOutcome::Open);
     OfferHistory {
+        is_timing_out: last_outcome == Some(OfferOutcome::Expired),
         last_offered_at: memory.last_at.map(moment),
         used: memory.used,
         refused: memory.declined,
@@ -131,7 +126,7 @@ fn label(info: &FrameworkInfo, key: &str) -> Option<String> {
     label?.value
 }
 
-/// An offer that a framework has not answered. `since` is when it was seen first.
+/// An offer that a framework has not answered. `since` is when it was made.
 pub fn offer(offer: &Offer, since: Moment, strings: &mut Interner) -> model::Offer {
     model::Offer {
         id: Arc::from(offer.id.as_str()),

@@ -1,11 +1,13 @@
 //! Copies parts of the leader's state into the web UI's model.
 
 mod agents;
+mod claims;
 mod frameworks;
 mod masters;
 mod tasks;
 
 pub use agents::{agent, agent_wait, duplicate, gone, gone_with_name, missing};
+pub use claims::{claim, held_on, of_quantities};
 pub use frameworks::{ended_framework, framework, offer, offers};
 pub use masters::{maintenance, masters, without_leader};
 pub use tasks::task;

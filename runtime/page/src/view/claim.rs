@@ -1,0 +1,309 @@
+//! The claims of waiting work, with a sentence that says what each waits for.
+
+use super::{List, Remedy, list};
+use crate::model::{Amounts, Claim, Cluster};
+use crate::query::{Field, Kind, ListRequest, Problem, Row, Value, start};
+use crate::text::{counted, resources};
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tepui_core::model::ClaimState;
+
+/// The most agents, and the most victims, that a row lists.
+const LISTED_MAX: usize = 100;
+
+/// The most names in a sentence.
+const NAMED_MAX: usize = 3;
+
+/// The maximum length of a name in a sentence, in bytes.
+const NAME_BYTES_MAX: usize = 80;
+
+/// A claim, as the API shows it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ClaimRow {
+    /// The app, job or submission that waits.
+    pub name: Arc<str>,
+    pub framework_id: Arc<str>,
+    /// The framework's name.
+    pub framework: Arc<str>,
+    pub role: Arc<str>,
+    /// The resources of one task.
+    pub resources: Amounts,
+    pub count: u32,
+    /// Whether all tasks must start together.
+    pub together: bool,
+    /// The name of a [`ClaimState`], such as `holding`.
+    pub state: String,
+    pub since: Moment,
+    /// When the hold or the rest ends.
+    pub until: Option<Moment>,
+    /// The capacity gathered so far.
+    pub held: Amounts,
+    /// The ids of the first agents on which capacity is gathered.
+    pub agents: Vec<Arc<str>>,
+    /// The first tasks that are being stopped.
+    pub victims: Vec<VictimRow>,
+    pub victim_count: u32,
+    /// A sentence that says what the work waits for.
+    pub text: String,
+    pub remedies: Vec<Remedy>,
+}
+
+/// A task that is being stopped for a claim.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct VictimRow {
+    pub framework_id: Arc<str>,
+    pub task_id: Arc<str>,
+}
+
+/// Describes claims. For those that hold capacity, it finds the frameworks whose tasks are in the
+/// way, in one pass over all tasks.
+pub struct ClaimDescriber<'a> {
+    cluster: &'a Cluster,
+    now: Moment,
+    /// The ids of the frameworks with tasks on each agent that has a hold.
+    occupants: BTreeMap<&'a str, BTreeSet<&'a Arc<str>>>,
+}
+
+impl<'a> ClaimDescriber<'a> {
+    #[must_use]
+    pub fn new(cluster: &'a Cluster, now: Moment) -> ClaimDescriber<'a> {
+        let mut occupants: BTreeMap<&str, BTreeSet<&Arc<str>>> = BTreeMap::new();
+        for claim in cluster.claims() {
+            if claim.state == ClaimState::Holding {
+                occupants.extend(claim.agents.iter().map(|id| (&**id, BTreeSet::new())));
+            }
+        }
+        if !occupants.is_empty() {
+            for task in cluster.tasks().iter().filter(|task| task.occupies) {
+                if let Some(frameworks) = occupants.get_mut(&*task.agent_id) {
+                    frameworks.insert(&task.framework_id);
+                }
+            }
+        }
+        ClaimDescriber {
+            cluster,
+            now,
+            occupants,
+        }
+    }
+
+    #[must_use]
+    pub fn row(&self, claim: &Claim) -> ClaimRow {
+        let victims = claim
+            .victims
+            .iter()
+            .take(LISTED_MAX)
+            .map(|victim| VictimRow {
+                framework_id: victim.framework_id.clone(),
+                task_id: victim.task_id.clone(),
+            });
+        ClaimRow {
+            name: claim.name.clone(),
+            framework_id: claim.framework_id.clone(),
+            framework: self.cluster.framework_name(&claim.framework_id).clone(),
+            role: claim.role.clone(),
+            resources: claim.resources,
+            count: claim.count,
+            together: claim.together,
+            state: claim.state.name().to_owned(),
+            since: claim.since,
+            until: claim.until,
+            held: claim.held,
+            agents: claim.agents.iter().take(LISTED_MAX).cloned().collect(),
+            victims: victims.collect(),
+            victim_count: claim.victim_count,
+            text: self.text(claim),
+            remedies: self.remedies(claim),
+        }
+    }
+
+    /// A sentence without a full stop.
+    fn text(&self, claim: &Claim) -> String {
+        let name = start(&claim.name, NAME_BYTES_MAX);
+        let framework = start(
+            self.cluster.framework_name(&claim.framework_id),
+            NAME_BYTES_MAX,
+        );
+        let one = resources(&claim.resources);
+        let wanted = match claim.count {
+            1 => one,
+            count if claim.together => format!("{count} times {one} at once"),
+            count => format!("{count} times {one}"),
+        };
+        let role = start(&claim.role, NAME_BYTES_MAX);
+        let until = match claim.until {
+            Some(until) => format!(" until {} UTC", until.near(self.now)),
+            None => String::new(),
+        };
+        let state = match claim.state {
+            ClaimState::Impossible => {
+                return format!(
+                    "{name} ({framework}) can never fit: even if its suitable agents were empty, \
+                     they would lack {wanted}, so nothing is held or stopped for it"
+                );
+            }
+            ClaimState::Pending => String::from("the leader has not planned it yet"),
+            ClaimState::Waiting => String::from("nothing is held or can be preempted for it"),
+            ClaimState::Holding => self.holding(claim, &until),
+            ClaimState::Preempting => self.preempting(claim),
+            ClaimState::Ready => format!("this is offered to it on {}", self.hosts(claim)),
+            ClaimState::Resting => {
+                format!("its last hold ended without a launch, so nothing is held{until}")
+            }
+            ClaimState::OverQuota => format!("role {role} would exceed its quota limit"),
+            ClaimState::Denied => {
+                format!("its scheduler lacks the permission claim_resources on role {role}")
+            }
+        };
+        format!("{name} ({framework}) waits for {wanted}: {state}")
+    }
+
+    fn hosts(&self, claim: &Claim) -> String {
+        let hosts = claim.agents.iter().map(|id| &**self.cluster.name(id));
+        named(hosts, claim.agents.len())
+    }
+
+    fn holding(&self, claim: &Claim, until: &str) -> String {
+        let mut text = format!(
+            "what becomes free on {} is held for it{until}",
+            self.hosts(claim)
+        );
+        if !claim.held.is_zero() {
+            text += &format!(", so far {}", resources(&claim.held));
+        }
+        let on_agents = claim
+            .agents
+            .iter()
+            .filter_map(|id| self.occupants.get(&**id));
+        let frameworks: BTreeSet<&Arc<str>> = on_agents.flatten().copied().collect();
+        if !frameworks.is_empty() {
+            let names = frameworks
+                .iter()
+                .map(|id| &**self.cluster.framework_name(id));
+            text += &format!("; tasks of {} run there", named(names, frameworks.len()));
+        }
+        text
+    }
+
+    fn preempting(&self, claim: &Claim) -> String {
+        let verb = if claim.victim_count == 1 { "is" } else { "are" };
+        let tasks = counted(claim.victim_count, "task");
+        let frameworks: BTreeSet<&Arc<str>> =
+            claim.victims.iter().map(|one| &one.framework_id).collect();
+        let hosts = self.hosts(claim);
+        if frameworks.is_empty() {
+            return format!("{tasks} {verb} being stopped for it on {hosts}");
+        }
+        let names = frameworks
+            .iter()
+            .map(|id| &**self.cluster.framework_name(id));
+        let names = named(names, frameworks.len());
+        let ids = claim.victims.iter().map(|one| &*one.task_id);
+        let ids = named(ids, claim.victim_count as usize);
+        format!("{tasks} of {names} {verb} being stopped for it on {hosts}: {ids}")
+    }
+
+    fn remedies(&self, claim: &Claim) -> Vec<Remedy> {
+        let one = |text: &str, command: &[&str]| {
+            vec![Remedy {
+                text: text.to_owned(),
+                command: command.iter().map(|word| (*word).to_owned()).collect(),
+            }]
+        };
+        match claim.state {
+            ClaimState::Waiting | ClaimState::Holding if self.cluster.marked.is_empty() => one(
+                "Add an agent, or mark the role of less important work as preemptible.",
+                &["quota", "preemptible", "--help"],
+            ),
+            ClaimState::Waiting | ClaimState::Holding => {
+                one("Add an agent, or stop other tasks.", &[])
+            }
+            ClaimState::OverQuota => one("Raise the role's limit.", &["quota"]),
+            ClaimState::Impossible => one(
+                "Request less, relax the constraints, or add a suitable agent.",
+                &["agents"],
+            ),
+            ClaimState::Denied => one(
+                "Give the scheduler's principal the permission `operate` on the role.",
+                &[],
+            ),
+            ClaimState::Pending
+            | ClaimState::Preempting
+            | ClaimState::Ready
+            | ClaimState::Resting => Vec::new(),
+        }
+    }
+}
+
+/// Lists the first few of `count` names.
+pub(crate) fn named<'a>(names: impl Iterator<Item = &'a str>, count: usize) -> String {
+    let first: Vec<&str> = names
+        .take(NAMED_MAX)
+        .map(|name| start(name, NAME_BYTES_MAX))
+        .collect();
+    match count.saturating_sub(first.len()) {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+#[derive(Clone, Copy)]
+struct ClaimEntry<'a>(&'a Claim, &'a Cluster);
+
+impl Row for ClaimEntry<'_> {
+    const FIELDS: &'static [Field] = &[
+        Field::searched("name", "name:/shop"),
+        Field::searched("framework", "framework:marathon"),
+        Field::of("role", Kind::Text, "role=batch"),
+        Field::of("state", Kind::Text, "state=holding"),
+        Field::of("cpus", Kind::Number, "cpus>4"),
+        Field::of("mem", Kind::Size, "mem>16g"),
+        Field::of("gpus", Kind::Number, "gpus>0"),
+        Field::of("made", Kind::Time, "until:1m"),
+    ];
+
+    fn value(&self, field: &str) -> Value<'_> {
+        let ClaimEntry(claim, cluster) = *self;
+        let units = |milli: i64| Value::Number(milli as f64 / 1000.0);
+        match field {
+            "name" => Value::Text(&claim.name),
+            "framework" => Value::Text(cluster.framework_name(&claim.framework_id)),
+            "role" => Value::Text(&claim.role),
+            "state" => Value::Text(claim.state.name()),
+            "cpus" => units(claim.resources.cpus),
+            "mem" => units(claim.resources.mem),
+            "gpus" => units(claim.resources.gpus),
+            "made" => Value::Time(claim.since),
+            _ => Value::Nothing,
+        }
+    }
+
+    fn id(&self) -> [&str; 2] {
+        [&self.0.framework_id, &self.0.name]
+    }
+}
+
+/// Lists the claims, oldest first by default.
+///
+/// # Errors
+/// If the filter or the sort order is invalid.
+pub fn claims(
+    cluster: &Cluster,
+    asked: ListRequest<'_>,
+    now: Moment,
+) -> Result<List<ClaimRow>, Problem> {
+    let asked = asked.or_sorted_by("made");
+    let describer = ClaimDescriber::new(cluster, now);
+    let all = cluster
+        .claims()
+        .iter()
+        .map(|claim| ClaimEntry(claim, cluster));
+    list(all, &asked, now, &cluster.at, |ClaimEntry(claim, _)| {
+        describer.row(claim)
+    })
+}
+
+/// The fields that filters of claims may name.
+pub const FIELDS: &[Field] = ClaimEntry::FIELDS;
