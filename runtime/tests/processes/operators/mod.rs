@@ -3,6 +3,7 @@
 mod advice;
 mod finding;
 mod lost_hosts;
+mod sharing;
 mod trouble;
 mod watching;
 mod whitelist;

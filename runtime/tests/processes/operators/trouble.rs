@@ -8,7 +8,7 @@ use tepui_check::skip;
 use tepui_testkit::network::Network;
 
 /// Posts a definition without waiting for its deployment.
-fn define(cluster: &Cluster, definition: &Value) {
+pub(super) fn define(cluster: &Cluster, definition: &Value) {
     let path = cluster.path("definition.json");
     fs::write(&path, definition.to_string()).unwrap();
     let words = ["run", path.to_str().unwrap(), "--yes", "--no-wait"];
@@ -18,7 +18,12 @@ fn define(cluster: &Cluster, definition: &Value) {
 }
 
 /// Repeats a command until its output contains `wanted`. Returns its exit code and output.
-fn shows(cluster: &Cluster, master: usize, words: &[&str], wanted: &str) -> (i32, String) {
+pub(super) fn shows(
+    cluster: &Cluster,
+    master: usize,
+    words: &[&str],
+    wanted: &str,
+) -> (i32, String) {
     until(&format!("{words:?} shows {wanted}"), || {
         let ran = cluster.run(master, words);
         let out = String::from_utf8(ran.stdout).unwrap();

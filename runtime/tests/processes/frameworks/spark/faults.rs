@@ -1,4 +1,4 @@
-//! Runs a Spark job with a shuffle next to a service with a quota, while hosts fail.
+//! Runs a Spark job with a shuffle next to a service, while hosts fail or the service preempts it.
 
 use super::{LOOPBACK, Spark, assert_sums, until_logged};
 use crate::support::cluster::Cluster;
@@ -86,4 +86,52 @@ fn a_shuffle_survives_the_leader_and_an_agent_and_leaves_a_service_its_quota() {
     let log = driver.log_text();
     assert_sums(&log);
     assert!(log.contains("Resubmitting ShuffleMapStage"), "{log}");
+}
+
+#[test]
+#[ignore = "starts Spark"]
+fn a_service_scales_up_through_a_shuffle_that_fills_the_cluster() {
+    let mut cluster = Cluster::with_masters(
+        3,
+        &[
+            "--offer_timeout=30secs",
+            "--hold_timeout=5mins",
+            "--agent_order=gpupacking",
+        ],
+    );
+    let Some(spark) = Spark::find(cluster.directory()) else {
+        return;
+    };
+    (0..3).for_each(|_| cluster.add_agent(&[LOOPBACK, "--resources=cpus:2;mem:4096"]));
+    let service = cluster.service(&["--mesos_role=web"]);
+    let app = json!({ "id": "/web", "cmd": "sleep 1000", "cpus": 1, "mem": 32, "instances": 1 });
+    service.api.post("/v2/apps", &app).expect(201);
+    until_cpus(&cluster, "web", 1.0);
+    cluster.says(cluster.leader(), &["quota", "preemptible", "etl", "--yes"]);
+
+    let flags = cluster.master_flag().replace('=', " mesos://");
+    let mut submit = spark.shuffle(&flags, &["mesos.role=etl"]);
+    let mut driver = spark.start("driver", submit.arg(cluster.directory()));
+    until_cpus(&cluster, "etl", 5.0);
+    let executors = driver.log_text().matches("Launching Mesos task").count();
+    until_logged(&mut driver, "Registered executor", executors);
+    spark.open_gate("map");
+    spark.until_gate("reduce");
+
+    // The executors that are stopped take their shuffle data with them.
+    let scaled = service.api.put("/v2/apps/web", &json!({ "instances": 4 }));
+    scaled.expect(200);
+    until_cpus(&cluster, "web", 4.0);
+    until_cpus(&cluster, "etl", 2.0);
+    until_logged(&mut driver, "is now TASK_KILLED", 2);
+
+    spark.open_gate("reduce");
+    assert_eq!(driver.wait(), 0);
+    let log = driver.log_text();
+    assert_sums(&log);
+    // Spark would stop using an agent on which its tasks fail or are lost.
+    assert!(
+        !log.contains("is now TASK_FAILED") && !log.contains("is now TASK_LOST"),
+        "{log}"
+    );
 }
