@@ -21,7 +21,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from systems import CGROUPS, TASK_MIB, Nomad, Samples, System, Tepui, output
+from systems import CGROUPS, TASK_MIB, Nomad, Processes, Samples, System, Tepui, output
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 PUBLISHED = CHECKOUT / "reports/published"
@@ -50,12 +50,19 @@ def cluster(kind: type[System], binary: Path, timeout: int | None) -> Iterator[S
     directory = binary.with_suffix(".d")
     directory.mkdir(mode=0o755)
     system = kind(binary, directory, timeout)
-    try:
+    with removing(system):
         system.start_servers()
         system.start_agent(0)
         yield system
+
+
+@contextmanager
+def removing(system: Processes) -> Iterator[None]:
+    """Removes the cluster at the end. After an error, first shows the end of its logs."""
+    try:
+        yield
     except Exception:
-        for log in sorted(directory.glob("*.log")):
+        for log in sorted(system.directory.glob("*.log")):
             print(f"== {log.name}", *log.read_text().splitlines()[-8:], sep="\n", file=sys.stderr)
         raise
     finally:
@@ -159,6 +166,20 @@ def write_report(out: Path, tepui: Samples, nomad: Samples, facts: dict[str, Any
         readme.write_text(HEADLINE.sub(headline, readme.read_text()))
 
 
+def isolate(parser: argparse.ArgumentParser) -> None:
+    """Moves this process to a new network namespace, and makes signals run its cleanup."""
+    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
+        parser.error("cannot create a network namespace")
+    output("ip", "link", "set", "lo", "up")
+    for number in SIGNALS:
+        signal.signal(number, lambda received, _: sys.exit(128 + received))
+
+
+def commit() -> str:
+    changes = output("git", "status", "--porcelain", "--", ":/", ":/!reports/published", ":/!*.md")
+    return output("git", "rev-parse", "--short=12", "HEAD") + ("+" if changes else "")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("tepui", type=Path, help="a release build of Tepui")
@@ -178,14 +199,9 @@ def main() -> None:
     ]:
         if not holds:
             parser.error(problem)
-    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
-        parser.error("cannot create a network namespace")
-    output("ip", "link", "set", "lo", "up")
-    for number in SIGNALS:
-        signal.signal(number, lambda received, _: sys.exit(128 + received))
-    changes = output("git", "status", "--porcelain", "--", ":/", ":/!reports/published", ":/!*.md")
+    isolate(parser)
     facts = {
-        "commit": output("git", "rev-parse", "--short=12", "HEAD") + ("+" if changes else ""),
+        "commit": commit(),
         "tepui": output(flags.tepui.resolve(), "--version").partition("\n")[0],
         "nomad": output(flags.nomad.resolve(), "version").partition("\n")[0],
         "tasks": flags.tasks, "host": host(), "before": busy_cores(),

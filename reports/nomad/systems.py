@@ -56,16 +56,72 @@ def output(*command: str | Path) -> str:
     return subprocess.check_output(command, text=True, cwd=Path(__file__).parent).strip()
 
 
-class System(ABC):
-    """One cluster: three servers, and agents that are numbered from 0."""
+class Processes:
+    """The daemons of one cluster, in cgroups that count their CPU time."""
 
     # The cgroups that the agents create for tasks.
-    task_groups: tuple[str, ...]
+    task_groups: tuple[str, ...] = ()
 
-    def __init__(self, binary: Path, directory: Path, timeout: int | None) -> None:
-        self.binary, self.directory, self.timeout = binary, directory, timeout
+    def __init__(self, binary: Path, directory: Path) -> None:
+        self.binary, self.directory = binary, directory
         self.prefix = f"{directory.parent.name}-{binary.name}"
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+
+    def spawn(self, name: str, role: str, *arguments: object) -> None:
+        self.spawn_program(name, role, self.binary, *arguments)
+
+    def spawn_program(self, name: str, role: str, *words: object) -> None:
+        group = CGROUPS / "cpuacct" / f"{self.prefix}-{role}"
+        group.mkdir(exist_ok=True)
+        # Mounts stay in the daemon's own namespace, so deleting the directory cannot follow one.
+        script = f'echo 0 >{group}/cgroup.procs && exec unshare --mount "$0" "$@"'
+        variables = {"PATH": os.environ["PATH"], "HOME": self.directory, "TMPDIR": self.directory}
+        with (self.directory / f"{name}.log").open("w") as log:
+            self.processes[name] = subprocess.Popen(
+                ["sh", "-c", script, *map(str, words)],
+                env={key: str(value) for key, value in variables.items()},
+                cwd=self.directory, stdout=log, stderr=log, start_new_session=True,
+            )
+
+    def groups(self, controller: str = "cpuacct", role: str = "*") -> list[Path]:
+        names = [f"{self.prefix}-{role}", *(() if role == "servers" else self.task_groups)]
+        return sorted({path for name in names for path in CGROUPS.glob(f"{controller}/{name}")})
+
+    def pids(self, role: str = "*") -> set[int]:
+        files = [file for group in self.groups(role=role) for file in group.rglob("cgroup.procs")]
+        return {int(pid) for file in files for pid in file.read_text().split()}
+
+    def cpu_ms(self) -> float:
+        return sum(int((group / "cpuacct.usage").read_text()) for group in self.groups()) / 1e6
+
+    def remove(self) -> None:
+        def ended() -> bool:
+            for process in self.processes.values():
+                process.kill()
+                process.wait()
+            pids = self.pids()
+            for pid in pids:
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            return not pids
+
+        def deleted() -> bool:
+            for group in self.groups("*"):
+                for directory, _, _ in os.walk(group, topdown=False):
+                    os.rmdir(directory)
+            return True
+
+        wait_for("the end of all processes", ended, 20)
+        wait_for("the removal of cgroups", deleted, 20)
+        shutil.rmtree(self.directory)
+
+
+class System(Processes, ABC):
+    """One cluster: three servers, and agents that are numbered from 0."""
+
+    def __init__(self, binary: Path, directory: Path, timeout: int | None) -> None:
+        super().__init__(binary, directory)
+        self.timeout = timeout
         self.starts: Samples = defaultdict(list)
         self.inbox = socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         self.inbox.bind(("127.0.0.1", 0))
@@ -90,30 +146,6 @@ class System(ABC):
     @abstractmethod
     def store_jobs(self, names: list[str]) -> float:
         """Returns the seconds that the writes took."""
-
-    def spawn(self, name: str, role: str, *arguments: object) -> None:
-        group = CGROUPS / "cpuacct" / f"{self.prefix}-{role}"
-        group.mkdir(exist_ok=True)
-        # Mounts stay in the daemon's own namespace, so deleting the directory cannot follow one.
-        script = f'echo 0 >{group}/cgroup.procs && exec unshare --mount "$0" "$@"'
-        variables = {"PATH": os.environ["PATH"], "HOME": self.directory, "TMPDIR": self.directory}
-        with (self.directory / f"{name}.log").open("w") as log:
-            self.processes[name] = subprocess.Popen(
-                ["sh", "-c", script, self.binary, *map(str, arguments)],
-                env={key: str(value) for key, value in variables.items()},
-                cwd=self.directory, stdout=log, stderr=log, start_new_session=True,
-            )
-
-    def groups(self, controller: str = "cpuacct", role: str = "*") -> list[Path]:
-        names = [f"{self.prefix}-{role}", *(() if role == "servers" else self.task_groups)]
-        return sorted({path for name in names for path in CGROUPS.glob(f"{controller}/{name}")})
-
-    def pids(self, role: str = "*") -> set[int]:
-        files = [file for group in self.groups(role=role) for file in group.rglob("cgroup.procs")]
-        return {int(pid) for file in files for pid in file.read_text().split()}
-
-    def cpu_ms(self) -> float:
-        return sum(int((group / "cpuacct.usage").read_text()) for group in self.groups()) / 1e6
 
     def memory_mib(self, role: str) -> float:
         kib = 0
@@ -181,26 +213,8 @@ class System(ABC):
         return wait_for("a task of the new leader", lambda: self.started("after", 1)) - begin
 
     def remove(self) -> None:
-        def ended() -> bool:
-            for process in self.processes.values():
-                process.kill()
-                process.wait()
-            pids = self.pids()
-            for pid in pids:
-                with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            return not pids
-
-        def deleted() -> bool:
-            for group in self.groups("*"):
-                for directory, _, _ in os.walk(group, topdown=False):
-                    os.rmdir(directory)
-            return True
-
-        wait_for("the end of all processes", ended, 20)
-        wait_for("the removal of cgroups", deleted, 20)
+        super().remove()
         self.inbox.close()
-        shutil.rmtree(self.directory)
 
 
 class Tepui(System):
