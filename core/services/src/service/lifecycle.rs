@@ -153,6 +153,15 @@ impl Service {
             // A draining agent is not offered again, so apps must not wait for it.
             cx.shared.pool.forget(&task.agent.id);
         }
+        // A new reservation has the id of its first task, and was requested on the same offers. If
+        // those were rescinded, as a hold does, the reservation was never made: do not wait for it.
+        if status.reason == Some(Reason::InvalidOffers)
+            && let Some(key) = &task.reservation
+            && **key == *task.id.as_str()
+        {
+            let timer = Timer::Reservation(self.id.clone(), Arc::clone(key));
+            cx.set_timer(timer, Duration::ZERO);
+        }
         let has_left = status.state == S::GoneByOperator
             || matches!(
                 status.reason,

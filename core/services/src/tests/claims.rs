@@ -122,3 +122,14 @@ fn preempted_canaries_cause_no_backoff_and_no_failed_deployment() {
     assert!(view.failed_deployment.is_none() && view.last_failure.is_none());
     assert_eq!(bench.services.deployments().len(), 1);
 }
+
+#[test]
+fn an_app_does_not_wait_for_a_reservation_whose_offer_was_rescinded() {
+    let mut bench = Bench::new();
+    bench.change(put(&with_cpus(&resident("/db", 1), 1)));
+    let first = bench.offer()[0].task_id.clone();
+    let reason = Some(Reason::InvalidOffers);
+    bench.report_fully(&first, TaskState::Dropped, None, reason);
+    bench.reserved.clear();
+    assert_eq!(bench.offer().len(), 1);
+}
