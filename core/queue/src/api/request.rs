@@ -15,7 +15,7 @@ pub enum Request {
     Submit(Arc<Submission>),
     /// Kills the running members of a submission, and starts no others.
     Cancel(SubmissionId),
-    /// Queues the failed and the cancelled members again, each with all its retries.
+    /// Queues the failed and the cancelled members again. Failed ones get all their retries back.
     Retry(SubmissionId),
     /// Deletes a finished submission and its results. Its key can then be used again.
     Forget(SubmissionId),

@@ -56,8 +56,9 @@ pub(super) enum Phase {
 pub(super) struct Member {
     pub(super) phase: Phase,
     pub(super) attempts: u32,
-    /// How many attempts of `round` have counted against the retries.
+    /// How many attempts have counted against the retries.
     pub(super) failures: u32,
+    /// The round in which the member has failed.
     pub(super) round: u32,
     pub(super) launched: Wall,
     pub(super) started: Option<Wall>,
@@ -223,8 +224,8 @@ impl Entry {
         };
         if let Some(earlier) = self.unload(index) {
             member.attempts = earlier.attempts.saturating_add(1);
-            let was_retried = earlier.phase == Phase::Failed || earlier.round != member.round;
-            if !was_retried {
+            // Only a retry request lets a failed member wait again, and it gets all its retries.
+            if earlier.phase != Phase::Failed {
                 member.failures = earlier.failures;
             }
         }

@@ -181,7 +181,8 @@ impl Entry {
         };
         if let Some(member) = self.members.get(&index) {
             status.attempts = member.attempts;
-            status.failures = member.failures;
+            let is_retried = member.phase == Phase::Failed && state != MemberState::Failed;
+            status.failures = if is_retried { 0 } else { member.failures };
             status.hostnames.clone_from(&member.hostnames);
             status.launched = Some(member.launched);
             status.started = member.started;

@@ -119,6 +119,20 @@ fn failed_and_cancelled_members_run_again() {
 }
 
 #[test]
+fn a_retried_member_gets_its_retries_back() {
+    let mut world = World::new(&[1]);
+    let id = world.submit(work("ann", 1, None));
+    let other = world.submit(work("ann", 1, None));
+    world.end(&world.tasks_of(id)[0], TaskState::Failed);
+    world.request(Request::Retry(id)).unwrap();
+    let member = world.queue.member(id, 0).unwrap();
+    assert_eq!((member.state, member.failures), (MemberState::Waiting, 0));
+    world.finish(other);
+    let member = world.queue.member(id, 0).unwrap();
+    assert_eq!((member.attempts, member.failures), (2, 0));
+}
+
+#[test]
 fn a_member_is_killed_if_its_agent_ignores_the_time_limit() {
     let mut world = World::new(&[1]);
     let id = world.submit(work("ann", 1, Some(100)));
