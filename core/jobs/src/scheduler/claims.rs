@@ -54,7 +54,7 @@ impl Jobs {
 
     /// Makes the claims match the queue. Call this before `Pool::settle`.
     pub(super) fn update_claims(&mut self) {
-        if !self.queue.take_change() {
+        if self.config.framework.is_none() || !self.queue.take_change() {
             return;
         }
         let mut claimants: BTreeMap<JobName, Claimant> = BTreeMap::new();
