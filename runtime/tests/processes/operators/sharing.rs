@@ -167,7 +167,8 @@ fn a_framework_whose_offers_time_out_is_named_and_others_get_the_capacity() {
 fn a_request_is_a_claim_only_if_the_framework_opts_in() {
     let cluster = Cluster::pair(&[], &[TWO_CPUS]);
     let mut etl = subscribe(&cluster, "etl", "batch");
-    let resources = [amount("cpus", 2.0), amount("mem", 32.0)];
+    // All of the memory, because `launch` takes the first offer that has enough of that.
+    let resources = [amount("cpus", 2.0), amount("mem", 1024.0)];
     etl.launch(&[task("sort.1", "sleep 1000", &resources)]);
     etl.until("sort.1", "TASK_RUNNING");
     cluster.says(0, &["quota", "preemptible", "batch", "--yes"]);
