@@ -3,7 +3,7 @@
 cluster:
   masters: 1
   agents: 1
-  resources: "cpus:4;mem:4096;gpus:1;ports:[31000-32000]"
+  resources: "cpus:4;mem:4096;gpus:1;disk:1000;ports:[31000-32000]"
   revocable: "cpus:2;mem:1024"
 workload:
   - apps: { definitions: [{ id: /web, cmd: ./web, cpus: 4, mem: 4096 }] }
@@ -14,7 +14,6 @@ workload:
           schedule: "R1/2026-01-01T00:00:10Z/PT1H"
           cpus: 2
           mem: 512
-          disk: 0
           gpus: 1
           retries: 0
           revocable: true

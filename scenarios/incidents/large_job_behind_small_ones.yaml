@@ -4,7 +4,7 @@
 cluster:
   masters: 1
   agents: 1
-  resources: "cpus:4;mem:8192"
+  resources: "cpus:4;mem:8192;disk:1000"
   master: { leading: { hold_timeout: 5min } } # fix
 workload:
   - batch:

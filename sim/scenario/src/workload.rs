@@ -44,6 +44,9 @@ pub struct FrameworkSettings {
     pub checkpoint: bool,
     /// Whether the framework has the capability `PARTITION_AWARE`.
     pub partition_aware: bool,
+    /// Whether the framework has the capability `GPU_RESOURCES`, without which it gets no offers
+    /// of agents with GPUs.
+    pub gpu_resources: bool,
     /// The framework's role.
     pub role: String,
     /// Changes to the configuration of the scheduler's driver.
@@ -56,6 +59,7 @@ impl Default for FrameworkSettings {
             failover_timeout: Span(Duration::from_secs(600)),
             checkpoint: true,
             partition_aware: true,
+            gpu_resources: false,
             role: String::from("*"),
             scheduler: Settings::default(),
         }

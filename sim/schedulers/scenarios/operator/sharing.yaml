@@ -12,7 +12,7 @@ workload:
       logic: queue
       instances: 1
       framework: { role: batch }
-      settings: { requests: 30, every: 4s, longest: 60s, shares: 0 }
+      settings: { requests: 30, every: 4s, longest: 30s, shares: 0 }
 random:
   mix: 45%
   crash_scheduler: { per_minute: 2, of: leader of operator, for: [100ms, 2s] }

@@ -26,10 +26,10 @@ workload:
       every: 1s
       lasts: [5s, 25s]
       resources: "cpus:1;mem:512"
-      framework: { role: spark }
+      framework: { role: spark, gpu_resources: true }
       settings: { retry_backoff_max: 2s }
 variants:
-  - { name: no other framework, share: 35%, batch: { arrivals: { random: { jobs: 0 } } } }
+  - { name: no other framework, share: 45%, batch: { arrivals: { random: { jobs: 0 } } } }
   - { name: short holds, share: 25%, master: { leading: { hold_timeout: 6s } } }
   - { name: offers expire, share: 30%, master: { leading: { offer_timeout: 5s } } }
   - { name: best fit, share: 50%, master: { leading: { agent_order: bestfit } } }

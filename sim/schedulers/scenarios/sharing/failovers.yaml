@@ -25,7 +25,7 @@ workload:
       every: 2s
       lasts: [5s, 30s]
       resources: "cpus:1;mem:512"
-      framework: { role: spark }
+      framework: { role: spark, gpu_resources: true }
       settings: { retry_backoff_max: 2s }
 random:
   from: 2s

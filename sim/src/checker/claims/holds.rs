@@ -39,15 +39,17 @@ pub(super) fn check_size(view: &ClaimView) -> Result<(), Broken> {
     Broken::unless(parts <= claim.count, invariant, || {
         format!("'{}' holds {parts} parts of {}", claim.name, claim.count)
     })?;
-    for hold in &view.status.holds {
-        let asked = times(&claim.amounts, hold.parts);
-        let is_within =
-            asked.contains(&hold.held) && claim.per_agent_max.is_none_or(|most| hold.parts <= most);
+    // An open offer may still contain parts that the claim has given up since.
+    for (agent_id, held) in &view.held {
+        let holds = view.status.holds.iter();
+        let here = holds.filter(|hold| hold.agent_id == *agent_id);
+        let parts = here.map(|hold| hold.parts).sum();
+        let is_within = times(&claim.amounts, parts).contains(&Amounts::of(held).all)
+            && claim.per_agent_max.is_none_or(|most| parts <= most);
         Broken::unless(is_within, invariant, || {
-            format!(
-                "'{}' holds {} for {} parts of {} on {}",
-                claim.name, hold.held, hold.parts, claim.amounts, hold.agent_id
-            )
+            let name = &claim.name;
+            let amounts = &claim.amounts;
+            format!("'{name}' holds {held} for {parts} parts of {amounts} on {agent_id}")
         })?;
     }
     Ok(())

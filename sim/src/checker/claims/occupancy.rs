@@ -153,7 +153,11 @@ impl Occupancy {
             let id = framework.info.id.as_ref().expect("it has subscribed once");
             for task in framework.tasks.iter().filter(|task| task.occupies) {
                 let info = &task.info;
-                if let Some(host) = hosts.get_mut(&info.agent_id) {
+                // A task cannot start if its agent has dropped the creation of its reservation.
+                let kept = info.resources.kept().unallocated();
+                if let Some(host) = hosts.get_mut(&info.agent_id)
+                    && host.agent.total.contains_single(&kept)
+                {
                     host.occupants.push(Occupant {
                         task_id: Some(info.task_id.clone()),
                         executor_id: info.executor.as_ref().map(|one| one.executor_id.clone()),

@@ -133,6 +133,7 @@ impl Builder<'_> {
             checkpoint: settings.checkpoint,
             capabilities: Capabilities {
                 partition_aware: settings.partition_aware,
+                gpu_resources: settings.gpu_resources,
                 task_killing_state: true,
                 ..Capabilities::default()
             },

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_core::master::leading::Leading;
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::{Role, Scalar};
 use tepui_core::rng::Rng;
@@ -60,7 +61,7 @@ impl Default for Settings {
         Settings {
             every: Duration::from_secs(5),
             apps: 3,
-            absent: 20,
+            absent: 30,
         }
     }
 }
@@ -233,7 +234,12 @@ impl AppOwners {
 
     /// Updates since when each missing instance has fitted on each agent.
     fn look(&mut self, cx: &mut Context<'_>) {
-        let leading = cx.leading().filter(|_| self.missing_instances(cx) > 0);
+        // In a cluster without preemptible roles, a hoarder first gets its fair turn.
+        let is_obliged = |leading: &&Leading| {
+            let has_marks = !leading.operator_state().preemptible.is_empty();
+            (has_marks || !cx.is_any_misbehaving()) && self.missing_instances(cx) > 0
+        };
+        let leading = cx.leading().filter(is_obliged);
         let Some(leading) = leading else {
             let apps = self.apps.values_mut();
             return apps.for_each(|wanted| wanted.fits_since.clear());

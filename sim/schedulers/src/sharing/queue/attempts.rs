@@ -35,7 +35,7 @@ pub(super) struct Attempt {
     pub started_at: Option<Duration>,
     pub ended_at: Option<Duration>,
     pub has_succeeded: bool,
-    /// Whether the program has failed by itself, or has reached its time limit.
+    /// Whether the program has exited with an error, or has reached its time limit.
     pub has_failed: bool,
     /// Whether the scheduler has asked to kill a task.
     pub is_killed: bool,
@@ -47,8 +47,9 @@ pub(super) struct Attempts {
     all: BTreeMap<AttemptKey, Attempt>,
     /// The attempts of gangs that were just launched, or that have processes.
     gangs: BTreeSet<AttemptKey>,
-    /// How many processes have started.
+    /// How many processes have started, and how many of them have ended.
     pub starts: u64,
+    pub ends: u64,
 }
 
 fn key_of(task: TaskKey) -> AttemptKey {
@@ -134,6 +135,7 @@ impl Attempts {
         let task_id = &process.task.task_id;
         let key = TaskKey::of(task_id).expect("the caller has parsed it");
         let attempt = self.all.get_mut(&key_of(key)).expect("it was launched");
+        self.ends += 1;
         attempt.running.remove(&key.rank);
         attempt.ended_at = Some(cx.now());
         let lasted = cx.now() - process.started;

@@ -15,7 +15,7 @@ use jobs::OneOffJobs;
 use order::{Launch, Promise};
 use results::MemberResult;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::message::scheduler::Call;
@@ -122,6 +122,12 @@ pub(crate) struct Submitters {
     attempts: Attempts,
     jobs: OneOffJobs,
     promise: Option<Promise>,
+    /// The time of the last arrival, launch or end. The queue computes its order for that time.
+    last_event_at: Wall,
+    /// The submissions that were first when the queue killed a task.
+    evicted_for: BTreeSet<SubmissionId>,
+    /// How many processes other than the queue's had started at the last look.
+    foreign_starts: u64,
     /// When something outside the queue last may have delayed its first submission.
     disturbed_at: Wall,
 }
@@ -374,6 +380,9 @@ impl Users for Submitters {
             attempts: Attempts::default(),
             jobs: OneOffJobs::default(),
             promise: None,
+            last_event_at: Wall(0),
+            evicted_for: BTreeSet::new(),
+            foreign_starts: 0,
             disturbed_at: Wall(0),
             rng,
         }
@@ -430,7 +439,13 @@ impl Users for Submitters {
             return;
         };
         let verdict = match &output {
-            Output::Queue(event) => self.on_event(cx, leader.queue(), event),
+            Output::Queue(event) => {
+                let verdict = self.on_event(cx, leader.queue(), event);
+                if !matches!(event, queue::Output::Finished { .. }) {
+                    self.last_event_at = cx.wall();
+                }
+                verdict
+            }
             Output::Ended { job, record } => OneOffJobs::on_result(cx, job, record),
             _ => Ok(()),
         };
@@ -451,6 +466,8 @@ impl Users for Submitters {
             Call::Kill { task_id, .. } => {
                 if let Some(key) = TaskKey::of(task_id) {
                     self.attempts.on_kill(key);
+                    let first = cx.leader().and_then(|leader| leader.queue().first());
+                    self.evicted_for.extend(first.map(|first| first.id));
                 }
             }
             _ => {}

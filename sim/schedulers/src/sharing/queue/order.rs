@@ -17,8 +17,6 @@ const LATE_BY_MS: i64 = 5_000;
 pub(super) struct Promise {
     id: SubmissionId,
     start: Wall,
-    /// How many processes other than the queue's had started then.
-    foreign_starts: u64,
     is_passed: bool,
 }
 
@@ -31,45 +29,49 @@ pub(super) struct Launch {
 }
 
 impl Submitters {
-    fn foreign_starts(&self, cx: &Context<'_>) -> u64 {
-        cx.observer().tallies.task_starts - self.attempts.starts
+    /// Whether processes run that are not the queue's, or have started since the last call. The
+    /// queue sees neither these processes nor the capacity that they take.
+    fn has_neighbours(&mut self, cx: &Context<'_>) -> bool {
+        let observer = cx.observer();
+        let starts = observer.tallies.task_starts - self.attempts.starts;
+        let has_new = std::mem::replace(&mut self.foreign_starts, starts) != starts;
+        has_new || observer.tasks.running() as u64 > self.attempts.starts - self.attempts.ends
     }
 
     /// Records the promise to the first submission. It ends if another one becomes first.
     pub(super) fn note_promise(&mut self, cx: &Context<'_>, queue: &Queue) {
-        let Some(first) = queue.first() else {
+        let first = if self.has_neighbours(cx) {
+            None
+        } else {
+            queue.first()
+        };
+        let Some(first) = first else {
+            self.promise = None;
             return;
         };
-        let foreign_starts = self.foreign_starts(cx);
-        let earlier = self.promise.take();
-        self.promise =
-            earlier.filter(|one| one.id == first.id && one.foreign_starts == foreign_starts);
+        self.promise.take_if(|promise| promise.id != first.id);
         let Some(start) = first.start else {
             return;
         };
         let promise = self.promise.get_or_insert(Promise {
             id: first.id,
             start,
-            foreign_starts,
             is_passed: false,
         });
         promise.start = promise.start.min(start);
     }
 
     pub(super) fn check_promise(&mut self, cx: &Context<'_>, queue: &Queue) -> Verdict {
+        self.note_promise(cx, queue);
         let Some(promise) = &self.promise else {
             return Ok(());
         };
-        // The queue cannot foresee what other frameworks and scheduled jobs take.
         let mut claims = cx.claims().into_iter();
         let own = format!("submission {}", promise.id);
+        let leading = cx.leading();
         let is_void = !cx.is_calm()
-            || queue.first().is_none_or(|first| first.id != promise.id)
-            || promise.foreign_starts != self.foreign_starts(cx)
             || cx.is_any_misbehaving()
-            || cx
-                .leading()
-                .is_none_or(|one| !one.operator_state().quotas.is_empty())
+            || leading.is_none_or(|one| !one.operator_state().quotas.is_empty())
             || claims.any(|view| view.claim.name != own && !view.status.holds.is_empty());
         if is_void {
             self.promise = None;
@@ -107,6 +109,10 @@ impl Submitters {
                 false => "queue.promise-kept",
             });
         }
+        if launch.passed.is_none() {
+            // Another submission was first, if only within one step.
+            self.promise = None;
+        }
         if !cx.is_calm() {
             return Ok(());
         }
@@ -117,13 +123,21 @@ impl Submitters {
     }
 
     /// Checks that an old submission is passed only by backfilling.
-    fn check_age(&self, cx: &mut Context<'_>, queue: &Queue, launch: &Launch) -> Verdict {
-        let ageing_ms = match self.config.order {
-            Order::Fair => self.config.ageing.as_millis() as i64 + 1_000,
-            Order::Arrival => 0,
+    fn check_age(&mut self, cx: &mut Context<'_>, queue: &Queue, launch: &Launch) -> Verdict {
+        if self.evicted_for.remove(&launch.id) {
+            // A submission stays first once members were evicted for it.
+            return Ok(());
+        }
+        let (ordered_at, ageing) = match self.config.order {
+            Order::Fair => (
+                self.last_event_at,
+                self.config.ageing + Duration::from_secs(1),
+            ),
+            Order::Arrival => (launch.at, Duration::ZERO),
         };
+        let ageing_ms = ageing.as_millis() as i64;
         for summary in queue.summaries().filter(|summary| summary.id <= launch.id) {
-            let waited_ms = launch.at.0 - summary.submitted.0;
+            let waited_ms = ordered_at.0 - summary.submitted.0;
             if summary.id == launch.id && waited_ms > ageing_ms && self.config.order == Order::Fair
             {
                 cx.probe("queue.old-submission-started");
