@@ -124,6 +124,9 @@ fn a_service_scales_up_through_a_shuffle_that_fills_the_cluster() {
     until_cpus(&cluster, "web", 4.0);
     until_cpus(&cluster, "etl", 2.0);
     until_logged(&mut driver, "is now TASK_KILLED", 2);
+    // Spark may start an executor on what is left. That one would fail if the job ended first.
+    let executors = driver.log_text().matches("Launching Mesos task").count();
+    until_logged(&mut driver, "Registered executor", executors);
 
     spark.open_gate("reduce");
     assert_eq!(driver.wait(), 0);
