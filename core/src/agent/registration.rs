@@ -1,6 +1,7 @@
 //! Finds the leader and keeps the agent registered with it. All attempts to register share one
 //! connection and one timer, so that two attempts can never race.
 
+use super::checkpoint::TaskRecord;
 use super::link::Link;
 use super::node::{AgentNode, Stage, Timer};
 use super::{Context, Effect, LostMaster, Notice, Probe, Write};
@@ -147,7 +148,7 @@ impl AgentNode {
                     state: task.updates.told(),
                     unacknowledged: task.updates.head().and_then(|head| head.update_id),
                     latest_state: task.updates.latest(),
-                    status: task.updates.acknowledged().last().map(without_data),
+                    status: reported_status(task).map(without_data),
                 })
             })
         });
@@ -382,4 +383,13 @@ fn without_data(status: &Arc<TaskStatus>) -> Arc<TaskStatus> {
         Arc::make_mut(&mut status).data = Arc::default();
     }
     status
+}
+
+/// The status in the report about a task: the last acknowledged one, unless the next one says that
+/// the task was preempted. The leader's answer to a reconciliation may overtake that update.
+fn reported_status(task: &TaskRecord) -> Option<&Arc<TaskStatus>> {
+    match task.updates.head() {
+        Some(head) if head.is_preemption() => Some(head),
+        _ => task.updates.acknowledged().last(),
+    }
 }

@@ -19,6 +19,8 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// A task as its agent reports it on re-registration.
+///
+/// If the oldest unacknowledged update reports a preemption, `status` is that update.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TaskReport {
     /// The task's framework.

@@ -193,6 +193,12 @@ pub struct TaskStatus {
 }
 
 impl TaskStatus {
+    /// Whether the task has ended for a claim, or because it lost its revocable resources.
+    #[must_use]
+    pub fn is_preemption(&self) -> bool {
+        self.state.is_terminal() && self.reason == Some(Reason::ContainerPreempted)
+    }
+
     /// The status of a preempted task: `TASK_KILLING` and `TASK_KILLED` get the reason for
     /// preemptions and `message`. Returns `None` for other states, which stay as they are.
     #[must_use]

@@ -28,6 +28,14 @@ impl ResourceKind {
 }
 
 impl Resources {
+    /// The amounts that an offer of these resources adds to its role's consumption of quota: those
+    /// that are neither reserved nor revocable.
+    #[must_use]
+    pub fn quota_amounts(&self) -> super::Quantities {
+        let counted = self.filter(|item| item.kind.reservations.is_empty() && !item.kind.revocable);
+        counted.quantities()
+    }
+
     /// All volumes and dynamically reserved resources, which an agent must store.
     #[must_use]
     pub fn kept(&self) -> Resources {

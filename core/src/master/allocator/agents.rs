@@ -52,7 +52,7 @@ impl Allocator {
         );
         self.note_reservations(slot);
         for (framework, role, resources) in used {
-            self.charge(slot, *framework, role, &resources.exclusive().quantities());
+            self.charge(slot, *framework, role, resources);
         }
         self.touch(slot);
         self.urgent = true;
@@ -81,6 +81,8 @@ impl Allocator {
             if self.clients.is_live(holder.client, holder.generation) {
                 let node = self.clients.at(holder.client).node;
                 self.tree.discharge(node, &holder.held);
+                let role = &self.clients.at(holder.client).role;
+                self.borrowed.forget(holder.client, role, slot);
                 self.drop_if_idle(holder.client);
             }
         }
@@ -181,21 +183,21 @@ impl Allocator {
         }
         let resources = unmarked(resources.clone());
         self.agents.at_mut(slot).take(&resources)?;
-        let quantities = resources.exclusive().quantities();
-        self.charge(slot, framework, role, &quantities);
+        self.charge(slot, framework, role, &resources);
         self.touch(slot);
         Ok(())
     }
 
-    /// Records that `framework` holds the amounts `held` in `role` on the agent in `slot`, and adds
+    /// Records that `framework` holds `resources` in `role` on the agent in `slot`, and adds
     /// them to the usage from which fair shares are computed.
     pub(super) fn charge(
         &mut self,
         slot: u32,
         framework: FrameworkIndex,
         role: &Role,
-        held: &Quantities,
+        resources: &Resources,
     ) {
+        let held = &resources.exclusive().quantities();
         if held.is_zero() {
             return;
         }
@@ -203,6 +205,7 @@ impl Allocator {
         let generation = self.clients.generation(client);
         self.agents.at_mut(slot).hold(client, generation, held);
         self.tree.charge(self.clients.at(client).node, held);
+        self.borrowed.add(client, role, slot, resources);
     }
 
     /// Updates the set of roles for which an agent has reservations.

@@ -244,6 +244,7 @@ impl Allocator {
         if agent.free.is_empty() || !self.is_of_use(&self.agents.at(slot).free_quantities) {
             self.available.unset(slot);
         }
+        self.borrowed.add(client, &entry.role, slot, &resources);
         out.push(Allocation {
             framework: entry.framework,
             role: entry.role.clone(),

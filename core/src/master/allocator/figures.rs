@@ -60,7 +60,7 @@ impl Allocator {
         };
         let roles = self.tree.roles.keys().map(|role| {
             let held = self.tree.held_by(role).cloned().unwrap_or_default();
-            let mut consumed = held.clone();
+            let mut consumed = self.held_without_revocable(role);
             if let Some(reserved) = reserved.get(role) {
                 consumed.add(reserved);
             }

@@ -321,6 +321,7 @@ impl Allocator {
         self.tree.remove_client(removed.node, &removed.role);
         self.reservations.note_client(client, None);
         self.quota.forget_client(client, removed.bound);
+        self.borrowed.forget_client(client, &removed.role);
         self.quota.moved = true;
         self.accepting.note(client, None);
         let framework = self.frameworks.at_mut(removed.framework.slot());

@@ -3,6 +3,7 @@
 use super::accepts::Accepting;
 use super::agent::Agent;
 use super::bits::Bits;
+use super::borrowed::Borrowed;
 use super::client::{Client, Conditional, Framework, Reservations};
 use super::order::{Place, PlaceCache};
 use super::quotas::Quotas;
@@ -59,6 +60,8 @@ pub struct Allocator {
     /// Agents to sort by a placement policy: position, slot, and index in `candidates`.
     pub(super) ranked: Vec<(Place, u32, u32)>,
     pub(super) eligible: Bits,
+    #[serde(default)]
+    pub(super) borrowed: Borrowed,
 }
 
 /// An agent whose free resources are to be allocated in this cycle.
@@ -114,6 +117,7 @@ impl Allocator {
             places: PlaceCache::new(),
             ranked: Vec::new(),
             eligible: Bits::new(),
+            borrowed: Borrowed::default(),
         }
     }
 

@@ -14,6 +14,7 @@
 //!   may reduce it. Offered resources count as allocated.
 //! - Shares are exact. They are fractions of the total resources of all agents, active or not.
 //!   Reserved resources count towards a share only while they are allocated.
+//! - Revocable resources count towards shares, but not towards quotas.
 //! - Shared volumes stay available while in use and do not count towards a role's share.
 //! - Agents are allocated in random order, which each cycle draws from the allocator's own random
 //!   stream, or in the order of a placement policy ([`Options::agent_order`]).
@@ -40,6 +41,7 @@ mod agent;
 mod agents;
 mod allowance;
 mod bits;
+mod borrowed;
 mod client;
 mod conditions;
 mod convert;

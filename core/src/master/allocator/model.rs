@@ -226,7 +226,13 @@ impl Model {
     /// What a role and its descendants hold, plus what is free and reserved for them.
     pub(super) fn consumed(&self, role: &Role) -> Quantities {
         let known = |held: &Allocation| self.frameworks.contains_key(&held.framework);
-        let mut sum = self.sum_held(|held| role.covers(&held.role) && known(held));
+        let mut sum = Quantities::ZERO;
+        for held in &self.held {
+            if role.covers(&held.role) && known(held) {
+                let lasting = held.resources.filter(|item| !item.kind.revocable);
+                sum.add(&lasting.quantities());
+            }
+        }
         for agent in self.agents.keys() {
             for item in &self.free(*agent) {
                 if item

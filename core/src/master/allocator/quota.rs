@@ -128,7 +128,7 @@ impl Allocator {
     /// The consumption of a top-level role. Valid only while a role has a quota, since the sums are
     /// not maintained otherwise.
     pub(super) fn consumed_by(&self, role: &Role) -> Quantities {
-        let mut consumed = self.tree.held_by(role).cloned().unwrap_or_default();
+        let mut consumed = self.held_without_revocable(role);
         if let Some(reserved) = self.quota.reserved.get(role) {
             consumed.add(reserved);
         }
@@ -142,7 +142,7 @@ impl Allocator {
         if self.quota.is_on() && role.parent().is_none() {
             return self.consumed_by(role);
         }
-        let mut consumed = self.tree.held_by(role).cloned().unwrap_or_default();
+        let mut consumed = self.held_without_revocable(role);
         for (_, agent) in self
             .agents
             .iter()
@@ -157,6 +157,11 @@ impl Allocator {
             }
         }
         consumed
+    }
+
+    pub(super) fn held_without_revocable(&self, role: &Role) -> Quantities {
+        let held = self.tree.held_by(role).cloned().unwrap_or_default();
+        held.saturating_sub(&self.borrowed.of(role))
     }
 
     /// The total resources of all agents.

@@ -200,6 +200,7 @@ impl Allocator {
         let entry = self.clients.at(client);
         let leaf = entry.node;
         let bound = entry.bound;
+        self.borrowed.add(client, &entry.role, slot, &resources);
         let agent = self.agents.at_mut(slot);
         agent
             .take(&resources)

@@ -37,6 +37,9 @@ impl Allocator {
         };
         let refused = refuse.filter(|refuse| !refuse.is_zero() && !resources.is_empty());
         self.release(slot, client, &resources)?;
+        if let Some(client) = client {
+            self.borrowed.sub(client, role, slot, &resources);
+        }
         if let (Some(client), Some(refuse)) = (client, refused) {
             self.refuse(now, client, slot, &resources, refuse);
         }

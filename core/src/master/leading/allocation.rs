@@ -9,7 +9,7 @@ use crate::placement::{Mix, Shape};
 use crate::resources::{Conversion, Quantities, Resources, Role, Scalar};
 use crate::rng::Rng;
 use crate::time::Time;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -43,9 +43,6 @@ pub struct Allocation {
     /// Counts the changes after which the plan for a claim may be different.
     #[serde(default)]
     changes: u64,
-    /// The revocable resources that are allocated to each top-level role.
-    #[serde(default)]
-    borrowed: BTreeMap<Role, Quantities>,
 }
 
 impl Allocation {
@@ -63,7 +60,6 @@ impl Allocation {
             mix: Mix::default(),
             now: Time::ZERO,
             changes: 0,
-            borrowed: BTreeMap::new(),
         }
     }
 
@@ -80,31 +76,6 @@ impl Allocation {
     /// A number that grows whenever tasks, agents or quotas change. Declined offers do not count.
     pub const fn changes(&self) -> u64 {
         self.changes
-    }
-
-    /// What a top-level role consumes, without revocable resources.
-    pub fn consumed(&self, role: &Role) -> Quantities {
-        let consumed = self.allocator.consumed(role);
-        match self.borrowed.get(role) {
-            Some(borrowed) => consumed.saturating_sub(borrowed),
-            None => consumed,
-        }
-    }
-
-    fn borrow(&mut self, role: &Role, resources: &Resources) {
-        if let Some(amounts) = revocable(resources) {
-            self.borrowed.entry(role.top()).or_default().add(&amounts);
-        }
-    }
-
-    fn repay(&mut self, role: &Role, resources: &Resources) {
-        if let Some(amounts) = revocable(resources)
-            && let Some(before) = self.borrowed.remove(&role.top())
-            && !amounts.contains(&before)
-        {
-            let left = before.saturating_sub(&amounts);
-            self.borrowed.insert(role.top(), left);
-        }
     }
 
     /// See [`Allocator::is_behind`].
@@ -258,9 +229,6 @@ impl Allocation {
     ) -> bool {
         let claimed = self.allocator.claim(framework, role, agent, resources);
         self.may_exceed_limits = true;
-        if claimed.is_ok() {
-            self.borrow(role, resources);
-        }
         claimed.is_ok()
     }
 
@@ -292,7 +260,6 @@ impl Allocation {
     ) {
         let refuse = filters.map(|filters| filters.refuse);
         let now = self.now;
-        self.repay(role, &resources);
         if filters.is_none() {
             self.changes += 1;
         }
@@ -376,17 +343,6 @@ impl Allocation {
         self.freed = false;
         self.allocator.update_typical(&self.mix);
         self.allocator.allocate(self.now, &mut offered);
-        for grant in &offered {
-            self.borrow(&grant.role, &grant.resources);
-        }
         offered
     }
-}
-
-/// The amounts of the revocable ones among `resources`, if there are any.
-fn revocable(resources: &Resources) -> Option<Quantities> {
-    if !resources.iter().any(|item| item.kind.revocable) {
-        return None;
-    }
-    Some(resources.filter(|item| item.kind.revocable).quantities())
 }

@@ -343,7 +343,7 @@ fn offers_are_within_limits(leading: &Leading) -> Result<(), String> {
             .map(|(name, _)| name)
             .collect();
         for (_, offered) in leading.offers.iter() {
-            let held = offered.offer.resources.unreserved().quantities();
+            let held = offered.offer.resources.quota_amounts();
             let helps = beyond.iter().any(|name| held.milli(name) > 0);
             require(!helps || !role.covers(&offered.offer.role), || {
                 format!("{role} has {consumed} and is offered {held}, limits {limits}")

@@ -4,11 +4,27 @@
 use super::super::Leading;
 use super::super::out::Out;
 use crate::master::arena::AgentIndex;
+use crate::message::agent::Reregistration;
 use crate::resources::{Resource, Resources};
 use alloc::vec::Vec;
 
 fn is_revocable(item: &Resource) -> bool {
     item.kind.revocable
+}
+
+/// The revocable resources that the tasks and executors in an agent's report use.
+pub(super) fn lent(report: &Reregistration) -> Resources {
+    let tasks = report.tasks.iter().map(|task| &task.info.resources);
+    let executors = report.executors.iter().map(|executor| &executor.resources);
+    let mut sum = Resources::EMPTY;
+    for resources in tasks.chain(executors) {
+        if resources.iter().any(is_revocable)
+            && let Ok(more) = sum.checked_add(&resources.filter(is_revocable).unallocated())
+        {
+            sum = more;
+        }
+    }
+    sum
 }
 
 impl Leading {

@@ -6,6 +6,7 @@ use super::super::Leading;
 use super::super::notice::{Notice, Probe};
 use super::super::out::Out;
 use super::super::tasks::{Arrival, Ended, newest};
+use super::oversubscription::lent;
 use super::pending::Returning;
 use super::registration::total_of;
 use crate::ids::{ExecutorId, FrameworkId, TaskId};
@@ -59,7 +60,11 @@ impl Leading {
         self.update_total(index, report, out);
         self.recover_frameworks(report, out);
         self.merge_operations(index, &report.operations, out);
+        // The agent sends its estimate only later. Without it, a task with revocable CPUs could not
+        // be charged, and its ordinary memory would be offered again.
+        self.on_revocable(index, &lent(report), out);
         let mut outcome = self.merge(index, report, was_marked, out);
+        self.on_revocable(index, &Resources::EMPTY, out);
         out.notice(Notice::AgentReregistered {
             agent_id: agent_id.clone(),
             tasks: report.tasks.len(),

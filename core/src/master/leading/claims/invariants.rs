@@ -42,7 +42,7 @@ pub(in super::super) fn holds_are_sound(leading: &Leading) -> Result<(), String>
         let consumed = allocator.consumed(role);
         for (_, key, held) in claims.holds() {
             let claim = &claims[key].claim;
-            let amounts = held.resources.unreserved().quantities();
+            let amounts = held.resources.quota_amounts();
             for (name, limit) in limits.iter() {
                 let is_beyond = consumed.milli(name) > limit.milli();
                 if is_beyond && role.covers(&claim.role) && amounts.milli(name) > 0 {

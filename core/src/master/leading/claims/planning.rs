@@ -303,7 +303,14 @@ impl Leading {
         if start <= now || !standing.agents.is_empty() {
             return None;
         }
-        let is_rival = |other| claims.claimant(other).is_none();
+        // The scheduler of apps also asks for offers to find agents and volumes. It makes claims
+        // when it needs capacity.
+        let frameworks = &self.frameworks;
+        let is_rival = |other| {
+            let framework = frameworks.get(other);
+            let serves_apps = framework.is_some_and(|it| it.info.capabilities.long_running);
+            claims.claimant(other).is_none() && !serves_apps
+        };
         let role = &standing.claim.role;
         let is_behind = self
             .allocation
@@ -355,13 +362,13 @@ impl Leading {
         for number in self.offers.of_framework(framework) {
             let offer = &self.offers[*number].offer;
             if top.covers(&offer.role) {
-                own.add(&offer.resources.unreserved().quantities());
+                own.add(&offer.resources.quota_amounts());
             }
         }
         for (_, other, held) in self.claims.holds() {
             let standing = &self.claims[other];
             if other == key {
-                own.add(&held.resources.unreserved().quantities());
+                own.add(&held.resources.quota_amounts());
             } else if top.covers(&standing.claim.role) {
                 if standing.framework == framework {
                     sum.add(&held.offered);

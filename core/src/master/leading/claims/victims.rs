@@ -247,7 +247,7 @@ impl Leading {
         let mut usage = BTreeMap::new();
         for (role, quota) in &self.operator.state().quotas {
             if !quota.guarantees.is_zero() {
-                usage.insert(role.clone(), self.allocation.consumed(role));
+                usage.insert(role.clone(), self.allocation.allocator().consumed(role));
             }
         }
         if usage.is_empty() {
@@ -260,11 +260,11 @@ impl Leading {
         };
         for (_, offered) in self.offers.iter() {
             let offer = &offered.offer;
-            subtract(&offer.role, &gain(&offer.resources.unreserved()));
+            subtract(&offer.role, &offer.resources.quota_amounts());
         }
         for (_, key, held) in self.claims.holds() {
             let role = &self.claims[key].claim.role;
-            subtract(role, &gain(&held.resources.unreserved()));
+            subtract(role, &held.resources.quota_amounts());
         }
         for (_, role, amounts) in self.stopping(self.allocation.now()) {
             subtract(&role, &amounts);

@@ -239,14 +239,18 @@ impl Leading {
         Ok(Operation::UpdateQuota { quotas })
     }
 
-    /// The unreserved resources that are offered to each top-level role and its children. Reserved
-    /// ones are left out, because they count as consumed whether they are offered or not.
+    /// The unreserved resources that are offered to each top-level role and its children, or held
+    /// for them. Reserved ones are left out, because they count as consumed in any case.
     fn offered_unreserved(&self) -> BTreeMap<Role, Quantities> {
         let mut sums: BTreeMap<Role, Quantities> = BTreeMap::new();
         for (_, offered) in self.offers.iter() {
-            let unreserved = offered.offer.resources.unreserved().quantities();
+            let unreserved = offered.offer.resources.quota_amounts();
             let sum = sums.entry(offered.offer.role.top()).or_default();
             sum.add(&unreserved);
+        }
+        for (_, key, held) in self.claims.holds() {
+            let sum = sums.entry(self.claims[key].claim.role.top()).or_default();
+            sum.add(&held.resources.quota_amounts());
         }
         sums
     }
@@ -294,7 +298,7 @@ impl Leading {
             if beyond.is_empty() {
                 break;
             }
-            let held = offered.offer.resources.unreserved().quantities();
+            let held = offered.offer.resources.quota_amounts();
             let helps = beyond.iter().any(|name| held.milli(name) > 0);
             if helps && role.covers(&offered.offer.role) {
                 consumed.sub(&held);
@@ -315,7 +319,7 @@ impl Leading {
             let mut offered = Quantities::ZERO;
             for number in self.offers.of_agent(index) {
                 let offer = &self.offers[*number].offer;
-                offered.add(&offer.resources.unreserved().quantities());
+                offered.add(&offer.resources.quota_amounts());
             }
             if lacking.iter().any(|(name, _)| offered.milli(name) > 0) {
                 self.rescind_agent(index, out);

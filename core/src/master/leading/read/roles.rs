@@ -24,7 +24,7 @@ pub struct RoleView {
     pub frameworks: Vec<FrameworkId>,
     /// The role's quota; by default without guarantees and limits.
     pub quota: Quota,
-    /// What counts towards the quota: resources in use, and reserved ones.
+    /// What counts towards the quota: resources in use that are not revocable, and reserved ones.
     pub consumed: Quantities,
     /// Resources in use.
     pub allocated: Quantities,
@@ -195,7 +195,7 @@ impl Leading {
                 entry.frameworks.insert(framework.id.clone());
                 for item in resources {
                     add(&mut entry.allocated, item);
-                    if item.kind.reservations.is_empty() {
+                    if item.kind.reservations.is_empty() && !item.kind.revocable {
                         add(&mut entry.unreserved, item);
                     }
                 }

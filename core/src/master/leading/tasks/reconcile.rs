@@ -186,14 +186,17 @@ impl Leading {
         if !state.is_terminal() && (unconfirmed || is_back) {
             return out.probe(Probe::ReconcileSilent);
         }
-        // Keep the reason `MasterDisconnected` from the task's last status. This answer may reach
-        // the scheduler before that status does, and only this reason proves that the task never
-        // ran.
+        // Keep two reasons from the task's last status, because this answer may reach the scheduler
+        // before that status does. Only they prove that the task never ran, or was preempted.
         let last = record.history.statuses().last();
         let own = last
             .filter(|last| last.state == state)
             .and_then(|last| last.reason);
-        let own = own.filter(|own| *own == Reason::MasterDisconnected);
+        let own = own.filter(|own| match own {
+            Reason::MasterDisconnected => true,
+            Reason::ContainerPreempted => state.is_terminal(),
+            _ => false,
+        });
         let reason = own.unwrap_or(Reason::Reconciliation);
         let status = self.status_of(
             out.now,

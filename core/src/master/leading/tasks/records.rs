@@ -230,6 +230,12 @@ impl Tasks {
         task.reported = report.state;
         task.awaiting = report.unacknowledged;
         task.only_reported = false;
+        if let Some(status) = &report.status
+            && status.is_preemption()
+            && status.task_id == task.info.task_id
+        {
+            task.history.note(status);
+        }
     }
 
     /// Restores the health and the history of a task that is new to this leader, from the last

@@ -1,11 +1,15 @@
 use super::agents::reregister;
-use super::harness::{Harness, agent_info, framework_info, resources};
-use super::operator::offered;
+use super::harness::{
+    Harness, agent_info, framework_info, report, reregistration, resources, task,
+};
+use super::operator::{offered, quota, update};
 use crate::master::leading::Config;
 use crate::message::agent::ToMaster;
 use crate::message::scheduler::Call;
+use crate::model::TaskState;
 use crate::resources::Resources;
 use crate::time::Wall;
+use alloc::sync::Arc;
 
 fn revocable(text: &str) -> Resources {
     let items = resources(text);
@@ -48,6 +52,40 @@ fn estimates_are_offered_to_frameworks_that_accept_them() {
     assert_eq!(harness.offers()[0].resources, less);
     estimate(&mut harness, Resources::EMPTY);
     assert_eq!(harness.offers()[0].resources, own);
+}
+
+#[test]
+fn revocable_resources_do_not_count_towards_a_limit() {
+    let mut harness = Harness::new(&Config::default());
+    harness.operator(update(&[quota("web", "", "cpus:3")], false));
+    harness.register(1);
+    let room = ToMaster::Room {
+        left: true,
+        revocable: revocable("cpus:2"),
+        used_at: Wall(0),
+    };
+    harness.agent(1, room);
+    let mut info = framework_info(None);
+    info.capabilities.revocable_resources = true;
+    harness.subscribe(2, info);
+    let own = resources("cpus:3;mem:4096;disk:1000");
+    let both = own.checked_add(&revocable("cpus:2")).unwrap();
+    assert_eq!(harness.offers()[0].resources, both);
+}
+
+#[test]
+fn a_new_leader_counts_the_memory_of_a_task_with_revocable_cpus() {
+    let mut harness = Harness::new(&Config::default());
+    let agent = harness.register(1);
+    let mut harness = harness.fail_over();
+    let mut borrower = task("t", &agent);
+    let memory = resources("mem:96");
+    borrower.resources = memory.checked_add(&revocable("cpus:1")).unwrap();
+    let running = report("old", &borrower, TaskState::Running, None);
+    let returning = reregistration(agent.as_str(), 1, [running].into());
+    harness.agent(1, ToMaster::Reregister(Arc::new(returning)));
+    harness.subscribe(2, framework_info(None));
+    assert_eq!(offered(&mut harness), ["cpus:4;disk:1000;mem:4000"]);
 }
 
 fn room(left: bool) -> ToMaster {

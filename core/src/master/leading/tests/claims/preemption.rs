@@ -26,6 +26,7 @@ fn the_youngest_tasks_make_room_and_the_claimant_gets_it() {
     };
     assert!(cluster.harness.take().contains(&to_agent(0, announcement)));
     (cluster.harness).call(BATCH, Call::Revive { roles: Vec::new() });
+    cluster.decline(WEB);
     cluster.end("a3", TaskState::Killed);
     let killed = told(&cluster.harness.take()).remove(0);
     assert_eq!(killed.reason, Some(Reason::ContainerPreempted));
@@ -191,9 +192,10 @@ fn a_pod_is_stopped_whole_and_its_executor_counts() {
     cluster.harness.call(BATCH, launch);
     cluster.claim(WEB, &[claim("/shop", "cpus:3")]);
     assert_eq!(cluster.preempted(), ["a1", "a2"]);
-    cluster.end("a1", TaskState::Killed);
-    cluster.end("a2", TaskState::Killed);
-    cluster.decline(WEB);
+    for task in ["a1", "a2"] {
+        cluster.end(task, TaskState::Killed);
+        cluster.decline(WEB);
+    }
     let exited = ToMaster::ExecutorExited {
         framework_id: cluster.batch.clone(),
         executor_id,
@@ -321,4 +323,21 @@ fn a_request_is_a_claim_only_after_opting_in_and_ends_with_its_launch() {
     cluster.wait(10);
     assert_eq!(cluster.harness.leading.claims(cluster.harness.at()), []);
     assert_eq!(cluster.preempted(), NONE);
+}
+
+#[test]
+fn a_new_leader_answers_a_reconciliation_with_the_preemption() {
+    let cluster = Cluster::marked(&[&[]]);
+    let agent = cluster.agents[0].clone();
+    let mut harness = cluster.harness.fail_over();
+    let mut ended = report("old", &task("t", &agent), TaskState::Killed, Some(2));
+    let killed = status("t", &agent, TaskState::Killed, Some(2));
+    ended.status = killed.as_preempted("for /shop").map(Arc::new);
+    let returning = reregistration(agent.as_str(), 1, [ended].into());
+    harness.agent(0, ToMaster::Reregister(Arc::new(returning)));
+    harness.subscribe(BATCH, framework_info(Some("old")));
+    harness.call(BATCH, Call::Reconcile { tasks: Vec::new() });
+    let answer = told(&harness.take()).remove(0);
+    assert_eq!(answer.state, TaskState::Killed);
+    assert_eq!(answer.reason, Some(Reason::ContainerPreempted));
 }
