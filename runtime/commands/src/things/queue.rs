@@ -221,8 +221,9 @@ pub fn why(session: &mut Session<'_, '_>, name: &str) -> Option<Vec<String>> {
     if one.status == "waiting" {
         sentences.extend(attention::of_agents(session));
     }
-    if let Some(obstacle) = one.obstacle(session.now()) {
-        sentences.push(obstacle);
+    sentences.extend(one.obstacle(session.now()));
+    // The master does not know the time limits, so its advice would contradict an expected start.
+    if one.why.is_some() && one.expected_start.is_none() {
         attention::add_claim(session, &format!("submission {}", one.id), &mut sentences);
     }
     let is_notable = |member: &&Member| address.index.is_some() || !member.note().is_empty();

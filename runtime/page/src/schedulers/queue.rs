@@ -15,6 +15,16 @@ pub(super) const PATH: &str = "/scheduler/queue";
 /// The states of submissions that have not finished, as a filter.
 pub const UNFINISHED: &str = "waiting,running";
 
+/// The variable that carries a script to the task.
+pub const SCRIPT: &str = "TEPUI_SCRIPT";
+
+/// Writes the script into the sandbox and runs it, so that its `#!` line applies. The script's
+/// arguments follow.
+pub const RUN_SCRIPT: &str = concat!(
+    r#"s="$MESOS_SANDBOX/script" && printf %s "$TEPUI_SCRIPT" >"$s" && "#,
+    r#"unset TEPUI_SCRIPT && chmod +x "$s" && exec "$s""#
+);
+
 /// The maximum number of members in a detail view, and of users in a list.
 const LISTED_MAX: usize = 100;
 
@@ -135,7 +145,12 @@ impl Submission {
         let first = letters.next()?.to_uppercase();
         let mut text = ended(&format!("{first}{}", letters.as_str()));
         if let Some(start) = self.expected_start {
-            text += &format!(" Expected start: {} UTC.", start.near(now));
+            let whose = if self.is_array {
+                " of the next member"
+            } else {
+                ""
+            };
+            text += &format!(" Expected start{whose}: {} UTC.", start.near(now));
         } else if let Some(position @ 2..) = self.position {
             text += &format!(" Position in the queue: {position}.");
         }
@@ -219,6 +234,11 @@ impl SubmissionDetail {
     pub fn settings(&self) -> Vec<Setting> {
         let definition = &self.definition;
         let mut settings = of_job(definition);
+        if let Some(("command", line)) = settings.first_mut()
+            && let Some(arguments) = line.strip_prefix(RUN_SCRIPT)
+        {
+            *line = format!("(a script){arguments}");
+        }
         let arguments = definition["arguments"].as_array().into_iter().flatten();
         let arguments = Vec::from_iter(arguments.filter_map(Value::as_str).skip(1));
         if !arguments.is_empty() {

@@ -70,6 +70,8 @@ fn the_failed_members_of_an_array_run_again() {
     assert!(run("queue retry 1", 1).contains("no member that failed"));
     run("queue show 9", 3);
 
+    let huge = ends(command(&cluster, "queue submit --cpus 500", "true"), 0);
+    assert!(huge.contains("and the cluster has 0"), "{huge}");
     let single = command(&cluster, "queue submit --wait", "echo out; exit 7");
     assert!(ends(single, 7).starts_with("out\n"));
 }

@@ -2,6 +2,7 @@
 
 use super::Plan;
 use crate::answer::Refusal;
+use crate::model::AgentState;
 use crate::schedulers::queue::{self, Address, PATH, check_release};
 use crate::schedulers::{Call, Connection, Stop, counted};
 use serde_json::Value;
@@ -15,11 +16,37 @@ pub(super) fn submit(to: &mut Connection<'_>, name: &str, work: &Value) -> Resul
     plan.planned.only_adds = true;
     plan.warn(&checked["hints"]);
     let members = counted(checked["members"].as_u64().unwrap_or(1), "member");
-    plan.say(match work["hosts"].as_u64() {
-        Some(hosts @ 2..) => format!("Adds {members} on {hosts} hosts to the queue."),
-        _ => format!("Adds {members} to the queue."),
+    let hosts = work["hosts"].as_u64().unwrap_or(1);
+    plan.say(match hosts {
+        1 => format!("Adds {members} to the queue."),
+        _ => format!("Adds {members} on {hosts} hosts to the queue."),
     });
+    let large = large_agents(to, &checked);
+    // An agent can lend more than its total.
+    if large < hosts && work["revocable"] != true {
+        plan.planned.hints.push(format!(
+            "{name}: it needs {} with that many CPUs, GPUs and memory, and the cluster has \
+             {large}. It waits until more join.",
+            counted(hosts, "agent")
+        ));
+    }
     Ok(plan)
+}
+
+/// How many agents could run a task with `needs` if they were empty. The queue asks the master
+/// only when the submission is first, which can be days after a mistyped amount.
+fn large_agents(to: &Connection<'_>, needs: &Value) -> u64 {
+    let milli = |key: &str| (needs[key].as_f64().unwrap_or(0.0) * 1e3).round() as i64;
+    let [cpus, mem, gpus] = ["cpus", "mem", "gpus"].map(milli);
+    let agents = to.cluster().agents().values();
+    let large = agents.filter(|agent| {
+        let total = &agent.total;
+        agent.state != AgentState::Gone
+            && total.cpus >= cpus
+            && total.mem >= mem
+            && total.gpus >= gpus
+    });
+    large.count() as u64
 }
 
 pub(super) fn cancel(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {

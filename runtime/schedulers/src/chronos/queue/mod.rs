@@ -123,10 +123,15 @@ async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Re
     submission.validate()?;
     warn_of_missing_secrets(api, &submission, &hints).await?;
     if is_dry_run {
-        let members = submission.indices().len();
-        return Ok(respond(
-            &json!({ "members": members, "hints": hints.list() }),
-        ));
+        let needs = &submission.template.needs;
+        let checked = json!({
+            "members": submission.indices().len(),
+            "cpus": needs.cpus.to_f64(),
+            "mem": needs.mem.to_f64(),
+            "gpus": needs.gpus,
+            "hints": hints.list(),
+        });
+        return Ok(respond(&checked));
     }
     let name = submission.name.clone();
     let done = ask(api, Request::Submit(Arc::new(submission))).await?;

@@ -63,6 +63,13 @@ pub fn posted(body: Value, defaults: &Defaults, hints: &Hints) -> Result<Posted,
     job.validate()?;
     refuse_settings_of_jobs(&job)?;
     hints.collect(|hints| read::add_hints(&definition, &job, hints));
+    // For Chronos' clients, the reader drops invalid secrets, and gives only a hint.
+    if job.secrets.is_empty() && refers_to_secrets(&definition) {
+        let why = hints.list().join(" ");
+        return Err(Refusal::from(format!(
+            "the submission has an invalid secret ({why})"
+        )));
+    }
     Ok(Posted {
         job,
         submitter,
@@ -71,6 +78,14 @@ pub fn posted(body: Value, defaults: &Defaults, hints: &Hints) -> Result<Posted,
         running_max,
         hosts: hosts.unwrap_or(1),
     })
+}
+
+fn refers_to_secrets(definition: &Value) -> bool {
+    let container = &definition["container"];
+    let lists = [&definition["environmentVariables"], &container["volumes"]];
+    let entries = lists.into_iter().filter_map(Value::as_array).flatten();
+    let mut entries = entries.chain([&container["pullConfig"]]);
+    entries.any(|entry| entry["secret"].is_string())
 }
 
 /// Removes `key`, and returns its value. `expected` describes a valid value.

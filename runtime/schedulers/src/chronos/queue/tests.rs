@@ -71,7 +71,9 @@ async fn a_repeated_submission_is_stored_once() {
 #[tokio::test]
 async fn invalid_submissions_are_refused_with_the_reason() {
     let client = Client::new();
+    let variables = json!([{ "name": "KEY", "secret": "undeclared" }]);
     for (more, reason) in [
+        (json!({ "environmentVariables": variables }), "undeclared"),
         (json!({ "arry": "1-3" }), "arry"),
         (json!({ "array": "3-1" }), "ascending"),
         (json!({ "array": 3 }), "'array' must be"),

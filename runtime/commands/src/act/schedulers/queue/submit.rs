@@ -15,18 +15,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_http::secure;
-use tepui_page::schedulers::queue::Address;
+use tepui_page::schedulers::queue::{Address, RUN_SCRIPT, SCRIPT};
 use tepui_page::schedulers::{Change, Done, Planned};
-
-/// The variable that carries a script to the task.
-const SCRIPT: &str = "TEPUI_SCRIPT";
-
-/// Writes the script into the sandbox and runs it, so that its `#!` line applies. The script's
-/// arguments follow.
-const RUN_SCRIPT: &str = concat!(
-    r#"s="$MESOS_SANDBOX/script" && printf %s "$TEPUI_SCRIPT" >"$s" && "#,
-    r#"unset TEPUI_SCRIPT && chmod +x "$s" && exec "$s""#
-);
 
 /// Linux limits each variable to 128 KiB.
 const SCRIPT_BYTES_MAX: usize = 120 << 10;
@@ -40,7 +30,7 @@ const NAME_CHARS_MAX: usize = 32;
 pub struct Flags {
     /// A script on this host, or - for standard input. It is sent with the submission.
     script: Option<PathBuf>,
-    /// The command, as for `tepui run`. After a script, the script's arguments.
+    /// The command, after --, as for `tepui run`. With a script, the script's arguments.
     #[arg(last = true, value_name = "COMMAND")]
     words: Vec<String>,
     /// A name for lists. Permissions on the job with this name apply [default: from the script or
