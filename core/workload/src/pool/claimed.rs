@@ -3,6 +3,7 @@
 use super::Needs;
 use super::agents::Agents;
 use crate::{Agent, Census};
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -12,7 +13,7 @@ use tepui_core::ids::AgentId;
 use tepui_core::model::{
     AgentRule, CLAIM_AGENTS_MAX, Claim, ClaimState, ClaimStatus, Property, Test,
 };
-use tepui_core::resources::Role;
+use tepui_core::resources::{Resources, Role};
 use tepui_core::time::Wall;
 
 /// The place of a claim among those of one scheduler. Lower ranks are served first.
@@ -84,8 +85,8 @@ pub(super) struct Claimed {
     pub(super) is_due: bool,
     /// Whether the work has waited so long that its `GROUP_BY` groups may become uneven.
     pub(super) may_be_uneven: bool,
-    /// Whether offers were kept from other work for this claim.
-    pub(super) has_kept_offers: bool,
+    /// What was kept from other work for this claim, in the last offer of each agent.
+    pub(super) kept: BTreeMap<AgentId, Resources>,
     /// Whether `claim` must be built again.
     pub(super) is_stale: bool,
     /// `None` if the work cannot be expressed as a claim.
@@ -103,7 +104,7 @@ impl Claimed {
             status: None,
             is_due: false,
             may_be_uneven: false,
-            has_kept_offers: false,
+            kept: BTreeMap::new(),
             is_stale: true,
             claim: None,
             round: None,

@@ -5,6 +5,7 @@
 //! gathered for it.
 
 use super::claimed::{ClaimRank, ClaimTerms, Claimed, Surroundings};
+use super::supply::Supply;
 use super::{GROUP_BY_TIMEOUT, Needs, Pool};
 use crate::Census;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -169,7 +170,7 @@ impl Pool {
         };
         claims.timers.cancel(&name);
         claims.has_changed |= claims.due.remove(&(claimed.terms.rank, name));
-        if claimed.has_kept_offers {
+        if !claimed.kept.is_empty() {
             // The offers that other work was kept from have been declined.
             self.wake();
         }
@@ -190,11 +191,11 @@ impl Pool {
                 let mut holds = status.holds.iter();
                 holds.any(|new| new.agent_id == old.agent_id && new.held.contains(&old.held))
             };
-            if claimed.has_kept_offers
+            if !claimed.kept.is_empty()
                 && let Some(before) = &claimed.status
                 && !before.holds.iter().all(is_still_held)
             {
-                claimed.has_kept_offers = false;
+                claimed.kept.clear();
                 self.interest.wake();
             }
             let is_new_state = claimed.state() != Some(status.state);
@@ -246,11 +247,22 @@ impl Pool {
         let role = claimed.needs.role.as_ref().or(self.claims.role.as_ref());
         for hold in claimed.status.iter().flat_map(|status| &status.holds) {
             if let Some(lot) = self.lots.of_agent(&hold.agent_id, role) {
-                let left = self.lots.supply(lot).without(&hold.held);
+                let supply = self.lots.supply(lot);
+                let left = supply.without(&hold.held);
+                let kept = supply.left().checked_sub(&left).unwrap_or_default();
+                claimed.kept.insert(hold.agent_id.clone(), kept);
                 self.lots.set_left(lot, left);
-                claimed.has_kept_offers = true;
             }
         }
+    }
+
+    /// The rest of an agent's last offer as the work with this claim saw it, if [`Pool::keep_held`]
+    /// has taken from it.
+    pub(super) fn with_kept(&self, name: &str, supply: &Supply) -> Option<Supply> {
+        let kept = self.claims.all.get(name)?.kept.get(&supply.agent.id)?;
+        let mut whole = supply.clone();
+        whole.set_left(supply.left().checked_add(kept).ok()?);
+        Some(whole)
     }
 
     /// Sends the claims if they have changed. Call this after the step's `ACCEPT` calls.

@@ -114,6 +114,9 @@ impl Pool {
                 findings.add_silent();
                 continue;
             };
+            let with_held = demand.claim.and_then(|name| self.with_kept(name, supply));
+            let supply = with_held.as_ref().unwrap_or(supply);
+            findings.has_other_region |= !census.allows_region_of(&supply.agent);
             let reasons = test.reasons(supply);
             tally.add(reasons.iter().next());
             findings.add(reasons, supply.capacity(), || {
@@ -125,11 +128,7 @@ impl Pool {
                     }
                 };
                 let constraint = census.violated(&supply.agent).or_else(uneven);
-                let region = || String::from("the masters' region (no constraint names @region)");
-                let is_remote = !census.allows_region_of(&supply.agent);
-                constraint
-                    .map(ToString::to_string)
-                    .or_else(|| is_remote.then(region))
+                constraint.map(ToString::to_string)
             });
             if !reasons.is_empty() && offers.len() < LISTED_MAX {
                 offers.push(UnusedOffer {

@@ -25,6 +25,8 @@ pub(crate) struct Findings<'a> {
     most: [Amounts; Reason::ALL.len()],
     /// The first constraint that was violated.
     constraint: Option<String>,
+    /// Whether an agent is ruled out because it is in another region than the masters.
+    pub(crate) has_other_region: bool,
 }
 
 impl<'a> Findings<'a> {
@@ -38,6 +40,7 @@ impl<'a> Findings<'a> {
             counts: Default::default(),
             most: Default::default(),
             constraint: None,
+            has_other_region: false,
         }
     }
 
@@ -122,6 +125,9 @@ impl<'a> Findings<'a> {
             Reason::UnfulfilledRole => format!("resources of another role on {agents}"),
             Reason::UnfulfilledConstraint => match &self.constraint {
                 Some(constraint) => format!("constraints such as {constraint} rule out {agents}"),
+                None if self.has_other_region => format!(
+                    "another region on {agents} (only work with a constraint on @region runs there)"
+                ),
                 None => format!("constraints rule out {agents}"),
             },
             Reason::NoCorrespondingReservationFound => {
