@@ -74,6 +74,8 @@ async function addresses() {
     "jobs/*": "/jobs/export",
     calendar: "/calendar?from=2100-01-01",
     graph: "/graph",
+    queue: "/queue",
+    "queue/*": "/queue/1",
     "define/app": "/define/app?app=/store/web",
     "define/job": "/define/job",
     change: "/change?do=destroy&app=/store/web",

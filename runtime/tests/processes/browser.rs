@@ -68,8 +68,8 @@ fn launch(cluster: &Cluster) -> Framework {
     shop
 }
 
-/// Starts both schedulers, with one app and two jobs. None of them launches a task, because the
-/// browser scripts count the tasks.
+/// Starts both schedulers, with one app, two jobs and a submission. None of them launches a task,
+/// because the browser scripts count the tasks.
 fn schedule(cluster: &Cluster) -> [Node; 2] {
     let directory = cluster.directory();
     let leader = cluster.leader();
@@ -90,6 +90,7 @@ fn schedule(cluster: &Cluster) -> [Node; 2] {
         std::fs::write(&file, definition.to_string()).unwrap();
         cluster.says(leader, &["run", file.to_str().unwrap(), "--no-wait"]);
     }
+    cluster.says(leader, &["queue", "submit", "--cpus=64", "--", hostile]);
     running
 }
 
