@@ -66,14 +66,17 @@ impl World {
                 status,
             } => {
                 let executor = self.executor_mut(index);
-                let known = executor.process(&task_id);
-                if known.is_none_or(|process| process.serial != serial) {
+                let process = *executor.process(&task_id)?;
+                if process.serial != serial {
                     return None;
                 }
                 executor.processes.retain(|(id, _)| *id != task_id);
                 let framework = executor.framework_id().clone();
                 let observer = &mut self.observer;
-                observer.exits.on_exit(index, &framework, &task_id, status);
+                // A process that succeeds just after its time limit has still exceeded that limit.
+                if !process.is_signalled || process.is_kill_requested {
+                    observer.exits.on_exit(index, &framework, &task_id, status);
+                }
                 observer.on_process_end(self.now, index, &framework, &task_id);
                 self.report_process_end(&framework, &task_id, Some(status));
                 Input::ProcessExited {

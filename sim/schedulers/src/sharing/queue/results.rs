@@ -106,8 +106,9 @@ impl Submitted {
             || format!("{} has failed {failures} times, but is {member:?}", who()),
         )?;
         // An attempt that is stopped while it exits may be repeated.
-        let mut rest =
-            real().skip_while(|one| !one.has_succeeded || one.is_killed || one.is_preempted);
+        let mut rest = real().skip_while(|one| {
+            !one.has_succeeded || one.has_failed || one.is_killed || one.is_preempted
+        });
         let is_once =
             rest.nth(1).is_none() || self.work.submission.template.needs.accepts_revocable;
         require(is_once, ONE_RESULT, || {
