@@ -64,8 +64,9 @@ impl Capacity<'_> {
         self.outage_of(agents, outage, Scope::MovableApps)
     }
 
-    /// Like [`Self::outage`], but the tasks of other frameworks must fit too. Only the sizes and
-    /// roles of these tasks are known. In the verdict, their [name](crate::Name) has an empty id.
+    /// Like [`Self::outage`], but the tasks of other frameworks must fit too, unless they are
+    /// preemptible and have no guarantee. Only the sizes and roles of these tasks are known. In the
+    /// verdict, their [name](crate::Name) has an empty id.
     #[must_use]
     pub fn outage_of_all_tasks(&self, agents: &[AgentId], outage: Outage) -> Verdict {
         self.outage_of(agents, outage, Scope::AllTasks)
@@ -116,7 +117,8 @@ impl Capacity<'_> {
         }
         if outage != Outage::StartFirst {
             for mut progress in self.foreign(&agents) {
-                if scope == Scope::AllTasks {
+                let may_wait = self.agents.export.always_yields(&progress.work.role);
+                if scope == Scope::AllTasks && !may_wait {
                     progress.goal = Some(progress.work.wanted);
                 }
                 question.subjects.push(progress);

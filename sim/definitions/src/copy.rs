@@ -42,6 +42,8 @@ fn take_preemptible(export: &mut Export) -> Vec<Framework> {
         info.failover_timeout = FAILOVER_TIMEOUT;
         // A run begins with a restart of the agents, which other tasks would not survive.
         info.checkpoint = true;
+        // No scheduler would acknowledge `TASK_KILLING`, which would delay the task's last update.
+        info.capabilities.task_killing_state = false;
     }
     others
 }

@@ -87,6 +87,8 @@ fn the_loss_of_a_host_is_survived_although_lost_and_waiting_batch_work_competes(
     );
     assert!(predict(&export, &Change::Restart(path("/web"))).fits());
     let mut capacity = Capacity::of(&export).expect("whole");
+    let drain = capacity.outage_of_all_tasks(&[agent_id(0)], Outage::Drain);
+    assert_eq!(victims(drain), ["spark-6"]);
     capacity.skip_victims();
     assert_eq!(capacity.outage(&[agent_id(0)], Outage::Loss), Verdict::Fits);
 }

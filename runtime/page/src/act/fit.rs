@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict};
 use tepui_core::ids::{AgentId, FrameworkId};
-use tepui_export::{Export, Gap, Jobs};
+use tepui_export::{Export, Gap, Jobs, Task};
 use tepui_jobs::Job;
 use tepui_services::{AppChange, Change, Mode, PathId};
 
@@ -370,8 +370,13 @@ fn of_drain(
         .map(|id| AgentId::new(id))
         .collect::<Result<Vec<_>, _>>()?;
     let others = export.frameworks.iter().filter(|one| one.apps().is_none());
-    let mut tasks = others.flat_map(|one| &one.tasks);
-    let fits = if tasks.any(|task| agents.contains(&task.agent_id)) {
+    let tasks = others.flat_map(|one| &one.tasks);
+    let stopped = Vec::from_iter(tasks.filter(|task| agents.contains(&task.agent_id)));
+    let may_wait = |task: &&Task| task.role().is_some_and(|role| export.always_yields(role));
+    let fits = if stopped.iter().any(may_wait) {
+        "Fits: other agents have capacity for every task that is not preemptible. Only the \
+         constraints of apps are checked."
+    } else if !stopped.is_empty() {
         "Fits by size: other agents have capacity for every task. Only the constraints of apps \
          are checked."
     } else {
