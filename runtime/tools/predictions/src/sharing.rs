@@ -54,7 +54,7 @@ fn role(name: &str) -> Role {
 /// A job that runs once, and waits for capacity longer than a case lasts.
 fn job(name: &str, cpus: f64, gpus: u32) -> Value {
     json!({
-        "name": name, "command": "work", "cpus": cpus, "mem": 128, "disk": 0, "gpus": gpus,
+        "name": name, "command": "work", "cpus": cpus, "mem": 128, "disk": 8, "gpus": gpus,
         "epsilon": "PT1H",
     })
 }

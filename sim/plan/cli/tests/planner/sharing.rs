@@ -66,10 +66,10 @@ fn impossible_work_is_named_and_bad_input_is_refused() {
     );
     trace_says("no-batch", rows, "--batch other", 1, &[]);
     trace_says("backwards", "a,1,1,1,LS,9,3\nb,1,1,1,BE,0,1\n", "", 1, &[]);
-    let cluster = "machines: [{ name: m, resources: 'cpus:4;mem:64', attributes: { rack: a } }]\n\
+    let cluster = "machines: [{ name: m, resources: 'cpus:4;mem:4096', attributes: { rack: a } }]\n\
         arrivals:\n\
-        - { name: db, instances: 2, shape: 'cpus=1,mem=1', constraints: ['rack:UNIQUE'] }\n\
-        - { name: report, role: batch, instances: 1, shape: 'cpus=1,mem=1' }\n";
+        - { name: db, instances: 2, shape: 'cpus=1,mem=1MB', constraints: ['rack:UNIQUE'] }\n\
+        - { name: report, role: batch, instances: 1, shape: 'cpus=1,mem=1MB' }\n";
     let command = "sharing --cluster c.yaml";
     says(
         "racks",
