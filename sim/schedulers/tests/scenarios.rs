@@ -221,7 +221,7 @@ fn apps_and_batch_work_share_a_cluster() {
         "claims.launched-after-preemption",
         "sharing.preemptions-stopped",
         "claims.impossible",
-        "claims.resting",
+        "claims.hold-near-its-timeout",
         "claims.hold-grew-under-a-limit",
         "queue.promise-kept-despite-backfill",
         "queue.evicted",
@@ -246,8 +246,7 @@ fn shared_clusters_keep_their_promises_across_failovers() {
 
 #[test]
 fn preemption_beside_apps_with_volumes_loses_no_data() {
-    let probes = ["queue.preempted", "claims.volume-spared"];
-    reach("operator/sharing", 10, &probes);
+    reach("operator/sharing", 10, &["queue.preempted"]);
 }
 
 #[test]

@@ -353,6 +353,9 @@ impl Check<'_> {
         }
         let since = *record.holding_since.get_or_insert(self.now);
         let lasted = self.now.since(since);
+        if timeout.is_some_and(|most| lasted + REACTS_WITHIN >= most) {
+            self.probes.push("claims.hold-near-its-timeout");
+        }
         let slack = if self.is_calm {
             REACTS_WITHIN
         } else {

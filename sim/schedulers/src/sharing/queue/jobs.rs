@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tepui_core::model::TaskInfo;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
-use tepui_jobs::{Ending, Job, JobName, Outcome, Record, Request, Trigger};
+use tepui_jobs::{Ending, Job, JobName, OnLost, Outcome, Record, Request, Trigger};
 
 #[derive(Debug, Default)]
 pub(super) struct OneOffJobs {
@@ -58,6 +58,8 @@ impl OneOffJobs {
             revocable: rng.chance(1, 3),
             high_priority: rng.chance(1, 3),
             retries: 0,
+            // By default, the run would wait forever for a host that was replaced.
+            on_lost: OnLost::Retry,
             ..Job::new(name.clone(), Trigger::Manual, &command)
         };
         cx.note(|| format!("run {text}: {size:?}, {command}"));
