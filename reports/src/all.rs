@@ -3,7 +3,7 @@
 
 use crate::commands::containers::cost::BASELINE_VARIABLE;
 use crate::commands::frameworks::SPARK_HOME;
-use crate::commands::{Error, LAUNCH_DRIVER, OPENB, at, external_input, target_directory};
+use crate::commands::{Error, KTH, LAUNCH_DRIVER, OPENB, at, external_input, target_directory};
 use crate::page::commit_of;
 use crate::setup::{PUBLISHED, Setup, is_current, uncommitted};
 use Requirement::{Baseline, Binary, External, Optimised, Root, Spark};
@@ -64,7 +64,7 @@ const fn entry(name: &'static str, minutes: u32, requires: &'static [Requirement
     }
 }
 
-const REPORTS: [Entry; 24] = [
+const REPORTS: [Entry; 27] = [
     entry("failover", 1, &[Binary]),
     entry("append", 1, &[Binary]),
     entry("launch", 2, &[Binary, External(LAUNCH_DRIVER)]),
@@ -85,6 +85,9 @@ const REPORTS: [Entry; 24] = [
     entry("clusters", 6, &[Binary]),
     entry("kills", 7, &[Binary, Root]),
     entry("timings", 3, &[Binary, Root]),
+    entry("queue-waits", 10, &[External(KTH)]),
+    entry("colocation", 5, &[Binary, Root]),
+    entry("sharing", 1, &[External(OPENB)]),
     entry("swarm", 15, &[Binary]),
     entry("agent-order", 15, &[Optimised, External(OPENB)]),
     entry("soak", 30, &[Binary]),

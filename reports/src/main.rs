@@ -3,9 +3,9 @@
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tepui_reports::commands::{
-    self, agent_order, allocation, append, clusters, containers, failover, frameworks, graphs,
-    kills, launch, mutants, plan_sizes, planning, recording, rehearsal, schedulers, security, soak,
-    speed, state, swarm, tasks, timings,
+    self, agent_order, allocation, append, clusters, colocation, containers, failover, frameworks,
+    graphs, kills, launch, mutants, plan_sizes, planning, queue_waits, recording, rehearsal,
+    schedulers, security, sharing, soak, speed, state, swarm, tasks, timings,
 };
 use tepui_reports::setup::SetupFlags;
 use tepui_reports::{Setup, all};
@@ -32,6 +32,11 @@ enum Command {
     Append(append::Options),
     /// Simulates two large clusters, and measures the CPU time and the memory.
     Clusters,
+    /// Measures how soon an app preempts batch work, and how much batch work delays a service.
+    Colocation(colocation::Options),
+    /// Runs as the service in the `colocation` report.
+    #[command(hide = true)]
+    ColocatedService { file: std::path::PathBuf },
     /// Measures the time to start containers, what they cost, and how well they are isolated.
     Containers(containers::Options),
     /// Runs as the task that answers requests in the `containers` report.
@@ -53,6 +58,8 @@ enum Command {
     Mutants(mutants::Options),
     /// Measures the planner on a published trace.
     Planning(planning::Options),
+    /// Replays a log of batch jobs through the queue, and measures how long they wait.
+    QueueWaits(queue_waits::Options),
     /// Measures what the flight recorder costs a busy master.
     Recording(recording::Options),
     /// Measures every command of the planner on 500 and 5,000 hosts.
@@ -63,6 +70,8 @@ enum Command {
     Schedulers(schedulers::Options),
     /// Measures what TLS and permission checks cost, and how long a host takes to join.
     Security(security::Options),
+    /// Compares separate clusters for services and batch work with a shared one, on openb.
+    Sharing(sharing::Options),
     /// Injects random faults into a real cluster, checks its invariants, and measures how long it
     /// takes to recover.
     Soak(soak::Options),
@@ -81,10 +90,12 @@ enum Command {
 
 fn main() -> ExitCode {
     let Arguments { flags, command } = Arguments::parse();
-    // `answer` runs as a task, so skip the setup: the task must start immediately, and has no
-    // checkout.
+    // These run as tasks, so skip the setup: a task must start immediately, and has no checkout.
     if let Command::Answer { port } = command {
         return finish(containers::answer(port).map(|()| ExitCode::SUCCESS));
+    }
+    if let Command::ColocatedService { file } = &command {
+        return finish(colocation::serve(file).map(|()| ExitCode::SUCCESS));
     }
     let setup = Setup::new(flags);
     let result = match command {
@@ -95,7 +106,9 @@ fn main() -> ExitCode {
         Command::Append(options) => append::run(&options, &setup),
         Command::Clusters => clusters::run(&setup),
         Command::Containers(options) => containers::run(&options, &setup),
-        Command::Answer { .. } => unreachable!("it was handled above"),
+        Command::Answer { .. } | Command::ColocatedService { .. } => {
+            unreachable!("it was handled above")
+        }
         Command::All(selection) => all::run(&selection, &setup),
         Command::Failover(options) => failover::run(&options, &setup),
         Command::Frameworks(options) => frameworks::run(&options, &setup),
@@ -104,11 +117,14 @@ fn main() -> ExitCode {
         Command::Mutants(options) => mutants::run(&options, &setup),
         Command::Planning(options) => planning::run(&options, &setup),
         Command::Graphs(options) => graphs::run(&options, &setup),
+        Command::QueueWaits(options) => queue_waits::run(&options, &setup),
         Command::Recording(options) => recording::run(&options, &setup),
         Command::PlanSizes(options) => plan_sizes::run(&options, &setup),
         Command::Rehearsal(options) => rehearsal::run(&options, &setup),
         Command::Schedulers(options) => schedulers::run(&options, &setup),
         Command::Security(options) => security::run(&options, &setup),
+        Command::Colocation(options) => colocation::run(&options, &setup),
+        Command::Sharing(options) => sharing::run(&options, &setup),
         Command::Speed(options) => speed::run(&options, &setup),
         Command::State(options) => state::run(&options, &setup),
         Command::Swarm(options) => swarm::run(&options, &setup),

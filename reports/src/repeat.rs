@@ -22,7 +22,7 @@ const OPENB: &str = "The command requires the openb trace, which is public: copy
 pub(crate) fn requirements(name: &str) -> &'static [&'static str] {
     match name {
         "allocation" | "failover" | "failover-stop" | "state" => &[MESOS],
-        "agent-order" => &[OPENB],
+        "agent-order" | "sharing" => &[OPENB],
         "append" => &[
             "The command does not run etcd (https://github.com/etcd-io/etcd). Its figures were \
              measured once, and are constants in the report's source.",
@@ -61,6 +61,13 @@ pub(crate) fn requirements(name: &str) -> &'static [&'static str] {
              implementation are not public. `reports/README.md` shows how to generate an order of \
              the same length. The counts of scores then differ.",
         ],
+        "queue-waits" => &[
+            "The command requires the log of KTH's IBM SP2 by Lars Malinowsky, from Dror \
+             Feitelson's Parallel Workloads Archive, as \
+             `$TEPUI_SHARED/traces/kth/KTH-SP2-1996.swf`. The copy used here is \
+             `experiments/data/KTH-SP2/swf_unfiltered/log.swf` in \
+             https://github.com/jad-darrous/predictsim.",
+        ],
         "recording" => &["`--perf` requires `perf` and a binary with symbols."],
         "speed" => &[
             "`--perf` requires `perf` and a binary with symbols. The command does not run madsim \
@@ -71,7 +78,7 @@ pub(crate) fn requirements(name: &str) -> &'static [&'static str] {
             "The command does not run Nomad. Its figures are those that HashiCorp published for \
              the Two Million Container Challenge.",
         ],
-        "timings" => &[ROOT],
+        "colocation" | "timings" => &[ROOT],
         _ => &[],
     }
 }

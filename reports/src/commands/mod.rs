@@ -4,6 +4,7 @@ pub mod agent_order;
 pub mod allocation;
 pub mod append;
 pub mod clusters;
+pub mod colocation;
 pub mod containers;
 pub mod failover;
 pub mod frameworks;
@@ -13,10 +14,12 @@ pub mod launch;
 pub mod mutants;
 pub mod plan_sizes;
 pub mod planning;
+pub mod queue_waits;
 pub mod recording;
 pub mod rehearsal;
 pub mod schedulers;
 pub mod security;
+pub mod sharing;
 pub mod soak;
 pub mod speed;
 pub mod state;
@@ -32,6 +35,8 @@ use std::time::Duration;
 
 /// The directory of the openb trace, for [`external_input`].
 pub(crate) const OPENB: &str = "traces/openb";
+/// The directory of KTH's log of jobs, for [`external_input`].
+pub(crate) const KTH: &str = "traces/kth";
 /// The directory of `launch_bench.py`, for [`external_input`].
 pub(crate) const LAUNCH_DRIVER: &str = "bench";
 

@@ -10,7 +10,8 @@ use tepui_render::progress;
 /// What to replay.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// A log in the Standard Workload Format [default: `$TEPUI_SHARED/traces/kth/KTH-SP2-1996.swf`].
+    /// A log in the Standard Workload Format [default:
+    /// `$TEPUI_SHARED/traces/kth/KTH-SP2-1996.swf`].
     #[arg(long)]
     trace: Option<PathBuf>,
     /// The numbers of hosts among which the processors are divided.
@@ -48,7 +49,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             };
             let bar = progress::bar(&name, log.jobs.len() as u64, "jobs");
             let each = replay(&log.jobs, cluster, move |done| {
-                bar.set_position(done as u64)
+                bar.set_position(done as u64);
             })?;
             rows.push((name, Waits::of(&log.jobs, &each, processors)));
         }

@@ -96,7 +96,7 @@ fn scenario_text(jobs: &[Job], cluster: Cluster) -> String {
         processors_per_host: cpus,
         ..
     } = cluster;
-    // Even if the jobs run one after the other, they have ended by then.
+    // Even if the jobs run one at a time, they have ended by then.
     let all_runs = jobs.iter().map(|job| job.runs + 60).sum::<u64>();
     let last = jobs.last().map_or(0, |job| job.submitted);
     let end = BEGIN.as_secs() + last + all_runs.min(TAIL_MAX_S);

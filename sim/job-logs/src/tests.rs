@@ -3,8 +3,8 @@ use super::*;
 /// One line of a log.
 fn line(number: u32, submitted: u32, runs: i32, processors: u32, limit: i32, user: u32) -> String {
     format!(
-        "{number} {submitted} 7 {runs} {processors} 1.5 -1 {processors} {limit} -1 1 {user} 1 -1 -1 \
-         -1 -1 -1\n"
+        "{number} {submitted} 7 {runs} {processors} 1.5 -1 {processors} {limit} -1 1 {user} \
+         1 -1 -1 -1 -1 -1\n"
     )
 }
 
