@@ -115,6 +115,9 @@ pub struct TaskRecord {
     pub kill: Option<KillRecord>,
     /// The task's status updates.
     pub updates: Stream,
+    /// If the kill is a preemption, the message for the task's last status.
+    #[serde(default)]
+    pub preemption: Option<String>,
 }
 
 impl TaskRecord {

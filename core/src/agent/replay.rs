@@ -131,9 +131,13 @@ impl Checkpoint {
                 framework_id,
                 task_id,
                 grace,
+                preemption,
             } => {
                 if let Some(task) = self.task_mut(framework_id, task_id) {
                     task.kill = Some(KillRecord { grace: *grace });
+                    if preemption.is_some() {
+                        task.preemption.clone_from(preemption);
+                    }
                 }
             }
             Write::UpdateReceived {

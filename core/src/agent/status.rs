@@ -131,11 +131,14 @@ impl AgentNode {
         framework_id: &FrameworkId,
         status: Arc<TaskStatus>,
     ) -> Arc<TaskStatus> {
-        if self.preempted.is_empty() {
+        let record = self.checkpoint.task(framework_id, &status.task_id);
+        let stored = record.and_then(|record| record.preemption.as_ref());
+        if stored.is_none() && self.preempted.is_empty() {
             return status;
         }
+        // The kill of a task that has not reached its executor is not stored.
         let key = (framework_id.clone(), status.task_id.clone());
-        let message = self.preempted.get(&key);
+        let message = stored.or(self.preempted.get(&key));
         let preempted = message.and_then(|message| status.as_preempted(message));
         if status.state.is_terminal() {
             self.preempted.remove(&key);

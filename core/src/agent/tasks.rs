@@ -309,10 +309,12 @@ impl AgentNode {
         let connected = run.peer.is_some();
         let is_running = run.state == ExecutorState::Running;
         if before.is_none_or(|before| before.grace != grace) {
+            let key = (framework_id.clone(), task_id.clone());
             let write = Write::KillRequested {
                 framework_id: framework_id.clone(),
                 task_id: task_id.clone(),
                 grace,
+                preemption: self.preempted.get(&key).cloned(),
             };
             self.persist(write, cx);
         }

@@ -68,6 +68,9 @@ pub enum Write {
         task_id: TaskId,
         /// Time between SIGTERM and SIGKILL, if the scheduler set one.
         grace: Option<Duration>,
+        /// If the kill is a preemption, the message for the task's last status.
+        #[serde(default)]
+        preemption: Option<String>,
     },
     /// An update was appended to its task's stream. For a rejected task this creates the record.
     UpdateReceived {

@@ -97,3 +97,19 @@ fn a_task_that_a_leader_preempts_says_so_when_it_is_killed() {
     assert_eq!(update.status.message, "for /shop");
     assert!(bench.node.preempted.is_empty());
 }
+
+#[test]
+fn a_preemption_survives_a_restart_of_the_agent() {
+    let (mut bench, peer) = Bench::registered();
+    bench.running(peer, "t");
+    let preempt = ToAgent::Preempt {
+        framework_id: framework_id(),
+        task_id: task_id("t"),
+        message: "for /shop".into(),
+    };
+    bench.master(peer, preempt);
+    bench.kill(peer, "t");
+    let bench = bench.restarted(&[]);
+    let record = bench.node.checkpoint.task(&framework_id(), &task_id("t"));
+    assert_eq!(record.unwrap().preemption.as_deref(), Some("for /shop"));
+}
