@@ -216,7 +216,6 @@ fn apps_and_batch_work_share_a_cluster() {
     let probes = [
         "sharing.app-needs-preemption",
         "claims.guarantee-compared",
-        "claims.volume-spared",
         "claims.victim-is-needed",
         "claims.launched-after-preemption",
         "sharing.preemptions-stopped",

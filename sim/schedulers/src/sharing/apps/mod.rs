@@ -23,7 +23,7 @@ use tepui_services::{
     Answer, App, AppChange, Change, Config, Mode, PathId, Request, Services, UnreachableStrategy,
     UpgradeStrategy,
 };
-use tepui_sim::checker::Occupancy;
+use tepui_sim::checker::{Occupancy, is_marked};
 use tepui_sim::replicated::{Process, Users};
 use tepui_workload::{
     Constraint, Container, ContainerKind, PersistentVolume, Volume, VolumeSource,
@@ -174,12 +174,16 @@ impl AppOwners {
     fn create(&mut self, cx: &mut Context<'_>) {
         let rng = &mut self.rng;
         let hosts: Vec<&String> = cx.agents().map(|agent| &agent.hostname).collect();
+        // Volumes matter most where they alone protect a task from preemption.
+        let leading = cx.leading();
+        let is_preemptible = leading.is_some_and(|leading| is_marked(leading, &self.role));
+        let sixths = if is_preemptible { 3 } else { 1 };
         let mut wanted = Wanted {
             size: Size::largest(cx.agents()).draw(rng),
             instances: pick(rng, &[1, 1, 2, 3]),
             is_unique: rng.chance(1, 4),
             avoids: rng.chance(1, 8).then(|| pick(rng, &hosts).clone()),
-            has_volume: rng.chance(1, 6),
+            has_volume: rng.chance(sixths, 6),
             fits_since: BTreeMap::new(),
         };
         if wanted.has_volume {

@@ -12,7 +12,6 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskInfo;
 use tepui_core::rng::Rng;
 use tepui_queue::{SubmissionId, TaskKey};
-use tepui_sim::node::NodeIndex;
 use tepui_sim::replicated::Process;
 
 /// Without faults, the time within which a gang is complete, or all its tasks are stopped. A task
@@ -41,17 +40,6 @@ pub(super) struct Attempt {
     /// Whether the scheduler has asked to kill a task.
     pub is_killed: bool,
     pub is_preempted: bool,
-    /// The agents of the processes, each with how often it had been started by then.
-    agent_starts: Vec<(NodeIndex, u64)>,
-}
-
-impl Attempt {
-    /// Whether the queue can learn that the attempt was preempted. An agent does not store that, so
-    /// if it restarts during the grace period, it reports an ordinary kill.
-    pub(super) fn is_known_as_preempted(&self, cx: &Context<'_>) -> bool {
-        let mut agents = self.agent_starts.iter();
-        self.is_preempted && agents.all(|(node, starts)| cx.starts_of(*node) == *starts)
-    }
 }
 
 #[derive(Debug, Default)]
@@ -126,8 +114,6 @@ impl Attempts {
         self.starts += 1;
         attempt.started_at.get_or_insert(cx.now());
         attempt.running.insert(key.rank, task_id.clone());
-        let starts = cx.starts_of(process.host);
-        attempt.agent_starts.push((process.host, starts));
         let ends_at =
             process.started + process.delay + rng.between(work.runs_for.0, work.runs_for.1);
         let exit = Some((ends_at, i32::from(rng.chance(work.fails, 100))));

@@ -347,7 +347,7 @@ impl Submitters {
                 state,
             } => {
                 let real = self.attempts.get((id, index, attempt));
-                let is_preempted = real.is_some_and(|real| real.is_known_as_preempted(cx));
+                let is_preempted = real.is_some_and(|real| real.is_preempted);
                 results::check_ending(cx, how, is_preempted)?;
                 let name = name_of(id).expect("no submission is deleted");
                 let submitted = self.submitted.get_mut(&name).expect("it was submitted");
