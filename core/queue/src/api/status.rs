@@ -242,9 +242,10 @@ impl fmt::Display for Wait {
                 "it would not fit even if the queue ran nothing else, so other submissions go \
                  first: it {why}"
             ),
-            Wait::First { start: Some(_), .. } => {
-                f.write_str("it is first in the queue, and waits for running members to end")
-            }
+            Wait::First { start: Some(_), .. } => f.write_str(
+                "it is first in the queue, and waits for running members to end; other work on the \
+                 cluster can delay it",
+            ),
             Wait::First {
                 start: None,
                 offers,

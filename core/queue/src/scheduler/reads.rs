@@ -126,12 +126,19 @@ impl Queue {
         }
         Some(match &self.plan.head {
             Some(head) if head.id == id => Wait::First {
-                start: self.reservation().map(|reservation| reservation.start),
+                start: self.expected_start(),
                 offers: self.explain(id, pool).unwrap_or_default(),
             },
             Some(head) => Wait::Behind { first: head.id },
             None => Wait::Offers,
         })
+    }
+
+    /// The promised start of the first submission, if it is still ahead. Otherwise the submission
+    /// should already have started, so its delay is not one that the queue can predict.
+    fn expected_start(&self) -> Option<Wall> {
+        let start = self.reservation()?.start;
+        (start > self.now.wall).then_some(start)
     }
 
     /// What the offers lack for the first submission, and what the master does about its claim.
