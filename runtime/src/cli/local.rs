@@ -61,8 +61,8 @@ pub struct Flags {
     #[arg(long, env = "TEPUI_RESOURCES")]
     pub(crate) resources: Option<String>,
     /// The order in which agents are offered: random, firstfit, bestfit, worstfit, dotprod,
-    /// gpupacking, fgd, fgdx or fgdq40 [default: gpupacking, or random in a --work_dir from release
-    /// 0.2.0].
+    /// gpupacking, fgd, fgdx or fgdq40. A new cluster uses gpupacking, so the default applies only
+    /// to a --work_dir from release 0.2.0 [default: random].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
     /// The directory for all files [default: a temporary directory, deleted on exit].

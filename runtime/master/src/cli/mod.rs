@@ -122,7 +122,7 @@ pub struct Flags {
     )]
     pub(crate) allocation_interval: Option<Duration>,
     /// The order in which agents are offered: random, firstfit, bestfit, worstfit, dotprod,
-    /// gpupacking, fgd, fgdx or fgdq40 [default: random; 'tepui init' sets gpupacking].
+    /// gpupacking, fgd, fgdx or fgdq40. 'tepui init' sets gpupacking [default: random].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
     /// A file with one host name per line, reloaded every second. Agents on other hosts keep their

@@ -50,12 +50,14 @@ pub(super) fn of_new_cluster() -> Shared {
 }
 
 /// The flags that set `keys` of a component as in a new cluster, for `tepui local`. A key is left
-/// out if its variable is set, because a flag would override the variable.
+/// out if one of its variables is set, because a flag would override the variable.
 pub(in crate::cli) fn flags_of_new_cluster(role: Role, keys: &[&str]) -> Vec<String> {
     let mut flags = Vec::new();
     for (own, key, value) in NEW_CLUSTER {
-        let variable = format!("TEPUI_{}", key.to_ascii_uppercase());
-        if *own == role && keys.contains(key) && std::env::var_os(variable).is_none() {
+        let name = key.to_ascii_uppercase();
+        let is_set = |prefix: &&str| std::env::var_os(format!("{prefix}_{name}")).is_some();
+        let has_variable = ["TEPUI", "MESOS", "CHRONOS"].iter().any(is_set);
+        if *own == role && keys.contains(key) && !has_variable {
             flags.push(format!("--{key}={value}"));
         }
     }
