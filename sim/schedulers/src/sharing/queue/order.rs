@@ -8,9 +8,9 @@ use std::time::Duration;
 use tepui_core::time::Wall;
 use tepui_queue::{Order, Queue, SubmissionId};
 
-/// How much later than promised a member may be launched: 3 s of grace for the tasks before it, one
-/// allocation cycle, and their own time to start.
-const LATE_BY_MS: i64 = 5_000;
+/// How much later than promised a member may be launched. A promise excludes the time to stop the
+/// tasks before it: 1 s until an eviction, 2 s for a gang to exit, 3 s of grace, and one cycle.
+const LATE_BY_MS: i64 = 7_000;
 
 /// The earliest start that the queue has promised to its first submission.
 #[derive(Debug)]
