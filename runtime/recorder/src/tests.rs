@@ -157,6 +157,7 @@ fn every_field_with_text_was_reviewed() {
         include_str!("../../../core/src/base/wire/schema.txt"),
         include_str!("../../../core/services/schema.txt"),
         include_str!("../../../core/jobs/schema.txt"),
+        include_str!("../../../core/queue/schema.txt"),
     ];
     let mut owner = "";
     let mut count = 0;
