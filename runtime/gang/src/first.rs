@@ -6,6 +6,7 @@ use crate::session::exit_code;
 use crate::{cannot, mpi, note};
 use std::ffi::OsString;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -40,9 +41,14 @@ pub async fn run(member: &Arc<Member>, script: &[OsString]) -> io::Result<u8> {
         peers = gather(member) => peers?,
     };
     let mut command = directory.command(program);
-    for (name, value) in mpi::prepare(&member.settings, directory, &hosts(&peers))? {
-        // The job's own variables take precedence.
-        if std::env::var_os(name).is_none() {
+    let variables = mpi::prepare(
+        &member.settings,
+        directory,
+        &hosts(&peers),
+        &addresses(&peers),
+    )?;
+    for (name, value) in variables {
+        if !mpi::is_overridden(name, |own| std::env::var_os(own).is_some()) {
             command.env(name, value);
         }
     }
@@ -56,9 +62,9 @@ pub async fn run(member: &Arc<Member>, script: &[OsString]) -> io::Result<u8> {
         lost = dismiss(peers) => lost,
     };
     match lost {
-        // The loss is probably why the script has failed.
-        Some(rank) if code != 0 => member.await_stop(rank).await,
-        _ => Ok(code),
+        // Even the code 0 proves nothing: a script can ignore that `mpirun` has failed.
+        Some(rank) => member.await_stop(rank).await,
+        None => Ok(code),
     }
 }
 
@@ -130,6 +136,13 @@ fn hosts(peers: &[Peer]) -> Vec<Host> {
     };
     let others = peers.iter().map(|peer| peer.host.clone());
     [own].into_iter().chain(others).collect()
+}
+
+/// The addresses at both ends of the connections to the other members.
+fn addresses(peers: &[Peer]) -> Vec<IpAddr> {
+    let sockets = peers.iter().map(|peer| peer.connection.get_ref().0);
+    let ends = sockets.flat_map(|socket| [socket.local_addr(), socket.peer_addr()]);
+    ends.flatten().map(|end| end.ip()).collect()
 }
 
 /// Tells all other members to exit. Returns the rank of one that did not confirm.

@@ -173,9 +173,13 @@ impl Member {
         // Every process on the host's network can reach an abstract socket. Other tasks can have
         // the same user, but the kernel shows the pid 0 for processes outside this PID namespace.
         let peer = shell.peer_cred()?;
-        let is_same_user = peer.uid() == rustix::process::geteuid().as_raw();
-        if !is_same_user || peer.pid().is_none_or(|pid| pid == 0) {
+        if peer.pid().is_none_or(|pid| pid == 0) {
             return Ok(());
+        }
+        if peer.uid() != rustix::process::geteuid().as_raw() {
+            let why = "only the job's own user can use the remote shell: submit the job as the \
+                       user that runs mpirun";
+            return session::refuse(shell, why).await;
         }
         let Frame::Connect(host) = Frame::receive(&mut shell).await? else {
             return Err(unexpected());

@@ -6,18 +6,23 @@ use crate::settings::{Settings, name};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 const LOOPBACK: &str = "lo";
+
+/// The shortest prefix of a subnet that Open MPI is restricted to. A shorter one could include the
+/// loopback address.
+const PREFIX_BITS_MIN: u32 = 8;
 
 type Variables = Vec<(&'static str, OsString)>;
 
 /// Writes the host files, and returns the variables for the script. `hosts` has all members, in
-/// order.
+/// order. `addresses` are those through which the members are connected.
 pub fn prepare(
     settings: &Settings,
     directory: &Directory,
     hosts: &[Host],
+    addresses: &[IpAddr],
 ) -> io::Result<Variables> {
     let host_file = |file: &str, separator: &str| {
         let text = host_lines(hosts.len(), separator, settings.slots);
@@ -34,8 +39,15 @@ pub fn prepare(
         ("OMPI_MCA_plm_rsh_no_tree_spawn", "1".into()),
         // A daemon that detaches would no longer stop with its connection.
         ("OMPI_MCA_orte_leave_session_attached", "1".into()),
+        // Attached daemons count as still starting, and Open MPI starts only 128 at a time.
+        (
+            "OMPI_MCA_plm_rsh_num_concurrent",
+            hosts.len().to_string().into(),
+        ),
         // A task has a share of all cores. With binding, all jobs would use the first ones.
         ("OMPI_MCA_hwloc_base_binding_policy", "none".into()),
+        // The same for Open MPI 5.
+        ("PRTE_MCA_hwloc_default_binding_policy", "none".into()),
         ("OMPI_MCA_btl_vader_single_copy_mechanism", "none".into()),
         // The agent has already decided whether the task may be root, as it is in most images.
         ("OMPI_ALLOW_RUN_AS_ROOT", "1".into()),
@@ -48,8 +60,14 @@ pub fn prepare(
         // Members on one host would use the same names for their shared memory.
         variables.push(("OMPI_MCA_btl", "self,tcp".into()));
     }
-    variables.extend(network_variables(hosts));
+    variables.extend(network_variables(hosts, addresses));
     Ok(variables)
+}
+
+/// Whether the job's own variables take the place of the variable `name`.
+pub fn is_overridden(name: &str, is_set: impl Fn(&str) -> bool) -> bool {
+    // Open MPI fails if interfaces are both included and excluded.
+    is_set(name) || is_set(&name.replace("_if_include", "_if_exclude"))
 }
 
 fn host_lines(hosts: usize, separator: &str, slots: u32) -> String {
@@ -62,7 +80,7 @@ fn host_lines(hosts: usize, separator: &str, slots: u32) -> String {
 
 /// Restricts MPI to the interfaces that connect the members. It would otherwise also try bridges
 /// for containers, which have the same address on every host.
-fn network_variables(hosts: &[Host]) -> Variables {
+fn network_variables(hosts: &[Host], addresses: &[IpAddr]) -> Variables {
     let names = hosts.iter().map(|host| host.interface.as_deref());
     let Some(mut names) = names.collect::<Option<BTreeSet<&str>>>() else {
         return Vec::new();
@@ -70,20 +88,42 @@ fn network_variables(hosts: &[Host]) -> Variables {
     if names.len() > 1 {
         names.remove(LOOPBACK);
     }
-    let list = OsString::from(Vec::from_iter(names.iter().copied()).join(","));
-    let mut variables = vec![
-        ("OMPI_MCA_oob_tcp_if_include", list.clone()),
-        ("OMPI_MCA_btl_tcp_if_include", list.clone()),
-        ("UCX_NET_DEVICES", list),
-    ];
-    if names.len() > 1 {
-        // Each host lacks the interfaces of the others.
+    let list = Vec::from_iter(names.iter().copied()).join(",");
+    let mut variables: Variables = vec![("UCX_NET_DEVICES", list.clone().into())];
+    let for_open_mpi = if names.len() > 1 {
+        // Each host lacks the interfaces of the others. UCX only warns of that, but Open MPI fails.
         variables.push(("UCX_WARN_INVALID_CONFIG", "n".into()));
+        common_subnet(addresses)
+    } else {
+        Some(list)
+    };
+    if let Some(included) = for_open_mpi {
+        variables.push(("OMPI_MCA_oob_tcp_if_include", included.clone().into()));
+        variables.push(("OMPI_MCA_btl_tcp_if_include", included.into()));
     }
     if let Some(first) = hosts.first().and_then(|host| host.interface.as_deref()) {
+        // Only the first host looks this up. Without it, the others would connect to `localhost`.
         variables.push(("HYDRA_IFACE", first.into()));
     }
     variables
+}
+
+/// The smallest IPv4 subnet with all `addresses` except loopback ones, in CIDR notation.
+fn common_subnet(addresses: &[IpAddr]) -> Option<String> {
+    let numbers = addresses
+        .iter()
+        .filter_map(|address| match address.to_canonical() {
+            IpAddr::V4(address) if !address.is_loopback() => Some(address.to_bits()),
+            _ => None,
+        });
+    let numbers: BTreeSet<u32> = numbers.collect();
+    let lowest = numbers.first()?;
+    let bits = (lowest ^ numbers.last()?).leading_zeros();
+    if bits < PREFIX_BITS_MIN {
+        return None;
+    }
+    let network = Ipv4Addr::from_bits(lowest & (u32::MAX << (u32::BITS - bits)));
+    Some(format!("{network}/{bits}"))
 }
 
 /// The network interface through which this host reaches one of `peers`. It is the loopback
@@ -127,20 +167,46 @@ mod tests {
         assert_eq!(best_route("", 1), None);
     }
 
+    /// The value of a variable for members with these interfaces and addresses.
+    fn value(name: &str, interfaces: &[Option<&str>], addresses: &[&str]) -> Option<OsString> {
+        let host = |interface: &Option<&str>| Host {
+            interface: interface.map(str::to_owned),
+            ..Host::default()
+        };
+        let hosts: Vec<Host> = interfaces.iter().map(host).collect();
+        let addresses: Vec<IpAddr> = addresses.iter().map(|text| text.parse().unwrap()).collect();
+        let mut variables = network_variables(&hosts, &addresses).into_iter();
+        variables
+            .find(|(own, _)| *own == name)
+            .map(|(_, value)| value)
+    }
+
     #[test]
     fn mpi_uses_the_interfaces_of_all_members() {
-        let list = |names: &[Option<&str>]| {
-            let host = |name: &Option<&str>| Host {
-                interface: name.map(str::to_owned),
-                ..Host::default()
-            };
-            let hosts: Vec<Host> = names.iter().map(host).collect();
-            let first = network_variables(&hosts).into_iter().next();
-            first.map(|(_, list)| list.into_string().unwrap())
-        };
+        let list = |interfaces: &[Option<&str>]| value("UCX_NET_DEVICES", interfaces, &[]);
         assert_eq!(list(&[Some("lo"), Some("lo")]).unwrap(), "lo");
         let mixed = [Some("eth0"), Some("lo"), Some("ens3")];
         assert_eq!(list(&mixed).unwrap(), "ens3,eth0");
         assert_eq!(list(&[Some("eth0"), None]), None);
+        assert_eq!(value("HYDRA_IFACE", &mixed, &[]).unwrap(), "eth0");
+    }
+
+    #[test]
+    fn open_mpi_gets_a_subnet_if_the_interfaces_have_different_names() {
+        let name = "OMPI_MCA_btl_tcp_if_include";
+        let near = ["10.1.2.9", "127.0.0.1", "10.1.3.4", "10.1.2.200"];
+        let same = [Some("eth0"), Some("lo"), Some("eth0")];
+        assert_eq!(value(name, &same, &near).unwrap(), "eth0");
+        let mixed = [Some("eth0"), Some("ens3")];
+        assert_eq!(value(name, &mixed, &near).unwrap(), "10.1.2.0/23");
+        assert_eq!(value(name, &mixed, &["10.0.0.1", "192.168.0.1"]), None);
+    }
+
+    #[test]
+    fn the_variables_of_the_job_take_precedence() {
+        let is_set = |name: &str| ["SHELL", "OMPI_MCA_btl_tcp_if_exclude"].contains(&name);
+        assert!(is_overridden("SHELL", is_set));
+        assert!(is_overridden("OMPI_MCA_btl_tcp_if_include", is_set));
+        assert!(!is_overridden("OMPI_MCA_oob_tcp_if_include", is_set));
     }
 }

@@ -16,7 +16,11 @@ use tokio::time::{sleep, timeout};
 const GRACE: Duration = Duration::from_secs(3);
 const GONE_PAUSE: Duration = Duration::from_millis(20);
 
-/// How long the client has to close the connection after the last frame.
+/// The longest silence towards the client. While the command does not read its input, only a failed
+/// write shows that the client is gone.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long a refused client has to close the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs `command`, and exchanges its input, output and exit code over `stream`. The command gets
@@ -38,7 +42,7 @@ pub async fn serve(
         let _ = group.map(|group| kill_process_group(group, signal));
     };
     let (mut reader, mut writer) = tokio::io::split(stream);
-    let mut input = std::pin::pin!(copy_input(&mut reader, child.stdin.take()));
+    let input = copy_input(&mut reader, child.stdin.take());
     let forward_stop = async {
         if stopping.wait_for(|is_stopping| *is_stopping).await.is_ok() {
             signal(Signal::TERM);
@@ -47,7 +51,7 @@ pub async fn serve(
     };
     let status = tokio::select! {
         status = until_exit(&mut child, &mut writer) => status.ok(),
-        () = &mut input => None,
+        () = input => None,
         never = forward_stop => never,
     };
     let Some(status) = status else {
@@ -58,9 +62,10 @@ pub async fn serve(
         return child.wait().await.map(drop);
     };
     Frame::Exit(exit_code(status)).send(&mut writer).await?;
-    // Closing a socket with unread input resets it, and the client could lose the last frames.
-    timeout(CLOSE_TIMEOUT, input).await?;
-    Ok(())
+    // Let the client close the connection, however slowly it reads. It could otherwise lose the
+    // last frames.
+    let discarded = tokio::io::copy(&mut reader, &mut tokio::io::sink()).await;
+    discarded.map(drop)
 }
 
 /// Waits for all processes of the command. A shell can exit before its children.
@@ -106,16 +111,18 @@ async fn until_exit(
 ) -> io::Result<ExitStatus> {
     let mut stdout = child.stdout.take();
     let mut stderr = child.stderr.take();
-    while stdout.is_some() || stderr.is_some() {
+    loop {
+        let has_output = stdout.is_some() || stderr.is_some();
         let frame = tokio::select! {
             chunk = next_chunk(&mut stdout) => chunk.map(Frame::Stdout),
             chunk = next_chunk(&mut stderr) => chunk.map(Frame::Stderr),
+            status = child.wait(), if !has_output => return status,
+            () = sleep(HEARTBEAT_INTERVAL) => Some(Frame::Stdout(Vec::new())),
         };
         if let Some(frame) = frame {
             frame.send(writer).await?;
         }
     }
-    child.wait().await
 }
 
 /// At the end of the output, closes the pipe and returns `None`. Never returns for a closed pipe.

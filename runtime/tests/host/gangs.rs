@@ -4,12 +4,13 @@ use super::images;
 use super::installed::{Registry, run};
 use crate::support::needs::{available, is_root};
 use crate::support::secure::SecureCluster;
-use crate::support::{nothing_left, until};
+use crate::support::{Directory, Running, free_ports, nothing_left, tepui, until};
 use nix::sys::signal::Signal;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Output;
+use tepui_core::agent::gang;
 use tepui_testkit::network::Network;
 
 /// The suffixes of Debian's MPI commands.
@@ -88,6 +89,85 @@ fn assert_prints(output: &Output, code: i32, text: &str) {
     assert_eq!(output.status.code(), Some(code), "{output:?}");
 }
 
+/// The member programs of a gang of two, without a cluster. Both run in `directory`.
+struct Pair {
+    first: Running,
+    second: Running,
+    directory: Directory,
+}
+
+impl Pair {
+    fn start(script: &str) -> Pair {
+        let directory = Directory::new();
+        let ports = free_ports(2);
+        let addresses = format!("127.0.0.1:{} 127.0.0.1:{}", ports[0], ports[1]);
+        let key = format!("{:032}{:032}", std::process::id(), ports[0]);
+        let [first, second] = ["0", "1"].map(|rank| {
+            let mut command = tepui();
+            command.args([gang::ARGUMENT, "/bin/sh", "-c", script]);
+            command.env(gang::KEY, &key).env(gang::RANK, rank);
+            command
+                .env(gang::ADDRESSES, &addresses)
+                .env(gang::SLOTS, "1");
+            command.current_dir(directory.path());
+            Running::start(&mut command, &directory.path().join(rank))
+        });
+        Pair {
+            first,
+            second,
+            directory,
+        }
+    }
+
+    /// Waits until the script has succeeded, and returns its standard error.
+    fn finish(&mut self) -> String {
+        assert_eq!(self.first.wait(), 0);
+        assert_eq!(self.second.wait(), 0);
+        self.first.log_text()
+    }
+}
+
+#[test]
+fn a_gang_that_has_lost_a_member_does_not_succeed() {
+    let mut pair = Pair::start("touch started; until test -e lost; do sleep 0.05; done");
+    let file = |name: &str| pair.directory.path().join(name);
+    until("the script runs", || file("started").exists().then_some(()));
+    pair.second.kill();
+    fs::write(file("lost"), "").unwrap();
+    until("the first member reports the loss", || {
+        let log = pair.first.log_text();
+        log.contains("lost the connection to member 1")
+            .then_some(())
+    });
+    pair.first.signal(Signal::SIGTERM);
+    assert_eq!(pair.first.wait(), 143);
+}
+
+#[test]
+fn a_command_that_does_not_read_its_input_stops_with_its_client() {
+    let script = r#"
+        command='trap "touch stopped" TERM; touch started; sleep 1000 & wait'
+        $TEPUI_GANG_RSH 1 "$command" </dev/zero & client=$!
+        until test -e started; do sleep 0.05; done
+        kill $client
+        until test -e stopped; do sleep 0.2; done
+    "#;
+    Pair::start(script).finish();
+}
+
+#[test]
+#[ignore = "waits for many seconds: run it on demand"]
+fn a_slow_reader_gets_all_output_of_the_remote_shell() {
+    let script = "yes | $TEPUI_GANG_RSH 1 'head -c 600000 /dev/zero' | (sleep 12; wc -c >&2)";
+    assert_eq!(Pair::start(script).finish(), "600000\n");
+}
+
+#[test]
+fn the_script_gets_the_settings_for_large_gangs_and_for_open_mpi_5() {
+    let script = "echo $OMPI_MCA_plm_rsh_num_concurrent $PRTE_MCA_hwloc_default_binding_policy >&2";
+    assert_eq!(Pair::start(script).finish(), "2 none\n");
+}
+
 const SHELL_SCRIPT: &str = r#"
     rsh=$TEPUI_GANG_RSH
     test "$(id -u)" != 0 || echo runs as root
@@ -131,9 +211,11 @@ fn the_member_program_runs_in_an_image_without_a_c_library() {
     }
     let registry = Registry::start();
     let image = format!("--image={}", images::image(&registry));
-    let script = "cat /etc/of-image | $TEPUI_GANG_RSH 1 'id -u; cat; echo $TEPUI_GANG_RANK'";
+    // The job has 512 MiB of memory, which is also the size of its `/dev/shm`.
+    let script = "cat /etc/of-image | $TEPUI_GANG_RSH 1 'id -u; cat; echo $TEPUI_GANG_RANK'
+        case $(cat /proc/mounts) in */dev/shm*size=5?????k*) echo large; esac";
     let output = run_job(&two_agents(), &[&image], script);
-    assert_prints(&output, 0, "7\nyes\n1\n");
+    assert_prints(&output, 0, "7\nyes\n1\nlarge\n");
 }
 
 #[test]

@@ -134,7 +134,7 @@ impl Containers {
             }
         }
         spec.is_process_1 = is_process_1(&spec);
-        gang::add_member(&mut spec, &self.place(order, has_root))?;
+        gang::add_member(&mut spec, &self.place(order, has_root), order.share)?;
         isolation.shorten_filter(&mut spec);
         let common = Common {
             has_root,

@@ -1,6 +1,8 @@
 //! Provides the member program to the tasks of a gang. That program is the agent's own binary.
 
 use super::mounts::Place;
+use super::recipe::SHM_BYTES;
+use super::share::Share;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +24,11 @@ const DELETED: &str = " (deleted)";
 
 /// If the container's program is [`PROGRAM`], replaces it by the agent's binary. Call this after
 /// the sandbox's mount was added.
-pub(super) fn add_member(spec: &mut ContainerSpec, place: &Place<'_>) -> Result<(), String> {
+pub(super) fn add_member(
+    spec: &mut ContainerSpec,
+    place: &Place<'_>,
+    share: Option<&Share>,
+) -> Result<(), String> {
     if spec.program.path != PROGRAM {
         return Ok(());
     }
@@ -35,6 +41,14 @@ pub(super) fn add_member(spec: &mut ContainerSpec, place: &Place<'_>) -> Result<
     // The member program handles SIGTERM only, and is not an init system.
     spec.stop_signal = None;
     spec.is_process_1 = false;
+    if let Some(share) = share
+        && place.has_root
+    {
+        // MPI's processes on one host communicate through `/dev/shm`, and an image's default is too
+        // small for many of them. What they use of it counts towards the task's memory.
+        let bytes = share.limits(false).memory_bytes;
+        spec.shm_bytes.get_or_insert(bytes.max(SHM_BYTES));
+    }
     Ok(())
 }
 

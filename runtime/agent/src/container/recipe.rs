@@ -8,7 +8,7 @@ use tepui_mesos::v1::linux_info::IpcMode;
 
 /// The size of a container's private `/dev/shm`, unless the container's description specifies a
 /// size.
-const SHM_BYTES: u64 = 64 << 20;
+pub(super) const SHM_BYTES: u64 = 64 << 20;
 
 /// The rlimits for scheduling priorities. By raising them, a task could starve all others of CPU.
 const PRIORITIES: [&str; 2] = ["RLMT_NICE", "RLMT_RTPRIO"];
