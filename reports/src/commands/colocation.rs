@@ -50,6 +50,9 @@ const VICTIMS: [(&str, &str, bool); 2] = [
     ("ignores SIGTERM", "trap '' TERM; exec sleep 100000", true),
 ];
 
+/// The pause before each phase, in which the cluster finishes starting or stopping the batch work.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+
 const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 
@@ -138,7 +141,10 @@ fn borrowing(options: &Options, binary: &Path, report: &mut Report) -> Result<()
     site.deploy("/service", cores, &service)?;
     wait("the service responds", || Ok(file_length(&file) > 0))?;
     let array = format!("--array=1-{cores}");
-    let phase = || site.observe(&file, cores, Duration::from_secs(options.seconds));
+    let phase = || {
+        sleep(SETTLE_TIME);
+        site.observe(&file, cores, Duration::from_secs(options.seconds))
+    };
     let with_batch = || {
         let flags = [array.as_str(), "--cpus=0.1", "--borrow"];
         let submission = site.submit(&flags, "while :; do :; done")?;
@@ -159,13 +165,17 @@ fn borrowing(options: &Options, binary: &Path, report: &mut Report) -> Result<()
         "A service has requested all {cores} CPUs of an agent with `--oversubscribe`. It gets a \
          request over TCP every {} ms, which takes {} ms of CPU time, and each response time \
          counts from when the request was due. The batch work is one busy loop for each core, \
-         submitted with `--borrow`; it hardly competes for caches or memory. The table has the \
-         medians of {} pairs of {} s each, whose order alternates, and the median of the pairs' \
-         ratios. The goal is a CPU use of 90 %, with a 99th percentile at most 1.2 times as high.",
+         submitted with `--borrow`; it hardly competes for caches or memory. Each loop requests \
+         0.1 CPUs and uses a whole core. The agent lends less than four fifths of the service's \
+         request, so batch work that requests all that it uses would leave cores idle. The table \
+         has the medians of {} pairs of {} s each, whose order alternates, and the median of the \
+         pairs' ratios. Each phase begins {} s after the batch work has started or stopped. The \
+         goal is a CPU use of 90 %, with a 99th percentile at most 1.2 times as high.",
         service::INTERVAL.as_millis(),
         service::WORK.as_millis(),
         options.pairs,
-        options.seconds
+        options.seconds,
+        SETTLE_TIME.as_secs()
     ));
     report.table(compare(&pairs));
     Ok(())

@@ -1,13 +1,14 @@
 //! Resources that tasks do not use are lent to other tasks, and revoked when the host needs them.
 
 use super::Host;
+use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, amount, little, task};
 use crate::support::needs::is_root;
 use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
-use tepui_isolation::cgroup::Groups;
+use tepui_isolation::cgroup::{Groups, Limits};
 
 fn revocable(mut resources: Vec<Value>) -> Vec<Value> {
     for item in &mut resources {
@@ -16,9 +17,59 @@ fn revocable(mut resources: Vec<Value>) -> Vec<Value> {
     resources
 }
 
+/// The parent cgroups of one test. Declare this before the host, so that it is dropped later.
+struct Parents {
+    name: String,
+    groups: Groups,
+}
+
+impl Parents {
+    fn new(case: &str) -> Parents {
+        let name = format!("tepui-test-{case}-{}", std::process::id());
+        let groups = Groups::find(&name);
+        let limits = Limits {
+            revocable: true,
+            ..Limits::new(1.0, 64 << 20)
+        };
+        let probe = groups.create("probe", &limits).unwrap();
+        let files = probe.procs_files();
+        let mut directories = files.iter().flat_map(|file| file.ancestors());
+        if let Some(idle) = directories.find(|path| path.ends_with(format!("{name}-idle"))) {
+            // Other tests keep all CPUs busy, so borrowers need an ordinary weight to run at all.
+            let values = [
+                ("cpu.idle", "0"),
+                ("cpu.shares", "1000"),
+                ("cpu.weight", "99"),
+            ];
+            for (file, value) in values {
+                if idle.join(file).exists() {
+                    fs::write(idle.join(file), value).unwrap();
+                }
+            }
+        }
+        probe.remove().unwrap();
+        Parents { name, groups }
+    }
+
+    fn flag(&self) -> String {
+        format!("--cgroups_root={}", self.name)
+    }
+}
+
+impl Drop for Parents {
+    fn drop(&mut self) {
+        // A second panic would hide the test's own failure.
+        if !std::thread::panicking() {
+            until("the test's cgroups are removed", || {
+                self.groups.remove().ok()
+            });
+        }
+    }
+}
+
 /// Starts an idle task, and returns its framework and a framework that can borrow its resources.
 fn lend(host: &Host) -> [Framework; 2] {
-    let mut owner = host.framework(false);
+    let mut owner = host.framework(true);
     // Request so many CPUs that the task's usage during startup is negligible.
     let large = [amount("cpus", 40.0), amount("mem", 1024.0)];
     owner.launch(&[task("idle", "exec sleep 1001", &large)]);
@@ -29,26 +80,10 @@ fn lend(host: &Host) -> [Framework; 2] {
     let info = json!({
         "user": "root",
         "name": "borrower",
+        "checkpoint": true,
         "capabilities": [{ "type": "PARTITION_AWARE" }, { "type": "REVOCABLE_RESOURCES" }],
     });
     [owner, Framework::subscribe(host.master(), &info)]
-}
-
-/// Launches a task on revocable resources, and waits until it is preempted. Returns whether it
-/// reached the running state first.
-fn runs_until_preempted(borrower: &mut Framework, id: &str) -> bool {
-    borrower.launch(&[task(id, "sleep 1000", &revocable(little()))]);
-    let mut has_run = false;
-    loop {
-        let status = borrower.until_any(id);
-        if status["state"] == "TASK_RUNNING" {
-            has_run = true;
-        } else if status["state"] != "TASK_STARTING" {
-            assert_eq!(status["state"], "TASK_GONE", "{status}");
-            assert_eq!(status["reason"], "REASON_CONTAINER_PREEMPTED");
-            return has_run;
-        }
-    }
 }
 
 #[test]
@@ -57,28 +92,23 @@ fn unused_resources_are_lent_and_taken_back() {
     if !is_root() {
         return;
     }
+    let parents = Parents::new("lent");
     let flags = [
+        "--resources=cpus:80;mem:4096;disk:4096",
         "--resource_estimator=usage",
         "--oversubscribed_resources_interval=200ms",
-        "--qos_controller=pressure",
-        // The host never has this much memory available, so it is always under pressure.
-        "--min_available_memory=1.0",
+        &parents.flag(),
     ];
-    let host = Host::with_resources("cpus:80;mem:4096;disk:4096", &flags);
+    let mut host = Host(Cluster::pair(&[], &flags));
     let [mut owner, mut borrower] = lend(&host);
-    let offer = borrower.offer();
-    let offered = offer["resources"].as_array().unwrap();
-    assert!(
-        offered.iter().any(|item| !item["revocable"].is_null()),
-        "{offer}"
-    );
-    borrower.accept(&offer, &json!([]));
-    // The agent may preempt a task before it starts running. It then pauses preemption, so the next
-    // task usually runs.
-    let preempted =
-        (1..=10).find(|count| runs_until_preempted(&mut borrower, &format!("borrower-{count}")));
-    let preempted = f64::from(preempted.expect("one of the tasks runs"));
-    assert_eq!(host.metric("slave/executors_preempted"), preempted);
+    borrower.launch(&[task("batch", "sleep 1000", &revocable(little()))]);
+    borrower.until("batch", "TASK_RUNNING");
+    // The host never has this much memory available, so it is always under pressure.
+    let pressure = ["--qos_controller=pressure", "--min_available_memory=1.0"];
+    host.start_agent(0, &[&flags[..], &pressure[..]].concat());
+    let status = borrower.until("batch", "TASK_GONE");
+    assert_eq!(status["reason"], "REASON_CONTAINER_PREEMPTED");
+    assert_eq!(host.metric("slave/executors_preempted"), 1.0);
     // Disconnect the borrowing framework, because it may hold the offer that the owning framework
     // needs.
     drop(borrower);
@@ -87,6 +117,9 @@ fn unused_resources_are_lent_and_taken_back() {
     owner.launch(&[task("other", "true", &little())]);
     owner.until("other", "TASK_FINISHED");
     assert_eq!(host.metric("slave/tasks_running"), 1.0);
+    until("the host under pressure lends nothing", || {
+        (host.metric("slave/cpus_revocable_total") == 0.0).then_some(())
+    });
 }
 
 /// The `/proc` directory of the task's process with this command line.
@@ -116,12 +149,11 @@ fn a_borrower_yields_the_cpu_and_is_killed_before_a_service() {
     if !is_root() {
         return;
     }
-    // The test limits the memory of this cgroup, so no other agent may use it.
-    let root = format!("tepui-test-borrowers-{}", std::process::id());
+    let parents = Parents::new("borrowers");
     let flags = [
         "--oversubscribe",
         "--oversubscribed_resources_interval=200ms",
-        &format!("--cgroups_root={root}"),
+        &parents.flag(),
     ];
     let host = Host::with_resources("cpus:80;mem:4096;disk:4096", &flags);
     let [mut owner, mut borrower] = lend(&host);
@@ -134,6 +166,8 @@ fn a_borrower_yields_the_cpu_and_is_killed_before_a_service() {
     assert_eq!(read(batch.join("oom_score_adj")), "1000\n");
     assert_ne!(read(service.join("oom_score_adj")), "1000\n");
     if let Some(idle) = cgroup_file(&batch, "cpu", "cpu.idle") {
+        let parent = idle.ancestors().nth(2).unwrap();
+        assert!(parent.ends_with(format!("{}-idle", parents.name)));
         assert_eq!(read(idle), "1\n");
         let idle = cgroup_file(&service, "cpu", "cpu.idle").unwrap();
         assert_eq!(read(idle), "0\n");
@@ -144,10 +178,10 @@ fn a_borrower_yields_the_cpu_and_is_killed_before_a_service() {
     let mut limits = names.iter();
     let limit = limits.find_map(|name| cgroup_file(&batch, "memory", name));
     let limit = limit.expect("the agent measures memory, so the cgroup has a limit");
-    let parent = limit
-        .ancestors()
-        .find(|path| path.ends_with(&root))
-        .unwrap();
+    let Some(parent) = limit.ancestors().find(|path| path.ends_with(&parents.name)) else {
+        // In cgroup v2, borrowers and services have no common parent.
+        return tepui_check::skip("needs the memory controller of cgroup v1");
+    };
     fs::write(parent.join(limit.file_name().unwrap()), "100M").unwrap();
     // `dd` keeps its buffer while the pipe is full, and `sleep` starts once the buffer is filled.
     let hold = |megabytes| {
@@ -162,11 +196,4 @@ fn a_borrower_yields_the_cpu_and_is_killed_before_a_service() {
     assert_eq!(status["reason"], "REASON_CONTAINER_PREEMPTED", "{status}");
     process(&host, "sleep 7000");
     assert!(service.exists());
-
-    drop(host);
-    let groups = Groups::find(&root);
-    until("the test's cgroup is removed", || {
-        groups.sweep();
-        groups.remove().ok()
-    });
 }

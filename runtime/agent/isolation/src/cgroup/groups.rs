@@ -7,6 +7,7 @@ use super::directory::{Directory, make, names};
 use super::files::{try_write, write};
 use super::group::Group;
 use super::hierarchy::{Controller, Hierarchy, Version, hierarchies};
+use super::idle;
 use super::limits::Limits;
 use super::root::{CONTROLLERS_2, Intent, check_name, enable, enable_nested, root};
 use super::service::tracking;
@@ -216,6 +217,18 @@ impl Groups {
             return Err(Error::Unavailable(reason.to_owned()));
         }
         let mut group = self.named(id);
+        // If the id is in use, keep that cgroup, so that `fill` refuses it.
+        if !group.is_populated() {
+            let is_idle = |parent: &Directory| {
+                // The agent may lack permission to create the idle parent. The container then still
+                // yields to the other containers.
+                limits.revocable && idle::prepare(parent).is_ok()
+            };
+            let previous = std::mem::replace(&mut group, self.placed(id, is_idle));
+            if previous != group {
+                previous.remove()?;
+            }
+        }
         // Recreate the shared cgroup if necessary. systemd removes empty cgroups, so it may have
         // disappeared since the last container exited.
         let outside = self
@@ -355,24 +368,37 @@ impl Groups {
 
     /// The cgroup of this container, whether it exists or not.
     fn named(&self, id: &str) -> Group {
+        self.placed(id, |parent| parent.path.join(id).is_dir())
+    }
+
+    /// The cgroup of a container. `is_idle` is called with the idle parent, and decides whether the
+    /// cgroup is in that parent or in the usual one.
+    fn placed(&self, id: &str, is_idle: impl Fn(&Directory) -> bool) -> Group {
+        let child = |usual: &Directory| match idle::beside(usual) {
+            Some(parent) if is_idle(&parent) => parent.child(id),
+            _ => usual.child(id),
+        };
         Group {
-            directories: self
-                .directories
-                .iter()
-                .map(|directory| directory.child(id))
-                .collect(),
+            directories: self.directories.iter().map(child).collect(),
             shared: Vec::new(),
             device_program: None,
         }
+    }
+
+    /// The parent of the containers with revocable CPUs. It is created with the first of them.
+    fn idle_parent(&self) -> Option<Directory> {
+        self.directories.iter().find_map(idle::beside)
     }
 
     /// The cgroups of all containers that are not nested, by their ids. A restarted agent stops
     /// those that it has no record of.
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, Group> {
+        let idle = self.idle_parent();
         let ids: BTreeSet<String> = self
             .directories
             .iter()
+            .chain(&idle)
             .flat_map(|directory| names(&directory.path))
             .filter(|id| check_name(id).is_ok())
             .collect();
@@ -409,8 +435,10 @@ impl Groups {
         if let Some((id, _)) = self.all().iter().find(|(_, group)| group.is_populated()) {
             return Err(Error::StillRunning(id.clone()));
         }
-        let mut directories = self.outside.iter().chain(self.directories.iter().rev());
-        directories
+        let idle = self.idle_parent();
+        let others = self.outside.iter().chain(&idle);
+        others
+            .chain(self.directories.iter().rev())
             .try_for_each(Directory::remove)
             .map_err(Error::Remove)?;
         self.programs

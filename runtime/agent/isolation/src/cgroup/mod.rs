@@ -7,6 +7,7 @@
 //! /sys/fs/cgroup/memory/mesos/<id>            version 1, the processes are directly in it
 //! /sys/fs/cgroup/unified/mesos/<id>/leaf      version 2, the processes are in the leaf
 //! .../mesos/<id>/mesos/<child>                a nested container
+//! /sys/fs/cgroup/cpu/mesos-idle/<id>          revocable CPUs, in the hierarchy that controls CPUs
 //! ```
 //!
 //! Version 2 is used for tracking and killing even on hosts that limit resources with version 1,
@@ -31,6 +32,7 @@ mod foreign;
 mod group;
 mod groups;
 mod hierarchy;
+mod idle;
 mod io;
 mod kill;
 mod limits;

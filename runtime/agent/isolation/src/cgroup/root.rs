@@ -151,12 +151,21 @@ pub(crate) fn enable_nested(outer: &Directory) -> Result<(), String> {
     }
     let between = outer.between();
     make(&between).map_err(|error| format!("cannot create {}: {error}", between.display()))?;
-    let controllers = outer.controllers.iter();
-    // Enable only the controllers that exist in cgroup v2. There, devices are restricted by BPF
-    // programs, which need no controller.
-    for controller in controllers.filter(|controller| CONTROLLERS_2.contains(controller)) {
-        enable_in(&outer.path, *controller)?;
-        enable_in(&between, *controller)?;
+    enable_children(&outer.path, &outer.controllers)?;
+    enable_children(&between, &outer.controllers)
+}
+
+/// Enables controllers for the cgroups in a v2 directory.
+///
+/// # Errors
+/// If a system call fails.
+pub(crate) fn enable_children(directory: &Path, controllers: &[Controller]) -> Result<(), String> {
+    for controller in controllers {
+        // Enable only the controllers that exist in cgroup v2. There, devices are restricted by BPF
+        // programs, which need no controller.
+        if CONTROLLERS_2.contains(controller) {
+            enable_in(directory, *controller)?;
+        }
     }
     Ok(())
 }

@@ -8,6 +8,10 @@ use tepui_core::ids::ContainerId;
 /// values are averages over 10 s.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 
+/// How long the host must stay within all thresholds before it lends again. A kill relieves the
+/// host at once, so the same task would otherwise return and be killed again.
+const RECOVERY_TIME: Duration = Duration::from_secs(60);
+
 /// The thresholds at which the host reclaims revocable resources.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Thresholds {
@@ -30,6 +34,8 @@ pub(super) struct Controller {
     /// Containers with revocable resources, the oldest first.
     known: Vec<ContainerId>,
     ended: Option<Instant>,
+    /// When a threshold was last exceeded.
+    exceeded: Option<Instant>,
 }
 
 /// Measurements of the host's memory and CPU load.
@@ -52,7 +58,14 @@ impl Controller {
             thresholds,
             known: Vec::new(),
             ended: None,
+            exceeded: None,
         }
+    }
+
+    /// Whether the host may offer revocable resources, by what [`Controller::choose`] has measured.
+    pub(super) fn may_lend(&self, now: Instant) -> bool {
+        self.exceeded
+            .is_none_or(|at| now.duration_since(at) >= RECOVERY_TIME)
     }
 
     /// The container to kill now, if any, and the reason. `revocable` lists all candidates.
@@ -68,12 +81,13 @@ impl Controller {
             .cloned()
             .collect();
         self.known.extend(new);
+        let why = self.thresholds.exceeded(&Host::read())?;
+        self.exceeded = Some(now);
         let pause = self.thresholds.pause.max(PAUSE_MIN);
         if self.ended.is_some_and(|at| now.duration_since(at) < pause) {
             return None;
         }
         let newest = self.known.last()?.clone();
-        let why = self.thresholds.exceeded(&Host::read())?;
         self.ended = Some(now);
         // Move this container to the other end of the list, so that another one is chosen next time
         // if this one does not exit.
@@ -179,6 +193,23 @@ mod tests {
         assert_eq!(chosen(&mut calm, &all, 0), Some(id("a")));
         assert_eq!(chosen(&mut calm, &all, 59), None);
         assert_eq!(chosen(&mut calm, &all[1..], 60), Some(id("z")));
+    }
+
+    #[test]
+    fn a_host_lends_again_a_minute_after_its_last_pressure() {
+        let start = Instant::now();
+        let at = |secs| start + Duration::from_secs(secs);
+        let mut controller = Controller::new(CALM);
+        controller.choose(&[], at(0));
+        assert!(controller.may_lend(at(0)));
+        controller.thresholds.memory_available = 2.0;
+        controller.choose(&[], at(1));
+        assert!(!controller.may_lend(at(1)));
+        controller.choose(&[], at(10));
+        controller.thresholds = CALM;
+        controller.choose(&[], at(11));
+        assert!(!controller.may_lend(at(69)));
+        assert!(controller.may_lend(at(70)));
     }
 
     #[test]

@@ -14,6 +14,7 @@ use super::nested::Name;
 use controller::Controller;
 use estimator::{Estimator, Sample};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tepui_core::agent::{AgentNode, Input};
 use tepui_core::ids::ContainerId;
@@ -44,20 +45,26 @@ pub struct Options {
 /// revocable, and the controller kills containers with revocable resources when thresholds are
 /// exceeded. Each runs only if `options` enables it.
 pub async fn run(options: Options, containers: Containers, node: Handle<AgentNode>) {
+    let may_lend = AtomicBool::new(true);
     let protecting = async {
         if let Some(thresholds) = options.thresholds {
-            protect(Controller::new(thresholds), &containers, &node).await;
+            protect(Controller::new(thresholds), &may_lend, &containers, &node).await;
         }
     };
     let lending = async {
         if let Some(interval) = options.estimates {
-            lend(interval, &containers, &node).await;
+            lend(interval, &may_lend, &containers, &node).await;
         }
     };
     tokio::join!(protecting, lending);
 }
 
-async fn lend(interval: Duration, containers: &Containers, node: &Handle<AgentNode>) {
+async fn lend(
+    interval: Duration,
+    may_lend: &AtomicBool,
+    containers: &Containers,
+    node: &Handle<AgentNode>,
+) {
     if let Some(why) = containers.settings().isolation.unmeasured() {
         tracing::warn!(
             "oversubscription ignores the agent's own containers, because their memory is not \
@@ -77,18 +84,44 @@ async fn lend(interval: Duration, containers: &Containers, node: &Handle<AgentNo
             continue;
         }
         told = Instant::now();
-        let estimate = estimator.estimate();
+        let estimate = if may_lend.load(Ordering::Relaxed) {
+            estimator.estimate()
+        } else {
+            Resources::default()
+        };
         if !node.input(Input::Oversubscribed { estimate }).await {
             return;
         }
     }
 }
 
-async fn protect(mut controller: Controller, containers: &Containers, node: &Handle<AgentNode>) {
+async fn protect(
+    mut controller: Controller,
+    may_lend: &AtomicBool,
+    containers: &Containers,
+    node: &Handle<AgentNode>,
+) {
     loop {
         tokio::time::sleep(PRESSURE_INTERVAL).await;
         let revocable = containers.revocable();
-        if let Some((container_id, why)) = controller.choose(&revocable, Instant::now()) {
+        let now = Instant::now();
+        let victim = controller.choose(&revocable, now);
+        let lends = controller.may_lend(now);
+        let has_lent = may_lend.swap(lends, Ordering::Relaxed);
+        if has_lent && !lends {
+            tracing::info!(
+                "offering no revocable resources while memory is low or the load is high"
+            );
+        }
+        if !lends {
+            // Do not wait for the next estimate, or a killed task's resources would be offered
+            // again. The agent keeps counting resources as revocable while they are in use.
+            let estimate = Resources::default();
+            if !node.input(Input::Oversubscribed { estimate }).await {
+                return;
+            }
+        }
+        if let Some((container_id, why)) = victim {
             tracing::warn!(%container_id, "killing a container with revocable resources: {why}");
             let history = &containers.settings().history;
             history.lock().counts.preempted += 1;

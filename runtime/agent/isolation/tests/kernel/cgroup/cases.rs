@@ -63,7 +63,9 @@ impl Drop for Bed {
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
         let points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
         for point in points.filter(|point| point.starts_with("/sys/")) {
-            assert!(!Path::new(point).join(&self.name).exists(), "{point}");
+            for name in [self.name.clone(), format!("{}-idle", self.name)] {
+                assert!(!Path::new(point).join(name).exists(), "{point}");
+            }
         }
     }
 }
@@ -199,6 +201,59 @@ fn a_stored_group_can_be_recovered() {
     assert!(!group.exists());
     recovered.remove().unwrap();
     recovered.kill().unwrap();
+}
+
+#[test]
+fn revocable_cpus_have_an_idle_parent_and_are_recovered_from_it() {
+    let Some(bed) = Bed::new("borrow", &[Controller::Cpu]) else {
+        return;
+    };
+    let revocable = Limits {
+        revocable: true,
+        ..limits()
+    };
+    let idle_parent = |group: &Group| {
+        let files = group.procs_files();
+        let mut directories = files.iter().flat_map(|file| file.ancestors());
+        let found = directories.find(|path| path.ends_with(format!("{}-idle", bed.name)));
+        found.map(Path::to_owned)
+    };
+    let read = |file: &Path| std::fs::read_to_string(file).unwrap();
+    let parent = idle_parent(&bed.create(&revocable)).unwrap();
+    let weights = ["cpu.shares", "cpu.weight"].map(|name| parent.join(name));
+    let weight = weights.iter().find(|file| file.exists()).unwrap();
+    assert!(read(weight).trim().parse::<u32>().unwrap() <= 3);
+    let flag = parent.join("cpu.idle");
+    if flag.exists() {
+        assert_eq!(read(&flag), "1\n");
+        std::fs::write(&flag, "0").unwrap();
+    }
+    // An operator's weight is kept. It also lets the process below start on a busy host.
+    std::fs::write(weight, "1000").unwrap();
+
+    // Older agents put all containers into the usual parent. Those stay there.
+    let older = bed.create(&limits());
+    older.update(&revocable).unwrap();
+    let again = Groups::find(&bed.name);
+    assert_eq!(idle_parent(&again.all()["a.b"]), None);
+
+    let group = bed.create(&revocable);
+    assert_eq!(read(weight), "1000\n");
+    let nested = again.create_nested(&group, "inner", Some(&revocable));
+    let nested = nested.unwrap();
+    let mut child = start(&nested, "while :; do :; done");
+    let recovered = again.all().remove("a.b").unwrap();
+    assert_eq!(idle_parent(&recovered), Some(parent.clone()));
+    wait_until("some CPU time", || {
+        let used = recovered.statistics(&revocable);
+        used.processes > Some(0) && used.cpus_user_time_secs > Some(0.0)
+    });
+    assert!(again.create("a.b", &limits()).is_err());
+    assert!(again.remove().is_err());
+    recovered.end(TIMEOUT).unwrap();
+    child.wait().unwrap();
+    recovered.remove().unwrap();
+    assert!(again.all().is_empty());
 }
 
 #[test]
