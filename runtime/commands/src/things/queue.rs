@@ -197,7 +197,12 @@ fn address_of(submission: &Submission, member: &Member) -> Address {
 }
 
 fn describe(submission: &Submission, member: &Member) -> String {
-    let head = format!("{} {}", address_of(submission, member), member.status);
+    let head = if submission.is_array {
+        format!("{} {}", address_of(submission, member), member.status)
+    } else {
+        // The ID alone would read as a count: "6 failed".
+        member.status.clone()
+    };
     let hosts = member.hostnames.join(" ");
     joined(&[&head, &hosts, &member.took(), &member.note()])
 }
@@ -228,7 +233,12 @@ pub fn why(session: &mut Session<'_, '_>, name: &str) -> Option<Vec<String>> {
     }
     let is_notable = |member: &&Member| address.index.is_some() || !member.note().is_empty();
     if let Some(member) = view.members.iter().find(is_notable) {
-        sentences.push(format!("Member {}.", describe(one, member)));
+        let subject = if one.is_array {
+            "Member"
+        } else {
+            "Latest attempt:"
+        };
+        sentences.push(format!("{subject} {}.", describe(one, member)));
     }
     Some(sentences)
 }
@@ -262,13 +272,66 @@ pub fn status_line(session: &mut Session<'_, '_>, timeout: Duration) -> Option<S
     if running + waiting == 0 {
         return None;
     }
+    Some(summary(running, waiting, &rows.items))
+}
+
+/// `running` and `waiting` count all submissions, and `listed` is their first page.
+fn summary(running: u64, waiting: u64, listed: &[Submission]) -> String {
     let mut text = format!(
         "Queue: {} running, {} waiting",
         count(running),
         count(waiting)
     );
-    if let Some(one) = rows.items.iter().find(|one| one.never_fits) {
+    // Otherwise "0 waiting" would hide the backlog of an array that has started.
+    let started = listed.iter().filter(|one| one.status == "running");
+    let backlog: usize = started.map(|one| one.counts.waiting as usize).sum();
+    if backlog > 0 {
+        let is_partial = (listed.len() as u64) < running + waiting;
+        let bound = if is_partial { "at least " } else { "" };
+        let members = text::counted(backlog, "waiting members");
+        text += &format!("; running arrays have {bound}{members}");
+    }
+    if let Some(one) = listed.iter().find(|one| one.never_fits) {
         text += &format!("; submission {} can never fit", one.id);
     }
-    Some(text + ". See `tepui queue`.")
+    text + ". See `tepui queue`."
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_page::schedulers::queue::Counts;
+
+    #[test]
+    fn the_status_counts_the_waiting_members_of_running_arrays() {
+        let listed = [Submission {
+            status: "running".into(),
+            counts: Counts {
+                running: 4,
+                waiting: 996,
+                ..Counts::default()
+            },
+            ..Submission::default()
+        }];
+        let whole = summary(1, 0, &listed);
+        assert!(whole.contains("have 996 waiting members"), "{whole}");
+        let partial = summary(2, 0, &listed);
+        assert!(partial.contains("have at least 996"), "{partial}");
+    }
+
+    #[test]
+    fn only_the_member_of_an_array_has_a_number() {
+        let member = Member {
+            index: 7,
+            status: "failed".into(),
+            ..Member::default()
+        };
+        let mut submission = Submission {
+            id: 6,
+            ..Submission::default()
+        };
+        assert_eq!(describe(&submission, &member), "failed");
+        submission.is_array = true;
+        assert_eq!(describe(&submission, &member), "6.7 failed");
+    }
 }

@@ -47,7 +47,8 @@ fn the_failed_members_of_an_array_run_again() {
     let script = cluster.path("render.sh");
     let text = "#!/bin/sh\necho \"frame $TEPUI_ARRAY_INDEX of $1\"\n\
                 [ $TEPUI_ARRAY_INDEX.$TEPUI_ATTEMPT != 2.1 ]\n";
-    fs::write(&script, text).unwrap();
+    // As an editor on Windows saves it.
+    fs::write(&script, text.replace('\n', "\r\n")).unwrap();
     let submit = format!("queue submit --array 1-3 --key film {}", script.display());
     assert_eq!(ends(command(&cluster, &submit, "a 'film'"), 0), "1\n");
     let repeated = ends(command(&cluster, &submit, "a 'film'"), 0);
@@ -68,6 +69,7 @@ fn the_failed_members_of_an_array_run_again() {
     let list = run("queue", 0);
     assert!(list.contains("render") && list.contains("ana"), "{list}");
     assert!(run("queue retry 1", 1).contains("no member that failed"));
+    assert!(run("queue cancel 1 --yes", 0).contains("had already finished"));
     run("queue show 9", 3);
 
     let huge = ends(command(&cluster, "queue submit --cpus 500", "true"), 0);

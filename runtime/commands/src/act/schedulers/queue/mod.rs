@@ -1,6 +1,7 @@
 //! `tepui queue`: submits work, waits for it, cancels it, and runs it again.
 
 mod follow;
+mod script;
 mod submit;
 
 use super::{Common, Consent, make, span};
