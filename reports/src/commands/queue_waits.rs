@@ -5,7 +5,7 @@ use crate::{Report, Setup};
 use clap::Args;
 use std::path::PathBuf;
 use tepui_job_logs::{Cluster, Log, Order, Waits, replay};
-use tepui_render::progress;
+use tepui_render::{Groups, Plot, Row, Shape, progress};
 
 /// What to replay.
 #[derive(Args, Debug)]
@@ -74,9 +74,24 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
          wait of at most 90 hours. The simulator predictsim publishes a slowdown of 92.58 for EASY \
          backfilling on that log.",
     );
-    let slowdowns = rows.iter();
-    let bars = slowdowns.map(|(name, waits)| (name.clone(), waits.mean_bounded_slowdown));
-    let title = "Mean bounded slowdown (lower is better)";
-    report.bars("queue-waits", title, "slowdown", bars.collect());
+    report.plot("queue-waits", slowdowns(&rows));
     report.write(setup, "queue-waits")
+}
+
+/// The axis is linear, unlike that of `Report::bars`, so that the lengths can be compared.
+fn slowdowns(rows: &[(String, Waits)]) -> Plot {
+    let bars = rows.iter().map(|(name, waits)| Row {
+        name: name.clone(),
+        values: vec![waits.mean_bounded_slowdown],
+    });
+    Plot {
+        title: "Mean bounded slowdown (lower is better)".into(),
+        x: "slowdown".into(),
+        y: String::new(),
+        shape: Shape::Groups(Groups {
+            kinds: vec!["slowdown".into()],
+            rows: bars.collect(),
+            decimals: 1,
+        }),
+    }
 }

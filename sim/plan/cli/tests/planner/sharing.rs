@@ -52,6 +52,7 @@ fn batch_work_uses_the_capacity_that_services_keep_for_a_peak() {
         "services have 2 more tasks",
     ];
     trace_says("peak", rows, "--peak 50", 0, &parts);
+    trace_says("small", rows, "--peak 10", 0, &["rounds to 0"]);
 }
 
 #[test]

@@ -185,7 +185,10 @@ impl Work {
         let peak = members.len();
         members.extend(peak_of(&members, peak_percent));
         if peak_percent > 0 && members.len() == peak {
-            notes.push("the peak adds no task: only services without times grow.".to_owned());
+            notes.push(format!(
+                "the peak adds no task: only services without times grow, and {peak_percent} % of \
+                 their tasks rounds to 0."
+            ));
         }
         let (demands, demand_of) = numbered(members.iter().map(|member| {
             let mut demand = Demand::from(member.task.shape);
