@@ -3,6 +3,7 @@
 use crate::world::Place;
 use tepui_page::sample::{self, Size};
 use tepui_page::schedulers::{Call, Reply};
+use tepui_page::time::SECOND;
 
 /// The sample response, with `from` replaced by `to`.
 pub fn edited(call: &Call, from: &str, to: &str) -> Reply {
@@ -44,6 +45,31 @@ fn a_wait_goes_on_until_the_scheduler_has_subscribed_to_a_new_leader() {
         assert_eq!(ran.code, 124, "{}", ran.errors);
         assert!(ran.errors.contains("Still no agent"), "{}", ran.errors);
     }
+}
+
+const SUBMIT: [&str; 5] = ["queue", "submit", "--name=report", "--", "true"];
+
+#[test]
+fn a_submission_that_begins_during_a_change_of_leader_is_sent_once() {
+    let mut place = Place::new(Size::Empty);
+    place.fake.scheduler = |call| edited(call, "{", r#"{"id":7,"repeated":false,"#);
+    place.fake.on_sleep = Some(|fake, times| {
+        if times == 2 {
+            fake.cluster = sample::cluster(Size::Small);
+            fake.unanswered = 20;
+        }
+    });
+    let ran = place.run(&SUBMIT);
+    assert_eq!((ran.code, &*ran.out), (0, "7\n"), "{}", ran.errors);
+    assert_eq!((place.fake.unanswered, place.fake.acts.len()), (0, 1));
+}
+
+#[test]
+fn a_submission_to_a_cluster_without_a_queue_soon_fails() {
+    let mut place = Place::new(Size::Empty);
+    let ran = place.run(&SUBMIT);
+    assert_eq!(ran.code, 3, "{}", ran.errors);
+    assert!(place.fake.now.since(sample::NOW) < 5 * SECOND);
 }
 
 #[test]

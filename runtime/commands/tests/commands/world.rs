@@ -94,6 +94,8 @@ pub struct Fake {
     pub sleeps: usize,
     /// How the schedulers of apps and jobs answer.
     pub scheduler: fn(&schedulers::Call) -> schedulers::Reply,
+    /// The number of upcoming requests to schedulers that get no answer.
+    pub unanswered: usize,
     /// The key presses to deliver in raw mode, as for `tepui top`. `None` if there is no terminal.
     pub keys: Option<VecDeque<Vec<u8>>>,
 }
@@ -120,6 +122,7 @@ impl Fake {
             on_sleep: None,
             sleeps: 0,
             scheduler: sample::reply,
+            unanswered: 0,
             keys: None,
         }
     }
@@ -148,6 +151,11 @@ impl Fake {
                 self.acts
                     .push(serde_json::to_string(&act).expect("it has only texts as keys"));
                 Given::Acted(Ok("Done.".to_string()))
+            }
+            Need::Calls(calls) if self.unanswered > 0 => {
+                self.unanswered -= 1;
+                let refused = calls.calls.iter().map(|_| Err("refused".to_string()));
+                Given::Replies(refused.collect())
             }
             Need::Calls(calls) => {
                 let changes = calls.calls.iter().filter(|call| call.done.is_some());

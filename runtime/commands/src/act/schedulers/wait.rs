@@ -69,10 +69,29 @@ impl Watch {
         session: &mut Session<'_, '_>,
         send: impl Fn(&mut Session<'_, '_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
+        self.repeat_within(session, send, retry_time)
+    }
+
+    /// As [`Self::repeat`], for a command's first request. Its failures are mostly mistakes, which
+    /// must not take a minute to be reported.
+    pub fn repeat_first<T>(
+        &self,
+        session: &mut Session<'_, '_>,
+        send: impl Fn(&mut Session<'_, '_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        self.repeat_within(session, send, first_retry_time)
+    }
+
+    fn repeat_within<T>(
+        &self,
+        session: &mut Session<'_, '_>,
+        send: impl Fn(&mut Session<'_, '_>) -> Result<T, Failure>,
+        limit: fn(&Failure) -> u64,
+    ) -> Result<T, Failure> {
         let first = session.now();
         loop {
             match send(session) {
-                Err(failure) if is_outage(&failure) && session.now().since(first) < OUTAGE_MAX => {
+                Err(failure) if session.now().since(first) < limit(&failure) => {
                     self.pause(session)?;
                 }
                 result => return result,
@@ -104,6 +123,21 @@ impl Watch {
             self.why = why.to_string();
             self.why_at = Moment(now.0 + REPEAT);
         }
+    }
+}
+
+/// For how many milliseconds to repeat a request that fails in this way.
+fn retry_time(failure: &Failure) -> u64 {
+    if is_outage(failure) { OUTAGE_MAX } else { 0 }
+}
+
+fn first_retry_time(failure: &Failure) -> u64 {
+    match failure.code {
+        // The cluster has this scheduler, so another instance may take over.
+        code::FAILED if failure.message.contains(" does not answer: ") => OUTAGE_MAX,
+        // The cluster may have no such scheduler at all.
+        code::MISSING if is_outage(failure) => QUIET,
+        _ => 0,
     }
 }
 
