@@ -378,9 +378,11 @@ fn teardown(framework: &Framework, cluster: &Cluster) -> Preview {
         end,
         "This cannot be undone: its id can never be used again.".to_string(),
     ];
-    if framework.api == Some(Api::Marathon) {
-        effects.push("Its apps and volumes are kept. It restarts them under a new id.".to_string());
-    }
+    let kept = framework.api.map(|api| match api {
+        Api::Marathon => "Its apps and volumes are kept. It restarts them under a new id.",
+        Api::Chronos => "Its jobs and its queue are kept. Waiting work starts under a new id.",
+    });
+    effects.extend(kept.map(String::from));
     Preview {
         title: format!("Tear down {}?", short(name)),
         button: "Tear down".to_string(),

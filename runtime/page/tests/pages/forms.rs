@@ -87,6 +87,16 @@ fn what_cannot_be_taken_back_must_be_typed() {
 }
 
 #[test]
+fn a_teardown_says_that_waiting_work_still_starts() {
+    let cluster = sample::cluster(Size::Small);
+    let mut frameworks = cluster.frameworks().values();
+    let jobs = frameworks.find(|one| &*one.name == "chronos");
+    let id = &jobs.expect("the sample has a scheduler of jobs").id;
+    let form = TestRequest::get(&format!("/ui/act?do=teardown&framework={id}")).answer(&cluster);
+    assert!(text(&form).contains("Waiting work starts under a new id."));
+}
+
+#[test]
 fn a_form_that_is_out_of_date_is_shown_again() {
     let mut cluster = sample::cluster(Size::Small);
     let form = TestRequest::get("/ui/act?do=drain&agent=d3f1-S2").answer(&cluster);

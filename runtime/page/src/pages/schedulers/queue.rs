@@ -47,7 +47,8 @@ impl Page<'_> {
 /// The scheduler filters the submissions. A user without permissions on jobs can still have some:
 /// the commands of their apps.
 fn check_permission(context: &Context<'_>) -> Result<(), Refusal> {
-    if context.may(Verb::ViewJobs, &Object::All) || context.may(Verb::UpdateApps, &Object::All) {
+    // The audit log names the permission that was checked last.
+    if context.may(Verb::UpdateApps, &Object::All) || context.may(Verb::ViewJobs, &Object::All) {
         Ok(())
     } else {
         Err(Refusal::Denied(Verb::ViewJobs, Object::All))
