@@ -13,7 +13,8 @@
 //! 5. Promised: a member starts ahead of the first submission only if that still fits at its
 //!    promised start, or if the member can be evicted.
 //!
-//! The first three depend on one rule: each launch is stored before it is sent.
+//! The first three depend on one rule: each launch is stored before it is sent. A restore from a
+//! backup undoes that, so members can then run again.
 //!
 //! # One step of the hosting scheduler
 //!

@@ -110,6 +110,7 @@ impl Jobs {
                 self.kills
                     .add(task_id.clone(), task.agent_id.clone(), self.now.mono);
             }
+            self.submissions.on_unknown_task(&task_id);
             self.leftovers.load_task(task_id, task);
         }
         for (key, value) in entries_below(entries, "deleted/") {

@@ -38,8 +38,32 @@ pub struct Config {
     /// How many finished submissions are kept.
     pub history: usize,
     /// The space for all submissions in the masters' store. Above three quarters of it, the oldest
-    /// finished submissions are dropped. Above all of it, nothing is accepted or started.
+    /// finished submissions are dropped. Above all of it, nothing starts. The other limits on bytes
+    /// follow from it.
     pub bytes_max: u64,
+}
+
+impl Config {
+    /// From this size of all submissions on, no more are accepted. The rest of the space is for the
+    /// records of members, without which nothing could start and finish.
+    pub(crate) fn accepted_bytes_max(&self) -> u64 {
+        self.bytes_max / 8 * 7
+    }
+
+    /// From this size of a user's unfinished submissions on, no more of that user are accepted.
+    pub(crate) fn accepted_bytes_per_user_max(&self) -> u64 {
+        self.bytes_max / 4
+    }
+
+    /// From this size of a user's unfinished submissions on, no members of that user start.
+    pub(crate) fn bytes_per_user_max(&self) -> u64 {
+        self.bytes_max / 2
+    }
+
+    /// The size of the definitions of all running tasks. The master keeps one copy for each task.
+    pub(crate) fn task_bytes_max(&self) -> u64 {
+        self.bytes_max.saturating_mul(8)
+    }
 }
 
 impl Default for Config {

@@ -8,6 +8,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
+use tepui_core::words::counted;
 
 /// The state of a member. The last three are results: only a retry request changes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,13 +89,14 @@ pub enum Ending {
     Failed,
     /// The attempt exceeded its time limit.
     TimedOut,
-    /// An operator or a drain killed a task.
+    /// A user killed a task.
     Killed,
-    /// A task's agent became unreachable or was removed. The task may still run there.
+    /// A task's agent became unreachable or was removed, so the task may still run there. Or the
+    /// task's end is unknown, after a teardown or a restore.
     Lost,
     /// The submission was cancelled.
     Cancelled,
-    /// The master preempted a task, or its agent took revocable resources back.
+    /// The master preempted a task, or its agent took revocable resources back or was drained.
     Preempted,
     /// The queue stopped the member to free capacity for the first submission.
     Evicted,
@@ -232,7 +234,10 @@ impl fmt::Display for Wait {
         match self {
             Wait::Master => f.write_str("the scheduler is not connected to a master"),
             Wait::Secret(why) => f.write_str(why),
-            Wait::RunningMax(most) => write!(f, "its limit of {most} running members is reached"),
+            Wait::RunningMax(most) => {
+                let members = counted(most, "running member");
+                write!(f, "its limit of {members} is reached")
+            }
             Wait::Full { what, max } => {
                 write!(f, "the queue has reached its limit of {max} {what}")
             }
@@ -251,13 +256,12 @@ impl fmt::Display for Wait {
                 offers,
             } => write!(
                 f,
-                "it is first in the queue, but its start cannot be predicted, because it waits for \
-                 work whose end the queue does not know. {offers}"
+                "it is first in the queue, but the time limits of running members give it no \
+                 expected start. {offers}"
             ),
-            Wait::Behind { first } => write!(
-                f,
-                "submission {first} is first in the queue; only the first one has an expected start"
-            ),
+            Wait::Behind { first } => {
+                write!(f, "it waits behind submission {first}, which is first")
+            }
             Wait::Offers => f.write_str("it waits for offers"),
         }
     }

@@ -12,7 +12,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::time::{Time, Wall};
 use tepui_workload::Agent;
 
@@ -27,6 +27,13 @@ pub(super) struct Task {
     pub(super) agent: Arc<Agent>,
     /// The task's resources, without revocable ones.
     pub(super) amounts: Amounts,
+    /// The framework that has launched the task.
+    #[serde(default)]
+    pub(super) framework_id: Option<FrameworkId>,
+    /// Whether the task was reported as running. For rank 0, the member's record says so instead,
+    /// which saves a write.
+    #[serde(default)]
+    pub(super) has_started: bool,
 }
 
 /// The attempt of a running member.
@@ -34,6 +41,8 @@ pub(super) struct Task {
 pub(super) struct Run {
     /// The tasks that have not ended, by rank.
     pub(super) tasks: BTreeMap<u32, Task>,
+    /// The size of each task's definition.
+    pub(super) task_bytes: u64,
     pub(super) launched: Wall,
     /// When the time limit ends the run.
     pub(super) ends: Option<Wall>,
@@ -54,6 +63,10 @@ pub(super) struct Host {
     released: Amounts,
     /// What tasks use that are about to end.
     pub(super) ending: Amounts,
+    /// What the other tasks use.
+    pub(super) staying: Amounts,
+    /// The evictable part of `staying`, by submission and [`Run::evictable_up_to`].
+    pub(super) evictable: BTreeMap<(SubmissionId, SubmissionId), Amounts>,
     /// Whether the last offer announced maintenance.
     pub(super) is_closed: bool,
     pub(super) tasks: usize,
@@ -65,6 +78,29 @@ impl Host {
     /// What is free, or will be in a moment.
     pub(super) fn available(&self) -> Amounts {
         self.free + self.released + self.ending
+    }
+
+    /// What the tasks use that may be evicted for a submission.
+    pub(super) fn evictable_for(&self, id: SubmissionId) -> Amounts {
+        let all = self.evictable.iter();
+        all.filter(|((own, up_to), _)| *own != id && id <= *up_to)
+            .fold(Amounts::default(), |sum, (_, amounts)| sum + *amounts)
+    }
+
+    /// Adds or subtracts a task of submission `id` that is not ending.
+    fn count_staying(
+        &mut self,
+        id: SubmissionId,
+        evictable_up_to: Option<SubmissionId>,
+        change: impl Fn(Amounts) -> Amounts,
+    ) {
+        self.staying = change(self.staying);
+        if let Some(up_to) = evictable_up_to {
+            let sum = change(self.evictable.remove(&(id, up_to)).unwrap_or_default());
+            if !sum.is_zero() {
+                self.evictable.insert((id, up_to), sum);
+            }
+        }
     }
 }
 
@@ -80,6 +116,10 @@ pub(super) struct Cluster {
     /// The evictable runs that are not ending yet, by their launches.
     evictable: BTreeSet<(Wall, MemberKey)>,
     tasks: usize,
+    /// The size of the definitions of all tasks.
+    task_bytes: u64,
+    /// The agents that take no new tasks, as the master has last reported. Most send no offers.
+    closed: BTreeSet<AgentId>,
 }
 
 impl Cluster {
@@ -89,6 +129,8 @@ impl Cluster {
             free: Amounts::default(),
             released: Amounts::default(),
             ending: Amounts::default(),
+            staying: Amounts::default(),
+            evictable: BTreeMap::new(),
             is_known: false,
             is_closed: false,
             tasks: 0,
@@ -147,21 +189,47 @@ impl Cluster {
         }
     }
 
+    /// Replaces the agents that take no new tasks. Returns whether they have changed.
+    pub(super) fn set_closed(&mut self, agents: &[AgentId]) -> bool {
+        let is_same = agents.len() == self.closed.len()
+            && agents.iter().all(|agent_id| self.closed.contains(agent_id));
+        if !is_same {
+            self.closed = agents.iter().cloned().collect();
+        }
+        !is_same
+    }
+
+    pub(super) fn closed(&self) -> &BTreeSet<AgentId> {
+        &self.closed
+    }
+
     pub(super) fn add_run(&mut self, key: MemberKey, run: Run) {
         assert!(!run.is_ending, "a new run is not ending");
         for task in run.tasks.values() {
             self.edit_host(&task.agent, |host| {
                 host.free = host.free - task.amounts;
+                host.count_staying(key.id, run.evictable_up_to, |sum| sum + task.amounts);
                 host.tasks += 1;
             });
         }
         self.tasks += run.tasks.len();
+        self.task_bytes += run.task_bytes * run.tasks.len() as u64;
         self.by_end.extend(run.ends.map(|ends| (ends, key)));
         if run.evictable_up_to.is_some() {
             self.evictable.insert((run.launched, key));
         }
         let earlier = self.runs.insert(key, run);
         assert!(earlier.is_none(), "a member has one attempt at a time");
+    }
+
+    /// Marks a task as started. Returns the task if that has changed it.
+    pub(super) fn set_started(&mut self, key: MemberKey, rank: u32) -> Option<&Task> {
+        let task = self.runs.get_mut(&key)?.tasks.get_mut(&rank)?;
+        if task.has_started {
+            return None;
+        }
+        task.has_started = true;
+        Some(task)
     }
 
     pub(super) fn set_end(&mut self, key: MemberKey, ends: Wall) {
@@ -184,8 +252,12 @@ impl Cluster {
             self.by_end.remove(&(ends, key));
         }
         self.evictable.remove(&(run.launched, key));
+        let evictable_up_to = run.evictable_up_to;
         for task in run.tasks.values().cloned().collect::<Vec<_>>() {
-            self.edit_host(&task.agent, |host| host.ending = host.ending + task.amounts);
+            self.edit_host(&task.agent, |host| {
+                host.count_staying(key.id, evictable_up_to, |sum| sum - task.amounts);
+                host.ending = host.ending + task.amounts;
+            });
         }
     }
 
@@ -195,6 +267,7 @@ impl Cluster {
         self.set_ending(key);
         let run = self.runs.get_mut(&key)?;
         let task = run.tasks.remove(&rank)?;
+        self.task_bytes -= run.task_bytes;
         if run.tasks.is_empty() {
             self.runs.remove(&key);
         }
@@ -240,6 +313,10 @@ impl Cluster {
         self.by_end.iter().copied()
     }
 
+    pub(super) fn has_evictable(&self) -> bool {
+        !self.evictable.is_empty()
+    }
+
     /// The runs that may be evicted for a submission, the youngest first.
     pub(super) fn evictable_for(&self, id: SubmissionId) -> impl Iterator<Item = MemberKey> {
         let keys = self.evictable.iter().rev().map(|(_, key)| *key);
@@ -253,5 +330,9 @@ impl Cluster {
 
     pub(super) fn tasks(&self) -> usize {
         self.tasks
+    }
+
+    pub(super) fn task_bytes(&self) -> u64 {
+        self.task_bytes
     }
 }

@@ -5,6 +5,7 @@
 //! the first attempt succeeds: a member that has started and has no record has succeeded.
 
 use super::amounts::Amounts;
+use super::suspects::Suspects;
 use super::{MemberKey, Step, storage};
 use crate::{Counts, End, Ending, Indices, MemberState, Submission, SubmissionId};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -85,16 +86,22 @@ pub(super) struct Entry {
     pub(super) failed: BTreeSet<u32>,
     /// The size of the submission and its records in the store.
     pub(super) bytes: u64,
+    /// The size of the submission alone.
+    pub(super) definition_bytes: u64,
+    pub(super) suspects: Suspects,
 }
 
 impl Entry {
     pub(super) fn new(id: SubmissionId, accepted: Accepted, progress: Progress) -> Entry {
         let indices = accepted.submission.indices();
+        let definition_bytes = storage::cost_of(&accepted);
         Entry {
             id,
             total: indices.len() as u32,
             fresh: indices.count_from(progress.next) as u32,
-            bytes: storage::cost_of(&accepted) + storage::cost_of(&Progress::default()),
+            bytes: definition_bytes + storage::cost_of(&Progress::default()),
+            definition_bytes,
+            suspects: Suspects::default(),
             accepted,
             progress,
             indices,
@@ -107,6 +114,14 @@ impl Entry {
 
     pub(super) fn submission(&self) -> &Submission {
         &self.accepted.submission
+    }
+
+    /// What the submission counts as in the limits on its owner's bytes.
+    pub(super) fn unfinished_bytes(&self) -> u64 {
+        match self.progress.finished {
+            None => self.bytes,
+            Some(_) => 0,
+        }
     }
 
     /// What one running member counts as in fair shares.
@@ -195,11 +210,13 @@ impl Entry {
         self.put(index, member, step);
     }
 
-    /// Records a new attempt of the next waiting member. Returns the member's index.
+    /// Records a new attempt of the next waiting member. Returns the member's index. The attempt's
+    /// number is above the member's entry in `strays`, which is removed.
     pub(super) fn launch(
         &mut self,
         hostnames: Vec<String>,
         evictable_up_to: Option<SubmissionId>,
+        strays: &mut BTreeMap<MemberKey, u32>,
         now: Wall,
         step: &mut Step,
     ) -> u32 {
@@ -229,6 +246,10 @@ impl Entry {
                 member.failures = earlier.failures;
             }
         }
+        if let Some(used) = strays.remove(&self.key(index)) {
+            member.attempts = member.attempts.max(used.saturating_add(1));
+        }
+        self.suspects.on_launch(index);
         self.put(index, member, step);
         self.progress.started.get_or_insert(now);
         if self.counts().waiting > 0 {

@@ -3,9 +3,18 @@
 use super::amounts::Amounts;
 use super::entry::Phase;
 use super::{MemberKey, Queue};
+use crate::SubmissionId;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+
+#[derive(Default)]
+struct HostTotals {
+    tasks: usize,
+    ending: Amounts,
+    staying: Amounts,
+    evictable: BTreeMap<(SubmissionId, SubmissionId), Amounts>,
+}
 
 fn require(holds: bool, why: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(why()) }
@@ -88,7 +97,7 @@ impl Queue {
     }
 
     fn check_indices(&self) -> Result<(), String> {
-        let mut open: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
+        let mut open: BTreeMap<&str, (usize, i64, u64)> = BTreeMap::new();
         let mut bytes = 0;
         let mut waiting = 0;
         for (id, entry) in &self.table {
@@ -98,8 +107,9 @@ impl Queue {
             bytes += entry.bytes;
             waiting += u64::from(entry.counts().waiting);
             if entry.progress.finished.is_none() {
-                let (count, weight) = open.entry(&entry.submission().owner).or_default();
+                let (count, weight, size) = open.entry(&entry.submission().owner).or_default();
                 *count += 1;
+                *size += entry.bytes;
                 *weight += entry.weight() * entry.running.len() as i64;
             }
         }
@@ -109,7 +119,7 @@ impl Queue {
         require(is_sum, || format!("wrong totals: {:?}", self.metrics()))?;
         for (name, user) in self.users.iter() {
             let expected = open.remove(name.as_str()).unwrap_or_default();
-            require((user.open, user.weight) == expected, || {
+            require((user.open, user.weight, user.bytes) == expected, || {
                 format!("the totals of user {name} are wrong")
             })?;
         }
@@ -117,19 +127,36 @@ impl Queue {
     }
 
     fn check_hosts(&self) -> Result<(), String> {
-        let mut expected: BTreeMap<_, (usize, Amounts)> = BTreeMap::new();
-        for (_, run) in self.cluster.runs() {
+        let mut expected: BTreeMap<_, HostTotals> = BTreeMap::new();
+        let mut task_bytes = 0;
+        for (key, run) in self.cluster.runs() {
             for task in run.tasks.values() {
-                let (tasks, ending) = expected.entry(&task.agent.id).or_default();
-                *tasks += 1;
+                task_bytes += run.task_bytes;
+                let totals = expected.entry(&task.agent.id).or_default();
+                totals.tasks += 1;
                 if run.is_ending {
-                    *ending = *ending + task.amounts;
+                    totals.ending = totals.ending + task.amounts;
+                    continue;
+                }
+                totals.staying = totals.staying + task.amounts;
+                if let Some(up_to) = run.evictable_up_to
+                    && !task.amounts.is_zero()
+                {
+                    let sum = totals.evictable.entry((key.id, up_to)).or_default();
+                    *sum = *sum + task.amounts;
                 }
             }
         }
+        require(task_bytes == self.cluster.task_bytes(), || {
+            "the size of the running tasks is wrong".into()
+        })?;
         for host in self.cluster.hosts() {
             let of_host = expected.remove(&host.agent.id).unwrap_or_default();
-            require((host.tasks, host.ending) == of_host, || {
+            let is_sum = host.tasks == of_host.tasks
+                && host.ending == of_host.ending
+                && host.staying == of_host.staying
+                && host.evictable == of_host.evictable;
+            require(is_sum, || {
                 format!("the totals of agent {} are wrong", host.agent.id)
             })?;
         }

@@ -11,7 +11,8 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
-use tepui_core::placement::Capacity;
+use tepui_core::model::Label;
+use tepui_core::placement::{Capacity, GROUP_LABEL};
 use tepui_workload::{Agent, Demand, Placement, Reason, TaskSpec};
 
 /// How many members of an array one search for agents places.
@@ -35,6 +36,7 @@ impl Queue {
         terms: &mut Terms<'_>,
         pass: &mut Pass<'_>,
     ) -> bool {
+        self.choose_avoided(id);
         if !pass.pool.has_offers() {
             return false;
         }
@@ -54,18 +56,27 @@ impl Queue {
 
     /// Places one gang, or a batch of single tasks.
     fn place(&mut self, id: SubmissionId, pass: &mut Pass<'_>) -> Vec<Placement> {
-        let startable = self.table[&id].startable() as usize;
+        let entry = &self.table[&id];
+        let exclude = |agent: &Agent| {
+            let is_avoided = entry.suspects.avoided.contains_key(&agent.id);
+            is_avoided.then_some(Reason::UnfulfilledConstraint)
+        };
         let room = self.config.tasks_max.saturating_sub(self.cluster.tasks());
         let class = self.line.class_mut(id).expect("the submission waits");
         let census = class.census.as_mut().expect("the class is compiled");
         let waiting = &mut class.waiting;
+        let mut demand = Demand::new(&class.needs, class.hosts);
+        demand.exclude = &exclude;
         if class.hosts > 1 {
-            let demand = Demand::new(&class.needs, class.hosts);
-            pass.pool.place_together(self.now, &demand, census, waiting)
-        } else {
-            let demand = Demand::new(&class.needs, startable.min(room).min(BATCH_MAX));
-            pass.pool.place(self.now, &demand, census, waiting)
+            return pass.pool.place_together(self.now, &demand, census, waiting);
         }
+        let batch = if entry.suspects.has_retries() {
+            1
+        } else {
+            BATCH_MAX
+        };
+        demand.count = batch.min(entry.startable() as usize).min(room);
+        pass.pool.place(self.now, &demand, census, waiting)
     }
 
     /// Places one member so that the first submission still fits at its promised start.
@@ -79,9 +90,16 @@ impl Queue {
         let census = class.census.as_mut().expect("the class is compiled");
         let waiting = &mut class.waiting;
         let amounts = class.amounts;
+        let avoided = &self.table[&id].suspects.avoided;
+        let exclude_avoided = |agent: &Agent| {
+            let is_avoided = avoided.contains_key(&agent.id);
+            is_avoided.then_some(Reason::UnfulfilledConstraint)
+        };
         let exclude = |agent: &Agent| {
-            let is_harmed = reservation.is_harmed(&agent.id, amounts);
-            is_harmed.then_some(Reason::UnfulfilledConstraint)
+            if reservation.is_harmed(&agent.id, amounts) {
+                return Some(Reason::UnfulfilledConstraint);
+            }
+            exclude_avoided(agent)
         };
         let mut demand = Demand::new(&class.needs, class.hosts);
         demand.exclude = &exclude;
@@ -91,7 +109,8 @@ impl Queue {
         if missing > 0 && missing <= reservation.spare {
             // The first submission can do without that many of its hosts.
             placed.iter().for_each(|one| census.add(&one.agent));
-            let demand = Demand::new(&class.needs, missing);
+            let mut demand = Demand::new(&class.needs, missing);
+            demand.exclude = &exclude_avoided;
             let more = pass.pool.place(self.now, &demand, census, waiting);
             placed.iter().for_each(|one| census.remove(&one.agent));
             placed.extend(more);
@@ -124,9 +143,11 @@ impl Queue {
             _ => None,
         };
         let hostnames = placements.iter().map(|one| one.agent.hostname.clone());
+        let mut strays = core::mem::take(&mut self.strays);
         let index = self.edit(id, |entry, step| {
-            entry.launch(hostnames.collect(), evictable_up_to, now, step)
+            entry.launch(hostnames.collect(), evictable_up_to, &mut strays, now, step)
         });
+        self.strays = strays;
         let entry = &self.table[&id];
         let submission = Arc::clone(&entry.accepted.submission);
         let first_task = TaskKey {
@@ -145,6 +166,8 @@ impl Queue {
                 id: TaskKey { rank, ..first_task }.task_id(&submission.name),
                 agent: Arc::clone(&placement.agent),
                 amounts: ordinary_amounts(placement, amounts),
+                framework_id: Some(placement.framework_id.clone()),
+                has_started: false,
             };
             storage::put_task(&task.id, Some(&task), &mut self.step);
             let info = spec.into_task(task.id.clone(), placement);
@@ -187,8 +210,14 @@ impl Queue {
         if submission.array.is_some() {
             set_variable(&mut spec, "TEPUI_ARRAY_INDEX", first_task.index.to_string());
         }
+        // With this label, a task could join the fate of another user's gang.
+        spec.labels.retain(|label| label.key != GROUP_LABEL);
         let mut specs = if submission.hosts > 1 {
             let run = first_task.task_id(&submission.name);
+            spec.labels.push(Label {
+                key: GROUP_LABEL.into(),
+                value: Some(run.to_string()),
+            });
             let gang = member::Gang {
                 run: run.as_str(),
                 slots: member::slots(submission.template.needs.cpus),

@@ -5,7 +5,6 @@
 
 use super::amounts::Amounts;
 use super::entry::Entry;
-use super::outlook::Need;
 use super::users::Users;
 use crate::{Config, Order, Submission, SubmissionId, member};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -105,15 +104,6 @@ impl Class {
         });
         let patterns = self.constraints.iter().filter(|one| one.is_pattern());
         patterns.count()
-    }
-
-    /// Returns `None` before [`Self::compile`].
-    pub(super) fn need(&self) -> Option<Need<'_>> {
-        Some(Need {
-            amounts: self.amounts,
-            hosts: self.hosts,
-            census: self.census.as_ref()?,
-        })
     }
 
     pub(super) fn never_fits(&self) -> bool {

@@ -15,6 +15,8 @@ mod pass;
 mod reads;
 mod requests;
 mod storage;
+mod strays;
+mod suspects;
 #[cfg(test)]
 mod tests;
 mod updates;
@@ -28,9 +30,11 @@ use cluster::Cluster;
 use core::time::Duration;
 use entry::Entry;
 use line::Line;
+use outlook::Need;
 use pass::Plan;
 use serde::{Deserialize, Serialize};
-use tepui_core::ids::{AgentId, TaskId};
+use suspects::Suspects;
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Time, Wall};
@@ -71,6 +75,8 @@ pub struct Queue {
     /// The time of the current or the last step.
     now: Now,
     is_subscribed: bool,
+    /// The framework of the latest subscription.
+    framework_id: Option<FrameworkId>,
     next_id: SubmissionId,
     table: BTreeMap<SubmissionId, Entry>,
     /// The submissions by their owners and keys.
@@ -79,6 +85,8 @@ pub struct Queue {
     history: BTreeSet<(Wall, SubmissionId)>,
     /// The records of forgotten submissions that are still in the store.
     garbage: Vec<MemberKey>,
+    /// For members with tasks that the store does not contain: the highest attempt among them.
+    strays: BTreeMap<MemberKey, u32>,
     users: Users,
     line: Line,
     cluster: Cluster,
@@ -108,11 +116,13 @@ impl Queue {
             default_user: default_user.clone(),
             now,
             is_subscribed: false,
+            framework_id: None,
             next_id: 1,
             table: BTreeMap::new(),
             keys: BTreeMap::new(),
             history: BTreeSet::new(),
             garbage: Vec::new(),
+            strays: BTreeMap::new(),
             users: Users::new(config, now.wall),
             line: Line::default(),
             cluster: Cluster::default(),
@@ -135,8 +145,9 @@ impl Queue {
         self.now = now;
         self.kills.on_event(event);
         match event {
-            Event::Subscribed { .. } => {
+            Event::Subscribed { framework_id, .. } => {
                 self.is_subscribed = true;
+                self.framework_id = Some(framework_id.clone());
                 self.reconcile_launches();
                 self.plan.restart(now.mono);
             }
@@ -240,6 +251,9 @@ impl Queue {
             Some(("stored bytes", self.config.bytes_max))
         } else if self.cluster.tasks() >= self.config.tasks_max {
             Some(("running tasks", self.config.tasks_max as u64))
+        } else if self.cluster.task_bytes() >= self.config.task_bytes_max() {
+            let max = self.config.task_bytes_max();
+            Some(("bytes in the definitions of running tasks", max))
         } else {
             None
         }
@@ -258,6 +272,7 @@ impl Queue {
         self.metrics.bytes += entry.bytes;
         self.metrics.waiting += u64::from(entry.counts().waiting);
         self.table.insert(id, entry);
+        self.count_user_bytes(id, 0);
         self.index(id);
     }
 
@@ -266,6 +281,7 @@ impl Queue {
         let now = self.now.wall;
         let entry = self.table.get_mut(&id).expect("the submission exists");
         let before = entry.progress;
+        let bytes_before = entry.unfinished_bytes();
         self.metrics.bytes -= entry.bytes;
         self.metrics.waiting -= u64::from(entry.counts().waiting);
         let value = change(entry, &mut self.step);
@@ -277,6 +293,7 @@ impl Queue {
         match before.finished {
             None if counts.is_finished() => {
                 entry.progress.finished = Some(now);
+                entry.suspects = Suspects::default();
                 self.history.insert((now, id));
                 self.users.user(owner).open -= 1;
                 self.step.emit(Output::Finished { id, counts });
@@ -291,8 +308,34 @@ impl Queue {
         if entry.progress != before {
             storage::put_progress(id, Some(&entry.progress), &mut self.step);
         }
+        self.count_user_bytes(id, bytes_before);
         self.index(id);
         value
+    }
+
+    /// Updates the total of a submission's owner, in which the submission had `before` bytes.
+    fn count_user_bytes(&mut self, id: SubmissionId, before: u64) {
+        let entry = &self.table[&id];
+        let after = entry.unfinished_bytes();
+        if after == before {
+            return;
+        }
+        let owner = &entry.submission().owner;
+        let was_full = self.is_user_full(owner);
+        let user = self.users.user(owner);
+        user.bytes = user.bytes - before + after;
+        if self.is_user_full(owner) != was_full {
+            let entries = self.table.values();
+            let own = entries.filter(|other| other.submission().owner == *owner);
+            for id in own.map(|other| other.id).collect::<Vec<_>>() {
+                self.index(id);
+            }
+        }
+    }
+
+    /// Whether a user's members must wait, so that their records leave space for other users.
+    fn is_user_full(&self, name: &str) -> bool {
+        self.users.bytes_of(name) >= self.config.bytes_per_user_max()
     }
 
     fn index(&mut self, id: SubmissionId) {
@@ -307,7 +350,21 @@ impl Queue {
 
     fn may_start(&self, entry: &Entry) -> bool {
         let names = entry.submission().template.spec.secrets.names();
-        entry.startable() > 0 && self.secrets.has_all(names)
+        entry.startable() > 0
+            && self.secrets.has_all(names)
+            && !self.is_user_full(&entry.submission().owner)
+    }
+
+    /// What the next member of an unfinished submission needs. `None` until its class is compiled.
+    fn need(&self, id: SubmissionId) -> Option<Need<'_>> {
+        let class = self.line.class(id)?;
+        Some(Need {
+            amounts: class.amounts,
+            hosts: class.hosts,
+            census: class.census.as_ref()?,
+            closed: self.cluster.closed(),
+            avoided: &self.table[&id].suspects.avoided,
+        })
     }
 }
 

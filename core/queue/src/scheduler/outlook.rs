@@ -3,6 +3,7 @@
 use super::MemberKey;
 use super::amounts::Amounts;
 use super::cluster::{Cluster, Host};
+use super::suspects::Avoided;
 use crate::SubmissionId;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -17,6 +18,9 @@ pub(super) struct Need<'a> {
     pub(super) amounts: Amounts,
     pub(super) hosts: usize,
     pub(super) census: &'a Census,
+    /// The agents that take no new tasks.
+    pub(super) closed: &'a BTreeSet<AgentId>,
+    pub(super) avoided: &'a Avoided,
 }
 
 impl<'a> Need<'a> {
@@ -31,7 +35,20 @@ impl<'a> Need<'a> {
         };
         (host.available() + freed).covers(needed)
             && !host.is_closed
+            && !self.closed.contains(&host.agent.id)
+            && !self.avoided.contains_key(&host.agent.id)
             && self.census.matches(&host.agent)
+    }
+
+    pub(super) fn avoiding(self, avoided: &'a Avoided) -> Need<'a> {
+        Need { avoided, ..self }
+    }
+
+    /// Whether the member would fit if no other one ran.
+    pub(super) fn fits_alone(self, cluster: &Cluster) -> bool {
+        let hosts = cluster.hosts();
+        let fitting = hosts.filter(|host| self.fits(host, host.staying));
+        fitting.take(self.hosts).count() == self.hosts
     }
 
     /// The hosts that have capacity for a task now, or in a moment.
@@ -76,10 +93,13 @@ pub(super) struct Victims {
 }
 
 /// The cluster as it would be without some runs.
+#[derive(Clone)]
 pub(super) struct Outlook<'a> {
     cluster: &'a Cluster,
     need: Need<'a>,
-    /// What those runs use on each host.
+    /// If this is set, those runs include all that may be evicted for this submission.
+    evicts_for: Option<SubmissionId>,
+    /// What the rest of those runs use on each host.
     freed: BTreeMap<&'a AgentId, Amounts>,
     fitting: BTreeSet<&'a AgentId>,
 }
@@ -89,6 +109,7 @@ impl<'a> Outlook<'a> {
         Outlook {
             cluster,
             need,
+            evicts_for: None,
             freed: BTreeMap::new(),
             fitting: need.hosts_in(cluster).map(|host| &host.agent.id).collect(),
         }
@@ -96,6 +117,29 @@ impl<'a> Outlook<'a> {
 
     fn fits(&self) -> bool {
         self.fitting.len() >= self.need.hosts
+    }
+
+    fn freed_on(&self, host: &Host) -> Amounts {
+        let freed = self.freed.get(&host.agent.id).copied().unwrap_or_default();
+        match self.evicts_for {
+            Some(id) => freed + host.evictable_for(id),
+            None => freed,
+        }
+    }
+
+    /// Removes all runs that may be evicted for a submission. This reads the totals of the hosts,
+    /// because there can be many more runs than hosts.
+    fn remove_evictable(&mut self, id: SubmissionId) {
+        let cluster = self.cluster;
+        if !cluster.has_evictable() {
+            return;
+        }
+        self.evicts_for = Some(id);
+        for host in cluster.hosts().filter(|host| !host.evictable.is_empty()) {
+            if self.need.fits(host, self.freed_on(host)) {
+                self.fitting.insert(&host.agent.id);
+            }
+        }
     }
 
     fn remove_run(&mut self, key: MemberKey) {
@@ -114,7 +158,7 @@ impl<'a> Outlook<'a> {
             let host = cluster.host(agent_id).expect("a task has a host");
             let freed = self.freed.entry(agent_id).or_default();
             *freed = combine(*freed, task.amounts);
-            if self.need.fits(host, *freed) {
+            if self.need.fits(host, self.freed_on(host)) {
                 self.fitting.insert(agent_id);
             } else {
                 self.fitting.remove(agent_id);
@@ -123,13 +167,8 @@ impl<'a> Outlook<'a> {
     }
 
     /// Whether a member would fit if no other one ran.
-    pub(super) fn fits_alone(mut self) -> bool {
-        for (key, run) in self.cluster.runs() {
-            if !run.is_ending {
-                self.remove_run(*key);
-            }
-        }
-        self.fits()
+    pub(super) fn fits_alone(&self) -> bool {
+        self.need.fits_alone(self.cluster)
     }
 
     /// Finds the earliest time at which a member of submission `id` fits, if runs end with their
@@ -138,9 +177,7 @@ impl<'a> Outlook<'a> {
         let cluster = self.cluster;
         // If the member already fits, its capacity must not be traded for further evictions.
         if !self.fits() {
-            for key in cluster.evictable_for(id) {
-                self.remove_run(key);
-            }
+            self.remove_evictable(id);
         }
         let mut start = now;
         for (ends, key) in cluster.by_end() {
@@ -154,9 +191,9 @@ impl<'a> Outlook<'a> {
         }
         let spare = self.fitting.len().checked_sub(self.need.hosts)?;
         let mut surplus = BTreeMap::new();
-        for agent_id in self.fitting {
-            let freed = self.freed.get(agent_id).copied().unwrap_or_default();
-            let room = cluster.host(agent_id)?.available() + freed;
+        for agent_id in self.fitting.iter().copied() {
+            let host = cluster.host(agent_id)?;
+            let room = host.available() + self.freed_on(host);
             surplus.insert(agent_id.clone(), room - self.need.amounts);
         }
         Some(Reservation {
@@ -169,6 +206,14 @@ impl<'a> Outlook<'a> {
     /// Chooses the youngest runs whose eviction lets a member of submission `id` start, and none
     /// that can be spared. Returns `None` if eviction is not needed, or not enough.
     pub(super) fn victims(mut self, id: SubmissionId) -> Option<Victims> {
+        if self.fits() {
+            return None;
+        }
+        let mut without_any = self.clone();
+        without_any.remove_evictable(id);
+        if !without_any.fits() {
+            return None;
+        }
         let mut candidates = Vec::new();
         for key in self.cluster.evictable_for(id) {
             if self.fits() {
@@ -177,7 +222,7 @@ impl<'a> Outlook<'a> {
             self.remove_run(key);
             candidates.push(key);
         }
-        if candidates.is_empty() || !self.fits() {
+        if !self.fits() {
             return None;
         }
         let mut members = Vec::new();

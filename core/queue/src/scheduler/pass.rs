@@ -98,7 +98,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    fn review_at(&mut self, at: Time) {
+    pub(super) fn review_at(&mut self, at: Time) {
         self.review_at = Some(self.review_at.map_or(at, |earlier| earlier.min(at)));
     }
 
@@ -309,8 +309,7 @@ impl Queue {
         reservation: Option<&Reservation>,
         pass: &mut Pass<'_>,
     ) -> Miss {
-        let class = self.line.class(id).expect("the submission waits");
-        let need = class.need().expect("the class is compiled");
+        let need = self.need(id).expect("the class is compiled");
         let mut spare = reservation.map_or(0, |reservation| reservation.spare);
         let mut usable = 0;
         let mut is_all_offered = true;
@@ -356,7 +355,7 @@ impl Queue {
     /// The cluster as the first submission sees it.
     fn outlook(&self) -> Option<(SubmissionId, Outlook<'_>)> {
         let head = self.plan.head.as_ref().filter(|head| !head.is_refused)?;
-        let need = self.line.class(head.id)?.need()?;
+        let need = self.need(head.id)?;
         Some((head.id, Outlook::new(&self.cluster, need)))
     }
 
@@ -377,7 +376,7 @@ impl Queue {
         let Some(head) = &self.plan.head else { return };
         let id = head.id;
         let not_before = head.since + EVICTION_DELAY;
-        if self.cluster.evictable_for(id).next().is_none() || Queue::is_preempting(id, pass.pool) {
+        if !self.cluster.has_evictable() || Queue::is_preempting(id, pass.pool) {
             return;
         }
         let Some(victims) = self.outlook().and_then(|(_, outlook)| outlook.victims(id)) else {
@@ -385,6 +384,12 @@ impl Queue {
         };
         if self.now.mono < not_before {
             return self.plan.review_at(not_before);
+        }
+        // The picture can lack an agent's disk and ports, so only the master can tell that a member
+        // never fits. It answers a new claim at once, if only with `Pending`.
+        let state = pass.pool.claim_status(&claim_name(id)).map(|own| own.state);
+        if matches!(state, Some(ClaimState::Pending | ClaimState::Impossible)) {
+            return self.plan.review_at(self.now.mono + EVICTION_DELAY);
         }
         let message = format!("Evicted for submission {id}");
         for key in victims.members {
@@ -410,6 +415,8 @@ impl Queue {
         let mut terms = ClaimTerms::new(&claim_name(head.id), rank);
         terms.together = class.hosts > 1;
         terms.hold_for = Some(self.config.hold);
+        let avoided = &self.table[&head.id].suspects.avoided;
+        terms.avoid = avoided.keys().cloned().collect();
         let eviction = head.eviction.as_ref();
         if let Some(eviction) = eviction {
             terms.only.clone_from(&eviction.hosts);
@@ -435,6 +442,7 @@ impl Queue {
         if !core::mem::replace(&mut self.plan.was_active, true) {
             self.plan.request_offers(now);
         }
+        self.read_closed(pool);
         self.read_verdict(pool);
         let head = self.plan.head.as_ref();
         if head.is_some_and(|head| !self.line.can_be_first(head.id)) {
@@ -449,6 +457,26 @@ impl Queue {
         }
         if core::mem::take(&mut self.plan.wants_revive) {
             pool.wake();
+        }
+    }
+
+    /// Reads which agents take no new tasks, and gives up an eviction that has become useless.
+    fn read_closed(&mut self, pool: &mut Pool) {
+        let Some(head) = &self.plan.head else { return };
+        let Some(status) = pool.claim_status(&claim_name(head.id)) else {
+            return;
+        };
+        let has_changed = self.cluster.set_closed(&status.closed);
+        let is_closed = |agent_id: &AgentId| self.cluster.closed().contains(agent_id);
+        let is_useless = head.eviction.as_ref().is_some_and(|eviction| {
+            status.state == ClaimState::Impossible
+                || (has_changed && eviction.hosts.iter().any(is_closed))
+        });
+        if is_useless {
+            self.drop_head(pool);
+            self.plan.request_offers(self.now.mono);
+        } else if has_changed {
+            self.plan.review_soon(self.now.mono);
         }
     }
 

@@ -4,6 +4,7 @@ use super::Queue;
 use super::entry::{Entry, Phase};
 use super::line::Class;
 use super::pass::claim_name;
+use super::requests::USER_BYTES;
 use crate::{
     Config, First, Indices, MemberState, MemberStatus, Metrics, SubmissionId, Summary, TaskKey,
     UserStatus, Wait,
@@ -12,7 +13,9 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::model::ClaimState;
 use tepui_core::time::Wall;
+use tepui_core::words::counted;
 use tepui_workload::{Demand, Pool};
 
 /// How many agents are examined to explain why the first submission waits.
@@ -116,6 +119,11 @@ impl Queue {
             let what = what.into();
             return Some(Wait::Full { what, max });
         }
+        if self.is_user_full(&entry.submission().owner) {
+            let what = USER_BYTES.into();
+            let max = self.config.bytes_per_user_max();
+            return Some(Wait::Full { what, max });
+        }
         if let Some(verdict) = &class.verdict {
             let why = verdict.state.to_string();
             return Some(if class.never_fits() {
@@ -143,12 +151,24 @@ impl Queue {
 
     /// What the offers lack for the first submission, and what the master does about its claim.
     fn explain(&self, id: SubmissionId, pool: &Pool) -> Option<String> {
+        let name = claim_name(id);
+        if pool.claim_status(&name).map(|status| status.state) == Some(ClaimState::OverQuota) {
+            // The quota cuts the offers short, so they say nothing about the agents.
+            return pool.explain_claim(&name);
+        }
+        let avoided = self.table[&id].suspects.avoided.len();
+        if avoided > 0 {
+            let agents = counted(&avoided, "agent");
+            return Some(format!(
+                "It avoids {agents} on which its members have just failed."
+            ));
+        }
         let class = self.line.class(id)?;
         let demand = Demand::new(&class.needs, class.hosts);
         let census = class.census.as_ref()?;
         let most = EXPLAINED_AGENTS_MAX;
         let explanation = pool.explain(self.now, &demand, census, &class.waiting, most);
-        Some(match pool.explain_claim(&claim_name(id)) {
+        Some(match pool.explain_claim(&name) {
             Some(claim) => format!("{} {claim}", explanation.sentence),
             None => explanation.sentence,
         })

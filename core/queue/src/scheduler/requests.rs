@@ -8,6 +8,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::time::Now;
 
+/// What the limits on a user's bytes count, for messages.
+pub(super) const USER_BYTES: &str = "bytes in the unfinished submissions of one user";
+
 impl Queue {
     /// Returns the error that `request` would be rejected with now. Changes nothing.
     ///
@@ -43,11 +46,10 @@ impl Queue {
             }
             return Err(Error::KeyInUse(id));
         }
-        if self.metrics.bytes >= self.config.bytes_max {
-            return Err(Error::Limit {
-                what: "stored bytes".into(),
-                max: self.config.bytes_max,
-            });
+        let max = self.config.accepted_bytes_max();
+        if self.metrics.bytes >= max {
+            let what = "stored bytes".into();
+            return Err(Error::Limit { what, max });
         }
         self.check_limits_for(&submission.owner)
     }
@@ -66,6 +68,11 @@ impl Queue {
     /// Checks that a user may have one more unfinished submission.
     fn check_limits_for(&self, owner: &str) -> Result<(), Error> {
         let config = &self.config;
+        let max = config.accepted_bytes_per_user_max();
+        if self.users.bytes_of(owner) >= max {
+            let what = USER_BYTES.into();
+            return Err(Error::Limit { what, max });
+        }
         let (what, max) = if self.line.len() >= config.submissions_max {
             ("unfinished submissions", config.submissions_max)
         } else if self.users.open_of(owner) >= config.submissions_per_user_max {

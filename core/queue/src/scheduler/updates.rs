@@ -1,9 +1,10 @@
 //! Follows running members to their ends: status updates, dropped launches and time limits.
 
 use super::cluster::{Run, Task};
-use super::{MemberKey, Queue, between, end_of_limit, storage};
+use super::{MemberKey, Queue, between, end_of_limit, storage, strays};
 use crate::{End, Ending, MemberState, Output, TaskKey};
 use alloc::collections::BTreeMap;
+use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::ids::TaskId;
@@ -46,6 +47,7 @@ impl Queue {
         let limit = entry.submission().time_limit();
         let run = Run {
             tasks,
+            task_bytes: entry.definition_bytes,
             launched: member.launched,
             ends: limit.map(|limit| end_of_limit(member.launched, limit)),
             evictable_up_to: member.evictable_up_to,
@@ -83,6 +85,7 @@ impl Queue {
     /// Returns whether the task was the queue's, and needs no more attention from the caller.
     pub(super) fn on_update(&mut self, status: &TaskStatus) -> bool {
         let Some(task) = self.live(&status.task_id) else {
+            self.on_unknown_task(&status.task_id);
             return false;
         };
         match status.state {
@@ -91,12 +94,7 @@ impl Queue {
             // The other tasks of a gang finish when its command has ended, whatever the result.
             TaskState::Finished if task.rank > 0 => self.on_end(task, None),
             _ => {
-                let end = End {
-                    at: self.now.wall,
-                    how: ending_of(status),
-                    exit: command_exit(status),
-                    message: short_message(status),
-                };
+                let end = self.end_of(task, status);
                 self.on_end(task, Some(end));
             }
         }
@@ -108,6 +106,44 @@ impl Queue {
         }
         // The queue has given the task up. The caller kills it if its agent returns.
         false
+    }
+
+    /// What the last status of a live task means for its attempt.
+    fn end_of(&mut self, key: TaskKey, status: &TaskStatus) -> End {
+        let run = self.cluster.run(MemberKey::of(key));
+        let task = &run.expect("the task is live").tasks[&key.rank];
+        if strays::is_collision(task, status) {
+            // One of the two tasks may still run. The answer makes the caller kill it.
+            let tasks = vec![(task.id.clone(), None)];
+            self.step.call(Call::Reconcile { tasks });
+            let message = "A task from before a restore has the same ID";
+            return self.end_now(Ending::NotStarted, message);
+        }
+        if status.state == TaskState::Killed && status.reason == Some(Reason::AgentDraining) {
+            return self.end_now(Ending::Preempted, "The task's agent was drained");
+        }
+        let how = ending_of(status);
+        // The master gives the same answer for a task that never arrived, and for one of which it
+        // has no record any more. Only the agent's own report proves that the command never ran.
+        if how == Ending::NotStarted && status.reason != Some(Reason::MasterDisconnected) {
+            if task.framework_id.is_some() && task.framework_id != self.framework_id {
+                return self.end_now(Ending::Lost, "The task's framework was removed");
+            }
+            let has_started = match key.rank {
+                0 => self.table[&key.id].members[&key.index].started.is_some(),
+                _ => task.has_started,
+            };
+            if has_started {
+                let message = "The task has started, but the masters have no record of its end";
+                return self.end_now(Ending::Lost, message);
+            }
+        }
+        End {
+            at: self.now.wall,
+            how,
+            exit: command_exit(status),
+            message: short_message(status),
+        }
     }
 
     pub(super) fn on_dropped(&mut self, task_id: &TaskId) {
@@ -122,8 +158,14 @@ impl Queue {
     }
 
     fn on_running(&mut self, task: TaskKey) {
+        if task.rank > 0 {
+            if let Some(started) = self.cluster.set_started(MemberKey::of(task), task.rank) {
+                storage::put_task(&started.id, Some(started), &mut self.step);
+            }
+            return;
+        }
         let member = &self.table[&task.id].members[&task.index];
-        if task.rank > 0 || member.started.is_some() || member.end.is_some() {
+        if member.started.is_some() || member.end.is_some() {
             return;
         }
         let now = self.now.wall;
@@ -148,10 +190,13 @@ impl Queue {
     }
 
     /// Records the outcome of an attempt, and kills its remaining tasks. The first outcome counts,
-    /// because the others follow from it. Only a success replaces it, as the work is then done.
+    /// because the others follow from it. Only the success of a single task replaces it, as the
+    /// work is then done. A gang's script can also exit with 0 because it has lost a host.
     fn conclude(&mut self, key: MemberKey, end: End) {
         let is_success = end.how == Ending::Succeeded;
-        if self.table[&key.id].members[&key.index].end.is_some() && !is_success {
+        let entry = &self.table[&key.id];
+        let replaces = is_success && entry.submission().hosts == 1;
+        if entry.members[&key.index].end.is_some() && !replaces {
             return;
         }
         self.edit(key.id, |entry, step| {
@@ -185,6 +230,13 @@ impl Queue {
         let ended = ended.expect("the task was live");
         self.users.ordered_at = self.now.wall;
         storage::put_task(&ended.id, None, &mut self.step);
+        let entry = self.table.get_mut(&key.id).expect("the member runs");
+        let is_decided = entry.members[&key.index].end.is_some();
+        match end.as_ref().map(|end| end.how) {
+            None | Some(Ending::Succeeded) => entry.suspects.on_success(&ended.agent.id),
+            Some(Ending::Failed) if !is_decided => self.suspect(key, &ended.agent.id),
+            Some(_) => {}
+        }
         if let Some(end) = end {
             self.conclude(key, end);
         }

@@ -25,6 +25,8 @@ pub(super) struct User {
     pub(super) weight: i64,
     /// How many submissions are unfinished.
     pub(super) open: usize,
+    /// The size of those submissions and their records in the store.
+    pub(super) bytes: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -73,6 +75,10 @@ impl Users {
 
     pub(super) fn open_of(&self, name: &str) -> usize {
         self.users.get(name).map_or(0, |user| user.open)
+    }
+
+    pub(super) fn bytes_of(&self, name: &str) -> u64 {
+        self.users.get(name).map_or(0, |user| user.bytes)
     }
 
     pub(super) fn can_add(&self, name: &str) -> bool {

@@ -46,3 +46,14 @@ fn a_lost_member_is_killed_when_it_returns_and_blocks_no_job() {
     bench.run_now("same");
     assert_eq!(bench.start(), id(0, 0, "same"));
 }
+
+#[test]
+fn a_member_does_not_get_the_id_of_a_task_that_is_being_killed() {
+    let mut bench = Bench::new();
+    submit(&mut bench, &manual("work"));
+    let from_after_the_backup = TaskId::new("ct:q1:1:work:0").unwrap();
+    bench.update(&from_after_the_backup, TaskState::Running);
+    assert_eq!(bench.killed, [from_after_the_backup]);
+    bench.fail_over(0);
+    assert_eq!(bench.start().as_str(), "ct:q1:2:work:0");
+}

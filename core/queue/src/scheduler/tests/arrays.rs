@@ -68,7 +68,7 @@ fn only_failures_use_retries() {
     let preempted = Some(Reason::ContainerPreempted);
     for (state, reason, failures) in [
         (TaskState::Killed, preempted, 0),
-        (TaskState::Dropped, None, 0),
+        (TaskState::Dropped, Some(Reason::MasterDisconnected), 0),
         (TaskState::Unreachable, None, 1),
         (TaskState::Killed, preempted, 1),
     ] {

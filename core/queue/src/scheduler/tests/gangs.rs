@@ -1,7 +1,8 @@
 //! Members with several hosts.
 
 use super::*;
-use tepui_core::model::Reason;
+use tepui_core::model::{Label, Reason};
+use tepui_core::placement::GROUP_LABEL;
 
 #[test]
 fn gangs_start_whole_and_one_at_a_time() {
@@ -50,4 +51,38 @@ fn the_first_task_decides_the_result() {
     world.wait(seconds(3));
     world.obey_kills();
     assert_eq!(world.counts(id).succeeded, 1);
+}
+
+#[test]
+fn a_script_that_exits_with_zero_after_a_loss_has_not_succeeded() {
+    let mut world = World::new(&[1, 1]);
+    let id = world.submit(gang("ann", 2, None));
+    let tasks = world.tasks_of(id);
+    let preempted = Some(Reason::ContainerPreempted);
+    world.report(&tasks[1], TaskState::Killed, preempted);
+    world.end(&tasks[0], TaskState::Finished);
+    let member = world.queue.member(id, 0).unwrap();
+    assert_eq!((member.state, member.attempts), (MemberState::Running, 2));
+}
+
+#[test]
+fn only_the_tasks_of_one_gang_share_a_group() {
+    let mut world = World::new(&[3, 3]);
+    let mut single = work("bob", 1, None);
+    single.template.spec.labels.push(Label {
+        key: GROUP_LABEL.into(),
+        value: Some("ct:q1:1:work:1".into()),
+    });
+    world.submit(Submission {
+        hosts: 2,
+        ..array("ann", "1-2")
+    });
+    world.submit(single);
+    let labels = world.tasks.values().flat_map(|task| &task.labels);
+    let groups: Vec<_> = labels
+        .filter(|label| label.key == GROUP_LABEL)
+        .filter_map(|label| label.value.as_deref())
+        .collect();
+    let [one, two] = ["ct:q1:1:work:1", "ct:q1:1:work:2"];
+    assert_eq!((world.tasks.len(), groups), (5, vec![one, one, two, two]));
 }

@@ -1,6 +1,7 @@
 //! Tests of the queue alone. [`World`] plays its host, the store, the master and the clock.
 
 mod arrays;
+mod faults;
 mod gangs;
 mod order;
 mod random;

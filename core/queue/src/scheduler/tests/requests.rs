@@ -126,6 +126,66 @@ fn a_full_store_stops_launches_until_space_is_freed() {
     assert_eq!(world.running(), [next]);
 }
 
+/// Work with a command of 1,000 bytes.
+fn with_script(mut submission: Submission) -> Submission {
+    submission.template.spec.command = CommandInfo::shell(&"#".repeat(1_000));
+    submission
+}
+
+fn with_small_store(cpus: &[u32]) -> World {
+    let config = Config {
+        bytes_max: 20_000,
+        ..Config::default()
+    };
+    World::with(&config, cpus)
+}
+
+#[test]
+fn waiting_submissions_leave_space_to_start() {
+    let mut world = with_small_store(&[]);
+    let mut accepted = Vec::new();
+    for owner in ["ann", "bob", "cat", "dan", "eve"] {
+        let mut count = 0;
+        while world.try_submit(with_script(work(owner, 1, None))).is_ok() {
+            count += 1;
+        }
+        accepted.push(count);
+    }
+    assert!(accepted[1] > 0 && accepted[4] == 0, "{accepted:?}");
+    world.add_agent(1);
+    world.wait(seconds(1));
+    assert_eq!(world.running().len(), 1);
+}
+
+#[test]
+fn the_failures_of_one_user_stop_no_other_user() {
+    let mut world = with_small_store(&[1]);
+    let failing = world.submit(array("ann", "1-1000"));
+    while let Some(task_id) = world.tasks_of(failing).first() {
+        world.end(task_id, TaskState::Failed);
+    }
+    world.fail_over();
+    assert!(matches!(world.why(failing), Some(Wait::Full { .. })));
+    let other = world.submit(work("bob", 1, None));
+    assert_eq!(world.running(), [other]);
+}
+
+#[test]
+fn running_tasks_are_bounded_by_their_bytes() {
+    let mut world = with_small_store(&[1]);
+    let mut submission = array("ann", "1-100");
+    submission.template.spec.command = CommandInfo::shell(&"#".repeat(4_000));
+    submission.hosts = 10;
+    let id = world.submit(submission);
+    (0..60).for_each(|_| world.add_agent(1));
+    world.wait(seconds(10));
+    assert_eq!(world.tasks.len(), 40);
+    assert!(matches!(world.why(id), Some(Wait::Full { .. })));
+    world.finish(id);
+    world.wait(seconds(10));
+    assert_eq!(world.tasks.len(), 40);
+}
+
 #[test]
 fn members_wait_for_their_secrets() {
     let mut world = World::new(&[1]);

@@ -42,6 +42,14 @@ pub(super) struct World {
     pub(super) written_bytes: usize,
     pub(super) steps: usize,
     pub(super) checks_invariants: bool,
+    /// Whether launched tasks are reported as running.
+    pub(super) starts_tasks: bool,
+    /// The id with which the next leader subscribes.
+    pub(super) framework: &'static str,
+    /// The agents that the master reports as closed.
+    pub(super) closed: Vec<AgentId>,
+    /// If this is set, it is the master's answer to every claim.
+    pub(super) verdict: Option<ClaimState>,
     hosts: BTreeMap<AgentId, Host>,
     used_ids: BTreeSet<TaskId>,
     starting: VecDeque<TaskId>,
@@ -73,6 +81,10 @@ impl World {
             written_bytes: 0,
             steps: 0,
             checks_invariants: true,
+            starts_tasks: true,
+            framework: "F",
+            closed: Vec::new(),
+            verdict: None,
             hosts: BTreeMap::new(),
             used_ids: BTreeSet::new(),
             starting: VecDeque::new(),
@@ -124,7 +136,7 @@ impl World {
         self.pool.set_role(Role::any());
         self.claims.clear();
         self.event(&Event::Subscribed {
-            framework_id: FrameworkId::new("F").unwrap(),
+            framework_id: FrameworkId::new(self.framework).unwrap(),
             master: MasterInfo {
                 id: MasterId(1),
                 address: String::new(),
@@ -166,7 +178,9 @@ impl World {
                     let host = self.hosts.get_mut(&task.agent_id).unwrap();
                     host.free = host.free.checked_sub(&task.resources).unwrap();
                     self.tasks.insert(id.clone(), Arc::clone(task));
-                    self.starting.push_back(id.clone());
+                    if self.starts_tasks {
+                        self.starting.push_back(id.clone());
+                    }
                 }
             }
             Call::Kill { task_id, .. } => {
@@ -205,7 +219,7 @@ impl World {
             host.is_declined = true;
             offers.push(Arc::new(Offer {
                 id: OfferId::new(id.as_str()).unwrap(),
-                framework_id: FrameworkId::new("F").unwrap(),
+                framework_id: FrameworkId::new(self.framework).unwrap(),
                 agent_id: id.clone(),
                 hostname: id.to_string(),
                 port: 5051,
@@ -220,21 +234,22 @@ impl World {
         offers
     }
 
-    fn answer_claims(&mut self) {
+    pub(super) fn answer_claims(&mut self) {
         let status = |claim: &Claim| {
             let is_large =
                 |host: &&Host| i64::from(host.cpus) * 1000 >= claim.amounts.milli("cpus");
             let can_fit = self.hosts.values().filter(is_large).count() >= claim.count as usize;
             ClaimStatus {
                 name: claim.name.clone(),
-                state: if can_fit {
-                    ClaimState::Waiting
-                } else {
-                    ClaimState::Impossible
+                state: match self.verdict {
+                    Some(state) => state,
+                    None if can_fit => ClaimState::Waiting,
+                    None => ClaimState::Impossible,
                 },
                 holds: Vec::new(),
                 victims: 0,
                 until: None,
+                closed: self.closed.clone(),
             }
         };
         let statuses: Vec<_> = self.claims.iter().map(status).collect();
@@ -287,6 +302,8 @@ impl World {
         }
         let message = match state {
             TaskState::Failed => "Command exited with status 3",
+            TaskState::Gone => "Reconciliation: Task is unknown to the agent",
+            TaskState::Error => "Task has duplicate ID",
             _ => "",
         };
         let status = Arc::new(TaskStatus {
@@ -308,7 +325,8 @@ impl World {
     }
 
     pub(super) fn end(&mut self, task_id: &TaskId, state: TaskState) {
-        self.report(task_id, state, None);
+        let reason = (state == TaskState::Gone).then_some(Reason::Reconciliation);
+        self.report(task_id, state, reason);
         self.wait(MOMENT);
     }
 

@@ -1,0 +1,48 @@
+//! Keeps new tasks from getting the ids of tasks that the stored state does not contain.
+//!
+//! Such tasks exist after a restore from a backup. The master would refuse a new task with the same
+//! id, or the kill that is meant for the old task would hit the new one.
+
+use super::cluster::Task;
+use super::{MemberKey, Queue, storage};
+use crate::TaskKey;
+use tepui_core::ids::TaskId;
+use tepui_core::model::{TaskState, TaskStatus};
+
+impl Queue {
+    /// Makes sure that no later launch uses the id of a task that belongs to no running member.
+    /// [`Self::on_event`] does this for updates. After [`Self::restore`], call it for each task
+    /// that is still to be killed.
+    pub fn on_unknown_task(&mut self, task_id: &TaskId) {
+        let Some(task) = TaskKey::of(task_id) else {
+            return;
+        };
+        if task.id >= self.next_id {
+            self.next_id = task.id.saturating_add(1);
+            return storage::put_next(self.next_id, &mut self.step);
+        }
+        let Some(entry) = self.table.get(&task.id) else {
+            return;
+        };
+        let recorded = match entry.members.get(&task.index) {
+            Some(member) => member.attempts,
+            None if task.index >= entry.progress.next => 0,
+            // The member has succeeded.
+            None => return,
+        };
+        if task.attempt > recorded && self.strays.len() < self.config.tasks_max {
+            let used = self.strays.entry(MemberKey::of(task)).or_default();
+            *used = task.attempt.max(*used);
+        }
+    }
+}
+
+/// Whether `status` shows that another task has the id of `task`. That happens if the queue has
+/// launched it before the master reported the other one.
+pub(super) fn is_collision(task: &Task, status: &TaskStatus) -> bool {
+    let refusals = ["Task has duplicate ID", "Task reuses the ID"];
+    let is_refused = status.state == TaskState::Error
+        && refusals.iter().any(|text| status.message.starts_with(text));
+    let agent_id = status.agent_id.as_ref();
+    is_refused || agent_id.is_some_and(|agent_id| *agent_id != task.agent.id)
+}
