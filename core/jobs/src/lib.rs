@@ -37,7 +37,7 @@ mod schedule;
 mod scheduler;
 
 pub use api::config::{Config, DefaultSize};
-pub use api::job::{After, CatchUp, Job, JobName, OnLost, Trigger};
+pub use api::job::{After, CatchUp, Job, JobName, OnLost, OnPreempted, Trigger};
 pub use api::request::{Answer, Done, Error, Orphans, Output, Post, Request};
 pub use api::run::{
     Attempt, AttemptEnd, Cause, Ending, Missed, Outcome, Phase, Record, Run, Skipped,

@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
 use serde_json::{Value, json};
-use tepui_jobs::{After, CatchUp, Job, OnLost, Trigger};
+use tepui_jobs::{After, CatchUp, Job, OnLost, OnPreempted, Trigger};
 use tepui_workload::{
     Constraint, Container, ContainerKind, Fetch, NamedNetwork, Network, Secrets, Volume,
     VolumeSource,
@@ -25,6 +25,10 @@ pub(super) const CATCH_UP: [(&str, CatchUp); 3] = [
     ("all", CatchUp::All),
 ];
 pub(super) const ON_LOST: [(&str, OnLost); 2] = [("wait", OnLost::Wait), ("retry", OnLost::Retry)];
+pub(super) const ON_PREEMPTED: [(&str, OnPreempted); 2] = [
+    ("requeue", OnPreempted::Requeue),
+    ("fail", OnPreempted::Fail),
+];
 pub(super) const KINDS: [(&str, ContainerKind); 2] = [
     ("DOCKER", ContainerKind::Docker),
     ("MESOS", ContainerKind::Mesos),
@@ -61,6 +65,7 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         time_limit,
         catch_up,
         on_lost,
+        on_preempted,
         disabled,
         concurrent,
         is_async,
@@ -109,6 +114,10 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
     shown["dataProcessingJobType"] = json!(data_processing);
     if let Some(delay) = retry_delay {
         shown["retryDelay"] = as_posted(retry_delay_text.as_deref(), *delay);
+    }
+    // Some clients fail on keys that they do not know, so the default is left out.
+    if *on_preempted != OnPreempted::default() {
+        shown["onPreempted"] = json!(name_of(&ON_PREEMPTED, on_preempted));
     }
     add_trigger(&mut shown, trigger, *after);
     shown

@@ -10,8 +10,12 @@ fn job_with(key: &str, value: Value) -> Value {
 }
 
 #[test]
-fn gpus_and_revocable_are_read_back_and_shown_only_if_set() {
-    for (key, value) in [("gpus", json!(2)), ("revocable", json!(true))] {
+fn the_keys_for_sharing_are_read_back_and_shown_only_if_set() {
+    for (key, value) in [
+        ("gpus", json!(2)),
+        ("revocable", json!(true)),
+        ("onPreempted", json!("fail")),
+    ] {
         let (job, _) = crate::job(&job_with(key, value.clone()), Wall(0)).unwrap();
         assert_eq!(crate::write_job(&job)[key], value);
         let (plain, _) = crate::job(&job_with(key, Value::Null), Wall(0)).unwrap();

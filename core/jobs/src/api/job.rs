@@ -163,6 +163,16 @@ pub enum OnLost {
     Retry,
 }
 
+/// What happens to a run whose task is preempted, or loses its revocable resources.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnPreempted {
+    /// The run is queued again, and uses no retry.
+    #[default]
+    Requeue,
+    /// The attempt counts as failed. Without retries, the command is not repeated.
+    Fail,
+}
+
 /// The definition of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
@@ -256,9 +266,12 @@ pub struct Job {
     #[serde(default)]
     pub gpus: u32,
     /// Whether runs may use revocable resources where the ordinary ones are too few. A run that
-    /// loses them is queued again.
+    /// loses them counts as preempted.
     #[serde(default)]
     pub revocable: bool,
+    /// What happens to a run whose task is preempted.
+    #[serde(default)]
+    pub on_preempted: OnPreempted,
 }
 
 impl Job {
@@ -309,6 +322,7 @@ impl Job {
             network_group: None,
             gpus: 0,
             revocable: false,
+            on_preempted: OnPreempted::default(),
         }
     }
 

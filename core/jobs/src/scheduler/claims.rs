@@ -19,6 +19,9 @@ use tepui_workload::{Agent, ClaimRank, ClaimTerms, with_other_regions};
 /// How many waiting runs may claim at the same time.
 const CLAIMING_RUNS_MAX: usize = 32;
 
+/// How many runs may claim if those that the master cannot serve are counted too.
+const EXAMINED_RUNS_MAX: usize = 1_000;
+
 /// A job with runs at the front of the queue.
 struct Claimant {
     key: Arc<ClassKey>,
@@ -58,7 +61,16 @@ impl Jobs {
             return;
         }
         let mut claimants: BTreeMap<JobName, Claimant> = BTreeMap::new();
-        for (ticket, key) in self.queue.front().take(CLAIMING_RUNS_MAX) {
+        let mut servable = 0;
+        for (ticket, key) in self.queue.front().take(EXAMINED_RUNS_MAX) {
+            if servable == CLAIMING_RUNS_MAX {
+                break;
+            }
+            // Such a run must not keep later runs from claiming. It keeps its own claim, so that
+            // the master reports when an agent or a quota changes the answer.
+            if !self.pool.is_unservable(&claim_name(&ticket.name)) {
+                servable += 1;
+            }
             let claimant = claimants.entry(ticket.name.clone());
             let claimant = claimant.or_insert_with(|| Claimant {
                 key: Arc::clone(key),

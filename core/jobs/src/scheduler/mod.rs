@@ -170,6 +170,8 @@ impl Replicated for Jobs {
     fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Step) {
         self.begin_step(now, step);
         self.pool.on_claims(statuses);
+        // The states of the claims decide which runs may claim.
+        self.queue.note_change();
         self.end_step(step);
     }
 

@@ -3,7 +3,7 @@
 use super::fields::{Fields, text_of};
 use super::{container, secrets};
 use crate::chronos::Error;
-use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, iso};
+use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, ON_PREEMPTED, iso};
 use crate::short;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
@@ -138,6 +138,7 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         network_group: fields.parsed("networkGroup", group)?,
         gpus: 0,
         revocable: fields.flag("revocable", false)?,
+        on_preempted: fields.choice("onPreempted", &ON_PREEMPTED)?,
     })
 }
 

@@ -3,7 +3,7 @@
 use super::{Edit, later};
 use crate::api::status::UsedIds;
 use crate::scheduler::spec;
-use crate::{Attempt, AttemptEnd, Ending, OnLost, Outcome, Output, Phase, Run};
+use crate::{Attempt, AttemptEnd, Ending, OnLost, OnPreempted, Outcome, Output, Phase, Run};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -193,6 +193,8 @@ impl Edit<'_> {
             return;
         };
         match run.reported {
+            // The work is done, so the run must not be queued again.
+            Some(status) if end.how == Ending::Preempted => self.end_as_reported(task_id, status),
             _ if end.how != Ending::Succeeded => self.end_attempt(task_id, end),
             Some(status) => self.end_as_reported(task_id, status),
             None if is_async && !run.is_killed => run.phase = Phase::AwaitingReport,
@@ -253,7 +255,8 @@ impl Edit<'_> {
         if how == Ending::Succeeded {
             return self.close(id, Outcome::Succeeded);
         }
-        if how == Ending::Preempted && !run.is_killed && !job.disabled {
+        let may_requeue = job.on_preempted == OnPreempted::Requeue;
+        if how == Ending::Preempted && may_requeue && !run.is_killed && !job.disabled {
             return requeue(run);
         }
         run.failures = run.failures.saturating_add(1);

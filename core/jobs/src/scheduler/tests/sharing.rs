@@ -1,6 +1,7 @@
 //! Tests claims, preemption and GPUs.
 
 use super::*;
+use crate::OnPreempted;
 use tepui_core::model::{Capabilities, ClaimState, ClaimStatus, FrameworkInfo, Hold, Wants};
 use tepui_core::resources::{Resources, Scalar};
 
@@ -80,6 +81,7 @@ fn small_jobs_leave_the_capacity_that_is_held_for_an_urgent_one() {
         }],
         victims: 0,
         until: None,
+        closed: Vec::new(),
     };
     bench.step(|jobs, now, step| jobs.on_claims(now, &[status], step));
     assert_eq!(bench.offer_agents(&["cpus:2;mem:1000;disk:1000"]), []);
@@ -105,6 +107,69 @@ fn a_preempted_run_uses_no_retry_and_outlasts_its_window() {
     assert_eq!((run.failures, run.preemptions), (0, 2));
     bench.complete(TaskState::Finished);
     assert_eq!(bench.results("a"), [(Outcome::Succeeded, 1)]);
+}
+
+#[test]
+fn a_job_can_count_a_preemption_as_a_failure() {
+    for state in [TaskState::Killed, TaskState::Gone] {
+        let mut bench = Bench::new();
+        bench.post(Job {
+            retries: 0,
+            on_preempted: OnPreempted::Fail,
+            ..manual("a")
+        });
+        bench.run_now("a");
+        let task_id = bench.start();
+        bench.fail_over(0);
+        preempt(&mut bench, &task_id, state);
+        assert_eq!(bench.results("a"), [(Outcome::Failed, 1)]);
+        assert_eq!(bench.offer(), []);
+    }
+}
+
+#[test]
+fn a_run_that_has_reported_its_result_is_not_repeated_after_a_preemption() {
+    let mut bench = Bench::new();
+    bench.post(Job {
+        is_async: true,
+        ..manual("a")
+    });
+    bench.run_now("a");
+    let task_id = bench.start();
+    let report = Request::Complete {
+        task_id: task_id.clone(),
+        status: 0,
+    };
+    bench.request(report).unwrap();
+    preempt(&mut bench, &task_id, TaskState::Killed);
+    assert_eq!(bench.results("a"), [(Outcome::Succeeded, 1)]);
+}
+
+#[test]
+fn runs_that_can_never_fit_leave_their_turn_to_later_ones() {
+    let mut bench = claiming();
+    for number in 0..32 {
+        submit(&mut bench, &alloc::format!("huge{number}"), 1_000, true);
+    }
+    submit(&mut bench, "late", 1, false);
+    assert!(!claimants(&bench).contains(&"job late"));
+    let states = [ClaimState::Impossible, ClaimState::OverQuota];
+    for (number, state) in states.into_iter().enumerate() {
+        let status = |state| ClaimStatus {
+            name: alloc::format!("job huge{number}"),
+            state,
+            holds: Vec::new(),
+            victims: 0,
+            until: None,
+            closed: Vec::new(),
+        };
+        bench.step(|jobs, now, step| jobs.on_claims(now, &[status(state)], step));
+        bench.wait(1);
+        assert_eq!(claimants(&bench).len(), 33);
+        let waiting = status(ClaimState::Waiting);
+        bench.step(|jobs, now, step| jobs.on_claims(now, &[waiting], step));
+        assert_eq!(claimants(&bench).len(), 32);
+    }
 }
 
 #[test]

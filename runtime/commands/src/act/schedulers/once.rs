@@ -13,7 +13,7 @@ use crate::session::{API, Session};
 use crate::things::schedulers::Scheduler;
 use crate::world::Request;
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 use tepui_formats::short::{Kind, expand};
 use tepui_page::schedulers::{Change, Done, Run};
 use tepui_page::time::SECOND;
@@ -26,7 +26,7 @@ const QUEUE_HINT_AFTER: u64 = 10 * SECOND;
 
 const QUEUE_HINT: &str = "`tepui run` gives up if it finds no capacity within about a minute. \
                           `tepui queue submit --wait` takes the same flags, and waits for its \
-                          turn.";
+                          turn. It starts a command again that was stopped for other work.";
 
 /// The flags of `tepui run` that describe a one-off command.
 #[derive(Clone, Debug, Default, Args)]
@@ -88,7 +88,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         name: job::Name::Like(&format!("run-{id}")),
         suffix: &id,
     };
-    let definition = job::definition(session, &wanted)?;
+    let definition = at_most_once(job::definition(session, &wanted)?);
     let create = Change::PutJob { definition };
     let job = create.name().to_owned();
     let of = &flags.common.of;
@@ -110,6 +110,13 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         session.hint(format_args!("The job was not removed: {}", failure.message));
     }
     ended
+}
+
+/// Forbids the scheduler to start the job's command a second time.
+fn at_most_once(mut job: Value) -> Value {
+    job["retries"] = json!(0);
+    job["onPreempted"] = json!("fail");
+    job
 }
 
 /// The outer error means that the command may still run, so its job must not be deleted. The inner
@@ -205,9 +212,17 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
     } else {
         streams.show_rest(session, last_task(&run), &framework)
     };
+    let ending = run.attempts.last().and_then(|last| last.ending.as_deref());
     Ok(match result_of(session, &run) {
         // A command that succeeded before it could be stopped has had its effect.
         Err(_) if is_stopped => Err(Failure::new(code::INTERRUPTED, "")),
+        Err(failure) if ending == Some("preempted") => {
+            let text = format!(
+                "the command was stopped for other work, and is not repeated: {}",
+                run.note()
+            );
+            Err(Failure::new(failure.code, session.shown(&text)))
+        }
         // The command cannot have reported a signal, such as that for its memory limit.
         Err(failure) if failure.code > SIGNAL_BASE => {
             Err(Failure::new(failure.code, session.shown(&run.note())))
@@ -218,7 +233,18 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
 
 #[cfg(test)]
 mod tests {
-    use super::{cpus, mem};
+    use super::{at_most_once, cpus, mem};
+    use serde_json::json;
+    use tepui_core::time::Wall;
+
+    #[test]
+    fn a_command_is_not_repeated_after_a_failure_or_a_preemption() {
+        let posted = at_most_once(json!({ "name": "a", "command": "true", "manual": true }));
+        let (job, hints) = tepui_formats::job(&posted, Wall(0)).unwrap();
+        assert!(hints.concat().is_empty());
+        assert_eq!(job.retries, 0);
+        assert_eq!(tepui_formats::write_job(&job)["onPreempted"], "fail");
+    }
 
     #[test]
     fn flags_accept_the_units_of_definitions() {

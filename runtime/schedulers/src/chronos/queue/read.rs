@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use tepui_documents::{Kind, unknown_keys};
 use tepui_formats::chronos::read::{self, Defaults};
-use tepui_jobs::{CatchUp, Job, OnLost};
+use tepui_jobs::{CatchUp, Job, OnLost, OnPreempted};
 use tepui_queue::{Indices, Submission};
 
 /// The body of a request that submits work.
@@ -107,6 +107,7 @@ fn refuse_settings_of_jobs(job: &Job) -> Result<(), Refusal> {
         ("disabled", job.disabled),
         ("highPriority", job.high_priority),
         ("onLost", job.on_lost != OnLost::default()),
+        ("onPreempted", job.on_preempted != OnPreempted::default()),
         ("retryDelay", job.retry_delay.is_some()),
         ("softError", job.soft_error),
     ];
