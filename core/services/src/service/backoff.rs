@@ -1,5 +1,6 @@
 //! Delays launches after failures.
 
+use super::crash_loop::CrashLoop;
 use super::{Context, Service, Shared, Timer};
 use crate::api::{Failure, Task};
 use alloc::string::String;
@@ -19,6 +20,8 @@ pub(super) struct Delay {
     /// `failed_at`.
     #[serde(skip)]
     end: Time,
+    #[serde(default)]
+    crash_loop: Option<CrashLoop>,
 }
 
 impl Delay {
@@ -70,7 +73,12 @@ impl Service {
         failure.version < config && !self.whole_delay_left(now).is_zero()
     }
 
-    fn whole_delay_left(&self, now: Now) -> Duration {
+    pub(super) fn crash_loop(&self) -> Option<CrashLoop> {
+        self.delay?.crash_loop
+    }
+
+    /// Like [`Self::delay_left`], but also for a backoff that canaries need not wait for.
+    pub(super) fn whole_delay_left(&self, now: Now) -> Duration {
         let left = self.delay.map(|delay| delay.end.since(now.mono));
         left.unwrap_or_default()
     }
@@ -136,6 +144,7 @@ impl Service {
             length,
             failed_at: now.wall,
             end: now.mono + length,
+            crash_loop: self.crash_loop_after(task, now),
         });
         cx.set_timer(Timer::Delay(self.id.clone()), length);
     }

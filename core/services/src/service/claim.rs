@@ -3,23 +3,35 @@
 //! An app has at most one claim, under its id. Instances with volumes cannot move, so what their
 //! reservations lack is claimed first, and on their own agents.
 
+use super::crash_loop::STABLE_AFTER;
 use super::launch::Queued;
-use super::{Service, Shared};
+use super::{Service, Shared, Timer};
 use crate::definition::{App, Definition};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::AgentId;
 use tepui_core::model::{CLAIM_AGENTS_MAX, Offer};
 use tepui_core::resources::Role;
+use tepui_core::time::Now;
 use tepui_workload::{Census, ClaimRank, ClaimTerms, Needs, Pool};
 
 impl Service {
     /// Makes, changes or withdraws the claim for the missing tasks, which run `definition`. Call
     /// this only while they may start.
-    pub(super) fn update_claim(&self, definition: &Definition, shared: &mut Shared) {
+    pub(super) fn update_claim(&self, definition: &Definition, now: Now, shared: &mut Shared) {
         let Some((queued, census)) = self.queued.as_ref().zip(self.tasks.census()) else {
             return shared.pool.withdraw(self.id.as_str());
         };
+        let pause = self.claim_pause_left(now);
+        if !pause.is_zero() {
+            // During a backoff, the timer is already set.
+            if self.whole_delay_left(now).is_zero() {
+                // A task that becomes stable ends the pause early, and causes no event.
+                let at = now.mono + pause.min(STABLE_AFTER);
+                shared.timers.set(Timer::Delay(self.id.clone()), at);
+            }
+            return shared.pool.withdraw(self.id.as_str());
+        }
         let rank = ClaimRank {
             class: 0,
             since: queued.waiting.since(),

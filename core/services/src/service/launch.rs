@@ -91,7 +91,7 @@ impl Service {
             self.find_agents_without_task(&active.app, &cx.shared.pool);
         }
         if can_start && !is_delayed {
-            self.update_claim(active, cx.shared);
+            self.update_claim(active, cx.now, cx.shared);
         } else {
             cx.shared.pool.withdraw(self.id.as_str());
         }
@@ -171,7 +171,7 @@ impl Service {
         self.note_offers_without_task(&active.app, offers, &cx.shared.pool);
         // If the app has acted, it converges again, and only then knows what it still lacks.
         if !has_acted {
-            self.update_claim(&active, cx.shared);
+            self.update_claim(&active, cx.now, cx.shared);
         }
         cx.shared.pool.keep_held(self.id.as_str());
         has_acted

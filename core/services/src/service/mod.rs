@@ -10,6 +10,7 @@ mod checks;
 mod claim;
 mod context;
 mod converge;
+mod crash_loop;
 mod data_wait;
 mod drain;
 mod every_agent;
@@ -187,7 +188,7 @@ impl Service {
         let versions = (active, unapproved, &self.unproven, &self.distrusted);
         let secrets = (&self.secrets, &self.secret_state);
         let scaling = (self.scaled, &self.reporters);
-        let delay = self.delay.map(Delay::stored);
+        let delay = (self.delay.map(Delay::stored), self.crash_loop());
         let reservations = &self.reservations;
         let vacant = self.vacancies.keys();
         format!("{versions:?} {secrets:?} {scaling:?} {delay:?} {reservations:?} {vacant:?}")

@@ -65,6 +65,13 @@ impl Service {
         };
         let mut explanation = pool.explain(now, &demand, census, &queued.waiting, agents_max);
         let delay_left = self.delay_left(now);
+        let pause = self.claim_pause_left(now).as_millis().div_ceil(1000);
+        if pause > 0 {
+            explanation.sentence += &format!(
+                " Its tasks keep crashing, so no capacity is held or preempted for it in the next \
+                 {pause} s."
+            );
+        }
         // Replace the explanation about offers if there is a more specific cause.
         if let Some(wait) = self.data_wait(shared, &|_| None) {
             explanation.sentence = wait.text;

@@ -45,6 +45,7 @@ fn an_app_claims_its_missing_tasks_until_they_are_launched() {
         holds: Vec::new(),
         victims: 2,
         until: None,
+        closed: Vec::new(),
     };
     let step = &mut Writes::default();
     bench.services.on_claims(bench.now, &[status], step);
@@ -64,6 +65,74 @@ fn an_app_claims_nothing_during_its_backoff() {
     bench.wait(5 * SECOND);
     assert_eq!(claims(&bench), []);
     bench.wait(20 * SECOND);
+    assert_eq!(claims(&bench).len(), 1);
+}
+
+/// Starts the missing task of `/web`, and lets it crash after a second.
+fn crash(bench: &mut Bench) {
+    let started = bench.start();
+    bench.wait(SECOND);
+    bench.report(&started[0], TaskState::Failed);
+}
+
+/// An app whose backoff is always one second, after its third crash in a row.
+fn crash_looping() -> (Bench, App) {
+    let mut bench = Bench::new();
+    let mut web = with_cpus(&app("/web", 1), 1);
+    web.backoff.first = SECOND;
+    web.backoff.max = SECOND;
+    bench.change(put(&web));
+    for _ in 0..2 {
+        crash(&mut bench);
+        bench.wait(2 * SECOND);
+        assert_eq!(claims(&bench).len(), 1);
+    }
+    crash(&mut bench);
+    bench.wait(2 * SECOND);
+    assert_eq!(claims(&bench), []);
+    (bench, web)
+}
+
+#[test]
+fn an_app_that_keeps_crashing_claims_less_and_less_often() {
+    let (mut bench, _) = crash_looping();
+    assert!(bench.why("/web").contains("in the next 28 s"));
+    bench.fail_over();
+    let mut pauses = Vec::new();
+    for _ in 0..5 {
+        let mut seconds = 0;
+        while claims(&bench).is_empty() {
+            assert!(seconds < 1_000, "the app must claim again");
+            bench.wait(10 * SECOND);
+            seconds += 10;
+        }
+        pauses.push(seconds);
+        crash(&mut bench);
+    }
+    assert!(pauses.is_sorted() && pauses[0] >= 30, "{pauses:?}");
+    assert!(pauses[4] >= 240, "{pauses:?}");
+}
+
+#[test]
+fn a_stable_task_or_a_new_version_ends_the_pause_of_a_claim() {
+    let (mut bench, web) = crash_looping();
+    bench.try_change(put(&with_cmd(&web, "two")), true).unwrap();
+    bench.wait(SECOND);
+    assert_eq!(claims(&bench).len(), 1);
+
+    let (mut bench, web) = crash_looping();
+    bench.wait(600 * SECOND);
+    crash(&mut bench);
+    bench.wait(2 * SECOND);
+    assert_eq!(bench.start().len(), 1);
+    let larger = App {
+        instances: 2,
+        ..web
+    };
+    bench.try_change(put(&larger), true).unwrap();
+    bench.wait(50 * SECOND);
+    assert_eq!(claims(&bench), []);
+    bench.wait(80 * SECOND);
     assert_eq!(claims(&bench).len(), 1);
 }
 

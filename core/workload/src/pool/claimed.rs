@@ -121,6 +121,12 @@ impl Claimed {
         matches!(self.state(), Some(Waiting | Impossible))
     }
 
+    /// Whether the master cannot serve the claim until agents or quotas change.
+    pub(super) fn is_unservable(&self) -> bool {
+        use ClaimState::{Impossible, OverQuota};
+        matches!(self.state(), Some(Impossible | OverQuota))
+    }
+
     pub(super) fn has_groups(&self) -> bool {
         self.census.groupings().next().is_some()
     }

@@ -18,13 +18,18 @@ use serde::{Deserialize, Serialize};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{CLAIMS_MAX, Claim, ClaimState, ClaimStatus, Hold};
 use tepui_core::resources::Role;
-use tepui_core::time::Time;
+use tepui_core::time::{Time, doubled};
 use tepui_core::timers::Timers;
 use tepui_core::words::counted;
 
 /// How long work waits for ordinary offers before its claim is sent. Most work has started by then,
 /// and costs the master nothing.
 pub const CLAIM_AFTER: Duration = Duration::from_millis(250);
+
+/// How long the master may leave a claim without a status before all claims are sent again. The
+/// time doubles up to [`REPEAT_MAX`].
+const REPEAT_FIRST: Duration = Duration::from_secs(5);
+const REPEAT_MAX: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Claims {
@@ -39,15 +44,31 @@ pub(super) struct Claims {
     /// Whether `sent` may differ from the claims that are due.
     has_changed: bool,
     sent: Vec<Claim>,
+    /// When `sent` is sent again. The scheduler is not told if the master rejects a claim, so a
+    /// missing status is the only sign.
+    #[serde(default)]
+    repeat_at: Option<Time>,
+    /// How often `sent` was repeated for that reason.
+    #[serde(default)]
+    repeats: u32,
 }
 
 impl Claims {
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.timers.next()
+        self.timers.next().into_iter().chain(self.repeat_at).min()
+    }
+
+    /// Whether the master has reported on each claim that was sent.
+    fn are_answered(&self) -> bool {
+        self.sent.iter().all(|claim| {
+            let claimed = self.all.get(claim.name.as_str());
+            claimed.is_none_or(|claimed| claimed.status.is_some())
+        })
     }
 
     /// Forgets what the previous master has said.
     pub(super) fn forget_statuses(&mut self) {
+        self.repeat_at = None;
         for claimed in self.all.values_mut() {
             claimed.status = None;
             // The next master may be in another region.
@@ -82,11 +103,11 @@ impl Claims {
         }
     }
 
-    /// The names of the claims to send, in their order. If there are too many, those that can never
-    /// fit give way, so that they cannot keep other work from claiming.
+    /// The names of the claims to send, in their order. If there are too many, those that the
+    /// master cannot serve give way, so that they cannot keep other work from claiming.
     fn chosen(&self) -> Vec<Arc<str>> {
         let is_possible = |(_, name): &&(ClaimRank, Arc<str>)| {
-            self.all.get(name).and_then(Claimed::state) != Some(ClaimState::Impossible)
+            !self.all.get(name).is_some_and(Claimed::is_unservable)
         };
         let possible = self.due.iter().filter(is_possible);
         let impossible = self.due.iter().filter(|one| !is_possible(one));
@@ -103,7 +124,8 @@ impl Claims {
         must_repeat: bool,
     ) -> Option<Call> {
         self.run_timers(now);
-        let mut is_needed = must_repeat && !self.sent.is_empty();
+        let is_overdue = self.repeat_at.take_if(|at| *at <= now).is_some();
+        let mut is_needed = (must_repeat || is_overdue) && !self.sent.is_empty();
         if core::mem::take(&mut self.has_changed) {
             let mut claims = Vec::new();
             for name in self.chosen() {
@@ -113,8 +135,27 @@ impl Claims {
             is_needed |= claims != self.sent;
             self.sent = claims;
         }
-        is_needed.then(|| Call::Claims(self.sent.clone()))
+        if !is_needed {
+            return None;
+        }
+        self.repeats = if is_overdue {
+            self.repeats.saturating_add(1)
+        } else {
+            0
+        };
+        let wait = doubled(REPEAT_FIRST, self.repeats, REPEAT_MAX);
+        self.repeat_at = (!self.are_answered()).then_some(now + wait);
+        Some(Call::Claims(self.sent.clone()))
     }
+}
+
+/// Whether `after` holds at least as much as `before` on each agent.
+fn are_still_held(before: &[Hold], after: &[Hold]) -> bool {
+    let held = BTreeMap::from_iter(after.iter().map(|hold| (&hold.agent_id, &hold.held)));
+    before.iter().all(|old| {
+        let new = held.get(&old.agent_id);
+        new.is_some_and(|new| new.contains(&old.held))
+    })
 }
 
 impl Pool {
@@ -187,24 +228,32 @@ impl Pool {
                 // The status is about an earlier claim with the same name.
                 continue;
             }
-            let is_still_held = |old: &Hold| {
-                let mut holds = status.holds.iter();
-                holds.any(|new| new.agent_id == old.agent_id && new.held.contains(&old.held))
-            };
             if !claimed.kept.is_empty()
                 && let Some(before) = &claimed.status
-                && !before.holds.iter().all(is_still_held)
+                && !are_still_held(&before.holds, &status.holds)
             {
                 claimed.kept.clear();
                 self.interest.wake();
             }
             let is_new_state = claimed.state() != Some(status.state);
+            let was_unservable = claimed.is_unservable();
             claimed.status = Some(status.clone());
+            claims.has_changed |= claimed.is_unservable() != was_unservable;
             if is_new_state && claimed.has_no_place() {
                 claimed.is_stale |= claimed.may_be_uneven;
                 claims.has_changed = true;
             }
         }
+        if claims.are_answered() {
+            claims.repeat_at = None;
+        }
+    }
+
+    /// Whether the master cannot serve the claim with this name until agents or quotas change.
+    #[must_use]
+    pub fn is_unservable(&self, name: &str) -> bool {
+        let claimed = self.claims.all.get(name);
+        claimed.is_some_and(Claimed::is_unservable)
     }
 
     /// What the master has last reported about the claim with this name.

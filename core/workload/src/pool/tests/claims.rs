@@ -50,6 +50,7 @@ fn status(name: &str, state: ClaimState, held_on_a: &str) -> ClaimStatus {
         holds: Vec::from_iter((!hold.held.is_zero()).then_some(hold)),
         victims: 0,
         until: None,
+        closed: Vec::new(),
     }
 }
 
@@ -78,6 +79,45 @@ fn a_claim_is_sent_after_a_delay_and_then_only_when_it_changes() {
     pool.withdraw("app");
     assert_eq!(sent(&mut pool, 300), Some(vec![]));
     assert_eq!(pool.deadline(), None);
+}
+
+#[test]
+fn a_claim_is_repeated_until_the_master_reports_on_it() {
+    let mut pool = claiming_pool();
+    let claim = claim_of(&mut pool, &needs(3, &[]), 1, &Census::default()).unwrap();
+    for due in [5_250, 15_250] {
+        assert!(pool.deadline().is_some());
+        assert_eq!(sent(&mut pool, due - 1), None);
+        assert_eq!(sent(&mut pool, due), Some(vec![claim.clone()]));
+    }
+    pool.on_claims(&[status("app", ClaimState::Waiting, "")]);
+    assert_eq!((sent(&mut pool, 900_000), pool.deadline()), (None, None));
+}
+
+#[test]
+fn a_gang_notices_that_one_of_its_many_holds_has_ended() {
+    let mut pool = claiming_pool();
+    claim_of(&mut pool, &needs(4, &[]), 1, &Census::default()).unwrap();
+    let mut holding = status("app", ClaimState::Holding, "cpus:2");
+    for number in 1..10_000 {
+        let hold = Hold {
+            agent_id: AgentId::new(&format!("agent-{number}")).unwrap(),
+            ..holding.holds[0].clone()
+        };
+        holding.holds.push(hold);
+    }
+    let mut revives = |holding: &ClaimStatus, millis| {
+        pool.on_claims(core::slice::from_ref(holding));
+        give(&mut pool, &[offer("a", "cpus:3", "")]);
+        pool.keep_held("app");
+        let calls = settle(&mut pool, millis, true);
+        calls.iter().any(|call| matches!(call, Call::Revive { .. }))
+    };
+    assert!(!revives(&holding, 300));
+    holding.holds.reverse();
+    assert!(!revives(&holding, 400));
+    holding.holds.remove(0);
+    assert!(revives(&holding, 500));
 }
 
 #[test]
