@@ -62,8 +62,10 @@ enum Failure {
         "{processors} processors cannot be divided equally among {hosts} hosts: change --hosts"
     )]
     Uneven { processors: u32, hosts: u32 },
-    #[error("no job of the log fits {0} processors: raise --processors")]
+    #[error("no job of the log fits {0} processors: raise --processors, or lower --hosts")]
     NothingFits(u32),
+    #[error("--csv would overwrite the log: name another file")]
+    SameFile,
     #[error(transparent)]
     Replay(#[from] ReplayError),
     #[error("cannot write {}: {}", .0.display(), .1)]
@@ -95,6 +97,11 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
 
 fn replay_and_print(flags: &Flags) -> Result<(), Failure> {
     let mut log = Log::read(&flags.log).map_err(|why| Failure::Read(flags.log.clone(), why))?;
+    if let Some(csv) = &flags.csv
+        && is_same_file(csv, &flags.log)
+    {
+        return Err(Failure::SameFile);
+    }
     let processors = flags.processors.or(log.processors).ok_or(Failure::NoSize)?;
     let hosts = flags.hosts;
     if !processors.is_multiple_of(hosts) {
@@ -102,10 +109,6 @@ fn replay_and_print(flags: &Flags) -> Result<(), Failure> {
     }
     if let Some(first) = flags.first {
         log.jobs.truncate(first as usize);
-    }
-    log.skip_larger_than(processors);
-    if log.jobs.is_empty() {
-        return Err(Failure::NothingFits(processors));
     }
     let (order, order_name) = match flags.order {
         OrderFlag::Fair => (Order::Fair, "fair"),
@@ -116,6 +119,10 @@ fn replay_and_print(flags: &Flags) -> Result<(), Failure> {
         processors_per_host: processors / hosts,
         order,
     };
+    log.skip_larger_than(cluster.largest_job());
+    if log.jobs.is_empty() {
+        return Err(Failure::NothingFits(cluster.largest_job()));
+    }
     let bar = progress::bar("replaying", log.jobs.len() as u64, "jobs");
     let shown = bar.clone();
     let each = replay(&log.jobs, cluster, move |finished| {
@@ -157,6 +164,13 @@ fn replay_and_print(flags: &Flags) -> Result<(), Failure> {
     Ok(())
 }
 
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    match (fs::canonicalize(one), fs::canonicalize(other)) {
+        (Ok(one), Ok(other)) => one == other,
+        _ => false,
+    }
+}
+
 fn span(seconds: f64) -> String {
     if seconds < 120.0 {
         format!("{seconds:.0} s")
@@ -169,7 +183,7 @@ fn span(seconds: f64) -> String {
 
 fn print_skipped(skipped: Skipped) {
     let reasons = [
-        (skipped.too_large, "with more processors than the cluster"),
+        (skipped.too_large, "too large for the cluster or for a gang"),
         (skipped.incomplete, "without times or processors"),
         (skipped.partial, "for parts of suspended jobs"),
     ];
@@ -203,4 +217,12 @@ fn write_csv(path: &Path, jobs: &[Job], waits: &[f64]) -> io::Result<()> {
         ]);
     }
     fs::write(path, table.csv())
+}
+
+#[test]
+fn another_path_to_the_log_is_recognised() {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let is_same = |path| is_same_file(&package.join(path), &package.join("Cargo.toml"));
+    assert!(is_same("src/../Cargo.toml"));
+    assert!(!is_same("src/lib.rs") && !is_same("waits.csv"));
 }

@@ -24,6 +24,17 @@ pub struct Cluster {
     pub order: Order,
 }
 
+impl Cluster {
+    /// The most processors that one job can get. A gang has a limited number of hosts.
+    #[must_use]
+    pub fn largest_job(self) -> u32 {
+        let gang = u32::try_from(tepui_queue::member::HOSTS_MAX).unwrap_or(u32::MAX);
+        self.hosts
+            .min(gang)
+            .saturating_mul(self.processors_per_host)
+    }
+}
+
 /// Why a replay has no result.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
@@ -40,8 +51,8 @@ pub enum ReplayError {
     NeverStarted(i64),
 }
 
-/// Returns how long each job waits, in seconds. Each job must fit the cluster. `on_progress` is
-/// called now and then with the number of finished jobs.
+/// Returns how long each job waits, in seconds. No job may exceed [`Cluster::largest_job`].
+/// `on_progress` is called now and then with the number of finished jobs.
 ///
 /// # Errors
 /// If the cluster is too large, or the queue does not accept a job.

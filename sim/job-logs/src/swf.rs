@@ -3,6 +3,7 @@
 
 use flate2::read::MultiGzDecoder;
 use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -13,6 +14,8 @@ const BYTES_MAX: u64 = 1 << 30;
 /// The longest time from the first submission to the last, and the longest run time.
 const SPAN_MAX_S: u64 = 20 * 366 * 24 * 3600;
 const FIELDS: usize = 18;
+/// The status of a job that was cancelled, before or after its start.
+const CANCELLED: i64 = 5;
 
 /// One job of a log. All times are in seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +28,8 @@ pub struct Job {
     pub logged_wait: Option<u64>,
     /// How long the job runs. It is never more than the limit.
     pub runs: u64,
+    /// How long the job ran on the logged system, which may have let it exceed its limit.
+    pub logged_run: u64,
     /// The time limit that the user gave.
     pub limit: Option<u64>,
     /// The processors that the user requested, or else those that the job got.
@@ -38,9 +43,9 @@ pub struct Job {
 pub struct Skipped {
     /// Jobs without a submission time, a run time or processors, such as cancelled ones.
     pub incomplete: usize,
-    /// Lines for one part of a job that was suspended. The whole job has a line of its own.
+    /// Lines for the parts of suspended jobs, each of which is replayed as one job.
     pub partial: usize,
-    /// Jobs with more processors than the cluster has.
+    /// Jobs with more processors than the cluster has, or than a gang can have.
     pub too_large: usize,
 }
 
@@ -66,8 +71,8 @@ pub enum ReadError {
     #[error("the log is larger than 1 GiB: split it")]
     TooLarge,
     #[error(
-        "line {line} has {found} fields, but the Standard Workload Format has {FIELDS}, separated \
-         by spaces. Begin comments with ';'"
+        "line {line} has {found} of the {FIELDS} fields of the Standard Workload Format. Separate \
+         them by spaces, and begin comments with ';'"
     )]
     Fields { line: usize, found: usize },
     #[error("line {line}, field {field}: '{text}' is not a number. Use -1 for an unknown value")]
@@ -103,11 +108,17 @@ impl Log {
     pub(crate) fn parse(text: &str) -> Result<Log, ReadError> {
         let mut log = Log::default();
         let mut nodes = None;
+        let mut suspended = Suspended::default();
         let text = text.replace("\r\n", "\n");
         for (index, line) in text.split(['\n', '\r']).enumerate() {
             let (data, comment) = line.split_once(';').unwrap_or((line, ""));
             if !data.trim().is_empty() {
-                log.add(&fields(data, index + 1)?);
+                let fields = fields(data, index + 1)?;
+                if suspended.absorb(&fields) {
+                    log.skipped.partial += 1;
+                } else {
+                    log.add(&fields);
+                }
             } else if let Some((key, value)) = comment.split_once(':') {
                 let first_word = value.split_whitespace().next();
                 let number = first_word.and_then(|word| word.parse().ok());
@@ -117,6 +128,10 @@ impl Log {
                     _ => {}
                 }
             }
+        }
+        for fields in suspended.without_summary() {
+            log.skipped.partial -= 1;
+            log.add(fields);
         }
         log.processors = log.processors.or(nodes);
         log.jobs.sort_by_key(|job| job.submitted);
@@ -135,13 +150,13 @@ impl Log {
         let field = |number: usize| fields[number - 1];
         let known = |number: usize| u64::try_from(field(number)).ok();
         let positive = |number: usize| known(number).filter(|value| *value > 0);
-        if matches!(field(11), 2..=4) {
-            self.skipped.partial += 1;
-            return;
-        }
+        // A run time of 0 stands for less than a second, unless the job was cancelled.
+        let runs = match known(4) {
+            Some(0) if field(11) == CANCELLED => None,
+            runs => runs.map(|runs| runs.max(1)),
+        };
         let processors = positive(8).or(positive(5));
-        let (Some(submitted), Some(runs), Some(processors)) = (known(2), positive(4), processors)
-        else {
+        let (Some(submitted), Some(runs), Some(processors)) = (known(2), runs, processors) else {
             self.skipped.incomplete += 1;
             return;
         };
@@ -151,6 +166,7 @@ impl Log {
             submitted,
             logged_wait: known(3),
             runs: runs.min(limit.unwrap_or(u64::MAX)),
+            logged_run: runs,
             limit,
             processors: u32::try_from(processors).unwrap_or(u32::MAX),
             user: field(12),
@@ -162,6 +178,39 @@ impl Log {
         let before = self.jobs.len();
         self.jobs.retain(|job| job.processors <= processors);
         self.skipped.too_large += before - self.jobs.len();
+    }
+}
+
+/// Joins the parts of suspended jobs. Depending on its header `Preemption`, a log has only the
+/// parts, or also a line that summarises them.
+#[derive(Default)]
+struct Suspended {
+    /// For each job number, the first part with the run time of all parts.
+    joined: BTreeMap<i64, [i64; FIELDS]>,
+    /// The numbers of the lines that describe whole jobs.
+    whole: BTreeSet<i64>,
+}
+
+impl Suspended {
+    /// Notes a line, and returns whether it is a part.
+    fn absorb(&mut self, fields: &[i64; FIELDS]) -> bool {
+        const RUN_TIME: usize = 3;
+        const STATUS: usize = 10;
+        let number = fields[0];
+        if !matches!(fields[STATUS], 2..=4) {
+            self.whole.insert(number);
+            return false;
+        }
+        let add = |first: &mut [i64; FIELDS]| {
+            first[RUN_TIME] = first[RUN_TIME].saturating_add(fields[RUN_TIME].max(0));
+        };
+        self.joined.entry(number).and_modify(add).or_insert(*fields);
+        true
+    }
+
+    fn without_summary(&self) -> impl Iterator<Item = &[i64; FIELDS]> {
+        let all = self.joined.values();
+        all.filter(|fields| !self.whole.contains(&fields[0]))
     }
 }
 

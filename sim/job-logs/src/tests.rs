@@ -60,7 +60,7 @@ fn a_job_without_a_limit_is_evicted_and_waits_until_its_last_start() {
 
 #[test]
 fn a_log_is_sorted_and_its_unusable_lines_are_counted() {
-    let partial = line(4, 130, 10, 1, 60, 1).replace("-1 1 1 1", "-1 2 1 1");
+    let partial = line(2, 150, 10, 1, 60, 1).replace("-1 1 1 1", "-1 2 1 1");
     let lines = [
         "; MaxNodes: 2\n;MaxProcs:  8 (4 each)\n\n".to_owned(),
         line(2, 150, 90, 2, 60, 5),
@@ -80,6 +80,7 @@ fn a_log_is_sorted_and_its_unusable_lines_are_counted() {
         submitted: 50,
         logged_wait: Some(7),
         runs: 60,
+        logged_run: 90,
         limit: Some(60),
         processors: 2,
         user: 5,
@@ -94,10 +95,46 @@ fn a_log_is_sorted_and_its_unusable_lines_are_counted() {
 }
 
 #[test]
+fn short_jobs_count_and_the_parts_of_a_job_are_joined() {
+    let with_status = |line: String, status| line.replace("-1 1 9 1", &format!("-1 {status} 9 1"));
+    let lines = [
+        with_status(line(1, 0, 0, 1, 60, 9), 1),
+        with_status(line(2, 0, 0, 1, 60, 9), 5),
+        with_status(line(3, 5, 20, 1, 60, 9), 2),
+        with_status(line(3, 9, 30, 1, 60, 9), 3),
+    ];
+    let log = Log::parse(&lines.concat()).unwrap();
+    let read = |job: &Job| (job.number, job.submitted, job.runs);
+    let jobs = Vec::from_iter(log.jobs.iter().map(read));
+    assert_eq!(jobs, [(1, 0, 1), (3, 5, 50)]);
+    assert_eq!((log.skipped.incomplete, log.skipped.partial), (1, 1));
+}
+
+#[test]
+fn the_logged_figures_use_the_logged_run_time() {
+    let log = Log::parse(&line(1, 0, 70, 1, 10, 1)).unwrap();
+    let logged = Waits::as_logged(&log.jobs, 1).unwrap();
+    assert_eq!(logged.mean_bounded_slowdown, 1.1);
+}
+
+#[test]
+fn no_job_is_larger_than_a_gang() {
+    let largest = |hosts| {
+        let cluster = Cluster {
+            hosts,
+            processors_per_host: 2,
+            order: Order::Fair,
+        };
+        cluster.largest_job()
+    };
+    assert_eq!([largest(10), largest(1_000)], [20, 512]);
+}
+
+#[test]
 fn a_bad_line_is_named() {
     let error = |text: &str| Log::parse(text).unwrap_err().to_string();
     let good = line(1, 0, 10, 1, 60, 1);
-    assert!(error(&format!("{good}1,0,7\n")).starts_with("line 2 has 1 fields"));
+    assert!(error(&format!("{good}1,0,7\n")).starts_with("line 2 has 1 of the 18"));
     assert!(error(&good.replace("1.5", "NaN")).starts_with("line 1, field 6: 'NaN'"));
     assert!(error("; MaxProcs: 4\n").contains("no job"));
     let late = good.clone() + &line(2, 4_000_000_000, 10, 1, 60, 1);

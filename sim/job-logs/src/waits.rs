@@ -57,7 +57,12 @@ impl Waits {
     pub fn as_logged(jobs: &[Job], processors: u32) -> Option<Waits> {
         let waits = jobs.iter().map(|job| Some(job.logged_wait? as f64));
         let waits: Vec<f64> = waits.collect::<Option<_>>()?;
-        Some(Waits::of(jobs, &waits, processors))
+        let uncut = |job: &Job| Job {
+            runs: job.logged_run,
+            ..job.clone()
+        };
+        let jobs = Vec::from_iter(jobs.iter().map(uncut));
+        Some(Waits::of(&jobs, &waits, processors))
     }
 
     /// A table with one row for each named result.
