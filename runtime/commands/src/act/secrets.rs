@@ -15,6 +15,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_core::access::{Action, Object, Rights, SECRET_BYTES_MAX, check_secret_name};
+use tepui_page::schedulers::queue::{Submission, UNFINISHED};
 use tepui_page::schedulers::{App, Job, Rows};
 use tepui_page::time::Moment;
 use tepui_security::api::{WHOAMI, Whoami};
@@ -281,17 +282,18 @@ fn delete(session: &mut Session<'_, '_>, name: &str, yes: bool) -> Result<(), Fa
     session.say(format_args!("{done}"))
 }
 
-/// The apps and jobs that use one secret, each as a text such as `app /shop/web`.
+/// The work that uses one secret, each as a text such as `app /shop/web`.
 #[derive(Default)]
 struct Users {
     in_tasks: Vec<String>,
     as_certificate: Vec<String>,
 }
 
-/// For each secret, the apps and jobs that use it and that the caller may see.
+/// For each secret, the apps, jobs and unfinished submissions that use it and that the caller
+/// may see.
 fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Users> {
     let mut users: BTreeMap<String, Users> = BTreeMap::new();
-    for app in rows::<App>(session, "apps") {
+    for app in rows::<App>(session, "apps", "apps?") {
         let user = format!("app {}", app.id);
         for name in app.progress.secrets {
             users.entry(name).or_default().in_tasks.push(user.clone());
@@ -304,18 +306,25 @@ fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Users> {
                 .push(user.clone());
         }
     }
-    for job in rows::<Job>(session, "jobs") {
+    for job in rows::<Job>(session, "jobs", "jobs?") {
         let user = format!("job {}", job.name);
         for name in job.secrets {
+            users.entry(name).or_default().in_tasks.push(user.clone());
+        }
+    }
+    let unfinished = format!("queue?status={UNFINISHED}&");
+    for submission in rows::<Submission>(session, "submissions", &unfinished) {
+        let user = format!("submission {}", submission.id);
+        for name in submission.secrets {
             users.entry(name).or_default().in_tasks.push(user.clone());
         }
     }
     users
 }
 
-/// Lists the apps or jobs of all schedulers. Failures are only reported, so that secrets can be
-/// managed while a scheduler is down.
-fn rows<R: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str) -> Vec<R> {
+/// Reads a list from all schedulers. `start` is its path, up to the next parameter. Failures are
+/// only reported, so that secrets can be managed while a scheduler is down.
+fn rows<R: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str, start: &str) -> Vec<R> {
     const PAGE: usize = 1000;
     const ROWS_MAX: usize = 1_000_000;
     let mut rows = Vec::new();
@@ -323,7 +332,7 @@ fn rows<R: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str) -> Vec<R
     while let Some(id) = schedulers.pop() {
         for offset in (0..ROWS_MAX).step_by(PAGE) {
             let path = format!(
-                "{list}?framework={}&limit={PAGE}&offset={offset}",
+                "{start}framework={}&limit={PAGE}&offset={offset}",
                 encoded(&id)
             );
             let page: Rows<R> = match session.view(&path) {

@@ -3,7 +3,7 @@
 use super::{Condition, Finder, Severity, authority, duplicates, sharing};
 use crate::html::{self as h, link};
 use crate::model::{
-    Agent, AgentState, Amounts, Cluster, FrameworkState, WaitReason, app_of, job_of,
+    Agent, AgentState, Amounts, Cluster, FrameworkState, WaitReason, app_of, job_of, submission_of,
 };
 use crate::query::start;
 use crate::schedulers::Api;
@@ -320,6 +320,8 @@ fn app_fails(cluster: &Cluster, now: Moment, found: &mut Finder) {
         let scheduled = cluster.framework(app.framework_id).and_then(|framework| {
             let (thing, name) = match framework.api? {
                 Api::Marathon => ("App", app_of(app.task_id)?),
+                // The failures may belong to several submissions, so list the tasks.
+                Api::Chronos if submission_of(app.task_id).is_some() => return None,
                 Api::Chronos => ("Job", job_of(app.task_id)?.to_string()),
             };
             Some((framework.api?, &framework.name, thing, name))

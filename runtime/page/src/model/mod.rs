@@ -30,7 +30,7 @@ pub use names::HostNames;
 pub use others::{Event, EventKind, Limit, Machine, Master, Offer, Release, Role, Window};
 pub use sandboxes::Sandbox;
 pub use task::{Describe, Family, Port, Status, Task, TaskState, short_id};
-pub(crate) use task::{app_of, job_of};
+pub(crate) use task::{app_of, job_of, submission_of};
 pub use tasks::{Tally, Tasks};
 
 #[cfg(test)]

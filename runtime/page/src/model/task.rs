@@ -256,6 +256,12 @@ pub fn job_of(task_id: &str) -> Option<&str> {
     task_id.strip_prefix("ct:")?.split(':').nth(2)
 }
 
+/// Extracts the submission's ID from a task id of the form `ct:qID:ATTEMPT:NAME:INDEX`.
+pub fn submission_of(task_id: &str) -> Option<u64> {
+    let (id, _) = task_id.strip_prefix("ct:q")?.split_once(':')?;
+    id.parse().ok()
+}
+
 pub fn flat_app_of(task_id: &str) -> Option<&str> {
     const UUID_BYTES: usize = 36;
     let (flat, uuid) = task_id.rsplit_once('.')?;

@@ -125,6 +125,8 @@ pub struct Submission {
     pub expected_start: Option<Moment>,
     #[serde(alias = "neverFits")]
     pub never_fits: bool,
+    /// The names of the secrets that its members receive.
+    pub secrets: Vec<String>,
 }
 
 impl Submission {
@@ -186,10 +188,13 @@ impl Member {
         let mut notes = Vec::new();
         let ending = self.ending.as_deref().unwrap_or("succeeded");
         if ending != "succeeded" {
-            if ending != self.status {
+            // The lines after the first are details, such as a cgroup's memory statistics.
+            let message = self.message.as_deref().unwrap_or_default();
+            let message = message.lines().next().unwrap_or_default();
+            if ending != self.status && !message.to_lowercase().contains(ending) {
                 notes.push(ending.to_string());
             }
-            match (self.message.as_deref().unwrap_or_default(), self.exit) {
+            match (message, self.exit) {
                 ("", Some(exit)) => notes.push(format!("exit status {exit}")),
                 ("", None) => {}
                 (message, _) => notes.push(message.to_string()),
@@ -389,4 +394,23 @@ pub(crate) fn one(
         return Err(Refusal::NotFound(text, String::new()).into());
     }
     Ok(view)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_is_one_line_and_names_the_ending_once() {
+        let note = |ending: &str, message: &str| {
+            let member = Member {
+                ending: Some(ending.into()),
+                message: Some(message.into()),
+                ..Member::default()
+            };
+            member.note()
+        };
+        assert_eq!(note("preempted", "Preempted for it"), "Preempted for it");
+        assert_eq!(note("timed out", "Killed\nrss 0"), "timed out; Killed");
+    }
 }

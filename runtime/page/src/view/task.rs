@@ -27,6 +27,9 @@ pub struct TaskRow {
     /// The name of the task's job, if the scheduler of jobs has launched the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Arc<str>>,
+    /// The ID of the task's submission, if the queue has launched the task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submission: Option<u64>,
     pub state: TaskState,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Arc<str>>,
@@ -202,6 +205,7 @@ impl TaskRow {
             app: Arc::from(task.app()),
             app_id: super::owner::app_id(task, cluster),
             job: super::owner::job(task, cluster),
+            submission: super::owner::submission(task, cluster),
             state: task.state,
             reason: explanation.and_then(|status| status.reason.clone()),
             message: explanation

@@ -106,6 +106,21 @@ fn a_page_names_the_servers_that_it_could_not_read() {
 }
 
 #[test]
+fn an_unfinished_submission_is_a_user_of_its_secrets() {
+    let with_queue = |asked: &ServerCall| match asked.call.path.as_str() {
+        "/scheduler/queue?status=waiting,running&offset=0&limit=1000" => {
+            let submission = json!({ "id": 4711, "secrets": ["shop/db"] });
+            Ok(ok(&json!({ "total": 1, "submissions": [submission] })))
+        }
+        _ => reply(asked),
+    };
+    let asked = TestRequest::get("/ui/secrets");
+    let (page, _) = exchange(asked, &sample::cluster(Size::Well), with_queue);
+    let page = String::from_utf8_lossy(&page.body);
+    assert!(page.contains("/ui/queue/4711?framework="), "{page}");
+}
+
+#[test]
 fn users_of_a_secret_are_found_beyond_the_first_thousand_jobs() {
     let with_jobs = |asked: &ServerCall| match asked.call.path.as_str() {
         "/scheduler/status?offset=0&limit=1000" => Ok(ok(&json!({ "total": 1001, "jobs": [] }))),

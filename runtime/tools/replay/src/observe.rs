@@ -7,6 +7,7 @@ use tepui_core::master::leading::Notice;
 use tepui_core::master::{self, MasterNode};
 use tepui_core::model::TaskState;
 use tepui_explain::overview::Happening;
+use tepui_queue::MemberState;
 use tepui_services::{
     ActionKind, Deployment, Event, FailedDeployment, Outcome, PathId, Services, Task,
 };
@@ -216,8 +217,10 @@ fn name(services: Option<&Services>, deployment: &Deployment) -> String {
 }
 
 pub fn of_jobs(output: &tepui_jobs::Output) -> Option<Happening> {
-    let tepui_jobs::Output::Ended { job, record } = output else {
-        return None;
+    let (job, record) = match output {
+        tepui_jobs::Output::Ended { job, record } => (job, record),
+        tepui_jobs::Output::Queue(output) => return of_queue(output),
+        _ => return None,
     };
     match record.outcome {
         tepui_jobs::Outcome::Failed | tepui_jobs::Outcome::Missed(_) => {
@@ -228,4 +231,38 @@ pub fn of_jobs(output: &tepui_jobs::Output) -> Option<Happening> {
         }
         tepui_jobs::Outcome::Succeeded | tepui_jobs::Outcome::Skipped(_) => None,
     }
+}
+
+/// Reports a member that has failed, and has no retry left.
+fn of_queue(output: &tepui_queue::Output) -> Option<Happening> {
+    match output {
+        tepui_queue::Output::Ended {
+            id,
+            how,
+            state: MemberState::Failed,
+            ..
+        } => Some(Happening::RunFailed {
+            job: format!("submission {id}"),
+            outcome: how.name().into(),
+        }),
+        _ => None,
+    }
+}
+
+#[test]
+fn a_member_is_reported_when_it_has_failed_for_good() {
+    let ended = |state| {
+        of_jobs(&tepui_jobs::Output::Queue(tepui_queue::Output::Ended {
+            id: 12,
+            index: 3,
+            attempt: 1,
+            how: tepui_queue::Ending::TimedOut,
+            state,
+        }))
+    };
+    assert!(ended(MemberState::Waiting).is_none());
+    let Some(Happening::RunFailed { job, outcome }) = ended(MemberState::Failed) else {
+        panic!("the failure is not reported");
+    };
+    assert_eq!((&*job, &*outcome), ("submission 12", "timed out"));
 }

@@ -10,6 +10,7 @@ use tepui_core::time::Now;
 use tepui_core::words::counted;
 use tepui_export::Recorded;
 use tepui_jobs::Jobs;
+use tepui_queue::MemberState;
 use tepui_services::{Output, PathId, Request, Services};
 
 fn is_routine<R>(input: &Input<R>) -> bool {
@@ -124,6 +125,25 @@ impl Replayed for ReplicatedNode<Jobs> {
             lines.push(format!("job {name}: {runs}"));
             let reasons = jobs.why_waiting(name.as_str()).into_iter();
             lines.extend(reasons.map(|why| format!("  why: {why}")));
+        }
+        for summary in jobs.queue().summaries() {
+            let id = summary.id;
+            let counts = summary.counts;
+            if counts.state() == MemberState::Succeeded {
+                continue;
+            }
+            lines.push(format!(
+                "submission {id} ({}): {} waiting, {} running, {} succeeded, {} failed, {} \
+                 cancelled",
+                summary.submission.name,
+                counts.waiting,
+                counts.running,
+                counts.succeeded,
+                counts.failed,
+                counts.cancelled
+            ));
+            let why = jobs.why_submission_waits(id);
+            lines.extend(why.map(|why| format!("  why: {why}")));
         }
         lines
     }

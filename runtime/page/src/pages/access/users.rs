@@ -1,10 +1,11 @@
-//! Finds the apps and jobs that use each secret.
+//! Finds the apps, jobs and unfinished submissions that use each secret.
 
 use super::{Servers, Stop, schedulers};
 use crate::answer::{Context, ServerCall, ServerKind};
 use crate::html::link;
 use crate::model::Framework;
 use crate::rights::Verb;
+use crate::schedulers::queue::{Submission, UNFINISHED};
 use crate::schedulers::{Api, App, Call, Job, Reply};
 use askama::filters::Safe;
 use serde::{Deserialize, Serialize};
@@ -16,10 +17,10 @@ const PAGE: usize = 1000;
 /// The maximum number of replies from one scheduler.
 const PAGES_MAX: usize = 5;
 
-/// An app or a job that uses a secret.
+/// An app, a job or a submission that uses a secret.
 #[derive(Clone, Serialize)]
 pub struct User {
-    /// `app` or `job`.
+    /// `app`, `job` or `submission`.
     pub kind: &'static str,
     pub name: String,
     /// Whether load balancers use the secret as the app's certificate.
@@ -29,8 +30,12 @@ pub struct User {
 
 impl User {
     pub fn link(&self) -> Safe<String> {
-        let list = format!("{}s", self.kind);
-        let Safe(path) = link::to(&[&list, self.name.trim_start_matches('/')]);
+        let list = match self.kind {
+            "app" => "apps",
+            "job" => "jobs",
+            _ => "queue",
+        };
+        let Safe(path) = link::to(&[list, self.name.trim_start_matches('/')]);
         let framework = link::encoded(&self.framework_id);
         Safe(format!("{path}?framework={framework}"))
     }
@@ -49,22 +54,32 @@ struct Listed {
     apps: Vec<App>,
     #[serde(default)]
     jobs: Vec<Job>,
+    #[serde(default)]
+    submissions: Vec<Submission>,
     total: Option<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum List {
+    Apps,
+    Jobs,
+    Submissions,
 }
 
 /// One page of a scheduler's list.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     framework: &'a Framework,
-    api: Api,
+    list: List,
     offset: usize,
 }
 
 impl Source<'_> {
     fn call(&self) -> ServerCall {
-        let list = match self.api {
-            Api::Marathon => "/v2/apps?embed=tepui&",
-            Api::Chronos => "/scheduler/status?",
+        let list = match self.list {
+            List::Apps => String::from("/v2/apps?embed=tepui&"),
+            List::Jobs => String::from("/scheduler/status?"),
+            List::Submissions => format!("/scheduler/queue?status={UNFINISHED}&"),
         };
         ServerCall {
             kind: ServerKind::Scheduler,
@@ -80,14 +95,15 @@ impl Users {
     /// that secrets can be managed while a scheduler is down.
     pub(super) fn read(context: &Context<'_>, servers: &mut Servers<'_>) -> Result<Users, Stop> {
         let mut first = Vec::new();
-        for (api, verb) in [
-            (Api::Marathon, Verb::ViewApps),
-            (Api::Chronos, Verb::ViewJobs),
+        for (api, list, verb) in [
+            (Api::Marathon, List::Apps, Verb::ViewApps),
+            (Api::Chronos, List::Jobs, Verb::ViewJobs),
+            (Api::Chronos, List::Submissions, Verb::ViewJobs),
         ] {
             if context.request.policy.offers(context.request.caller, verb) {
                 first.extend(schedulers(context, api).map(|framework| Source {
                     framework,
-                    api,
+                    list,
                     offset: 0,
                 }));
             }
@@ -112,6 +128,10 @@ impl Users {
 
     /// Adds the users in one reply. Returns the length of the scheduler's whole list.
     fn add(&mut self, source: Source<'_>, reply: &Result<Reply, String>) -> usize {
+        if source.list == List::Submissions && matches!(reply, Ok(reply) if reply.status == 404) {
+            // The scheduler runs a release that has no queue.
+            return 0;
+        }
         let read = |reply: &Reply| Some((reply.total, reply.read::<Listed>().ok()?));
         let Some((total, listed)) = reply.as_ref().ok().and_then(read) else {
             self.incomplete.insert(source.framework.name.to_string());
@@ -133,6 +153,10 @@ impl Users {
         }
         for job in listed.jobs {
             add(job.secrets, "job", &job.name, false);
+        }
+        for submission in listed.submissions {
+            let id = submission.id.to_string();
+            add(submission.secrets, "submission", &id, false);
         }
         listed.total.or(total).unwrap_or(0)
     }

@@ -117,6 +117,10 @@ async fn only_the_submitter_and_operators_change_a_submission() {
     let own = work(&json!({ "key": "k", "env": { "KEY": { "secret": "shop/key" } } }));
     assert_eq!(ana.send(SUBMIT, &own).await.0, 201);
     assert_eq!(ana.get("queue/1").await["submitter"], "ana");
+    let listed = ana.get("queue").await;
+    assert_eq!(listed["submissions"][0]["secrets"], json!(["shop/key"]));
+    let once = work(&json!({ "onPreempted": "fail" }));
+    assert_eq!(ana.send(SUBMIT, &once).await.0, 400);
 
     let stranger = principal(&router, "eve", Verb::Operate, "bank-%");
     let hidden = stranger.get("queue").await;

@@ -58,6 +58,7 @@ pub fn row(row: &Row) -> Value {
         "why": row.wait.as_ref().map(Wait::to_string),
         "expectedStart": time(row.wait.as_ref().and_then(Wait::expected_start)),
         "neverFits": summary.never_fits,
+        "secrets": submission.template.spec.secrets.names(),
     })
 }
 

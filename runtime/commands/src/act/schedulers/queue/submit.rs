@@ -1,6 +1,6 @@
 //! `tepui queue submit`.
 
-use super::follow;
+use super::{follow, script};
 use crate::act::schedulers::once::{CommandFlags, job};
 use crate::act::schedulers::wait::Watch;
 use crate::act::schedulers::{Common, make, report, request, send, span};
@@ -11,15 +11,11 @@ use crate::session::Session;
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use std::hash::{BuildHasher, RandomState};
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_http::secure;
 use tepui_page::schedulers::queue::{Address, RUN_SCRIPT, SCRIPT};
 use tepui_page::schedulers::{Change, Done, Planned};
-
-/// Linux limits each variable to 128 KiB.
-const SCRIPT_BYTES_MAX: usize = 120 << 10;
 
 /// The maximum length of a name that is derived from the command, in characters.
 const NAME_CHARS_MAX: usize = 32;
@@ -101,8 +97,10 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags, common: &Common) -> Res
     if consent.dry_run {
         return make(session, &change, common, false).map(drop);
     }
-    // This request is not repeated, so that a cluster without a queue is reported at once.
-    let planned: Planned = send(session, &change, &common.of, json!({ "dry_run": true }))?;
+    let watch = Watch::new(session.now(), None);
+    let planned: Planned = watch.repeat_first(session, |at| {
+        send(at, &change, &common.of, json!({ "dry_run": true }))
+    })?;
     for hint in &planned.hints {
         session.hint(format_args!("{}", session.shown(hint)));
     }
@@ -111,7 +109,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags, common: &Common) -> Res
     }
     let body = request(&change, &common.of, json!({}));
     // Because of the key, the work runs once even if an answer was lost.
-    let sent = Watch::new(session.now(), None).repeat(session, |at| at.post("change", &body));
+    let sent = watch.repeat(session, |at| at.post("change", &body));
     let done: Done = sent.map_err(|failure| explained(session, failure, &key))?;
     let Some(id) = done.submission else {
         let text = "the scheduler did not return the submission's ID: see `tepui queue`";
@@ -153,7 +151,8 @@ fn definition(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Value, Fai
     let mut command = flags.command.clone();
     let mut words = flags.words.clone();
     if let Some(path) = &flags.script {
-        command.env.push((SCRIPT.into(), read_script(path)?));
+        let text = script::read(session, path)?;
+        command.env.push((SCRIPT.into(), text));
         let line = format!("{RUN_SCRIPT} {}", job::quoted(&flags.words));
         words = vec![line.trim_end().to_owned()];
     }
@@ -186,6 +185,8 @@ fn definition(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Value, Fai
         work["secrets"][alias] = json!({ "source": secret });
     }
     let mut constraints = work["constraints"].as_array().cloned().unwrap_or_default();
+    // These come from --app. They spread the app's instances, and the queue would refuse them.
+    constraints.retain(|constraint| !counts_tasks(constraint));
     for text in &flags.constraint {
         constraints.push(text.splitn(3, ':').collect());
     }
@@ -198,31 +199,12 @@ fn definition(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Value, Fai
     Ok(work)
 }
 
-fn read_script(path: &Path) -> Result<String, Failure> {
-    let refused = |why: String| Failure::usage(format!("{}: {why}", path.display()));
-    let source: Box<dyn Read> = if path == "-" {
-        Box::new(std::io::stdin())
-    } else {
-        let advice = "To run a command, put -- before it";
-        let file = std::fs::File::open(path);
-        Box::new(file.map_err(|error| refused(format!("{error}. {advice}")))?)
-    };
-    let mut bytes = Vec::new();
-    let read = source
-        .take(SCRIPT_BYTES_MAX as u64 + 1)
-        .read_to_end(&mut bytes);
-    read.map_err(|error| refused(error.to_string()))?;
-    let advice = "Put programs into an image or onto a shared file system, and name them after --";
-    if bytes.len() > SCRIPT_BYTES_MAX {
-        let most = SCRIPT_BYTES_MAX >> 10;
-        return Err(refused(format!(
-            "a script may have at most {most} KiB. {advice}"
-        )));
-    }
-    match String::from_utf8(bytes) {
-        Ok(text) if text.trim().is_empty() => Err(refused("the script is empty".into())),
-        Ok(text) if !text.contains('\0') => Ok(text),
-        _ => Err(refused(format!("a script must be UTF-8 text. {advice}"))),
+/// Whether a constraint, in the form `[FIELD, OPERATOR, VALUE]`, depends on where other tasks run.
+fn counts_tasks(constraint: &Value) -> bool {
+    match constraint[1].as_str() {
+        Some("UNIQUE" | "GROUP_BY" | "MAX_PER") => true,
+        Some("CLUSTER") => constraint[2].as_str().is_none_or(str::is_empty),
+        _ => false,
     }
 }
 
@@ -238,4 +220,22 @@ fn default_name(flags: &Flags) -> String {
         "" | "-" => String::from("command"),
         _ => name,
     }
+}
+
+#[test]
+fn only_the_constraints_that_choose_agents_are_taken_from_an_app() {
+    let constraints = json!([
+        ["hostname", "unique"],
+        ["rack", "GROUP_BY", "2"],
+        ["rack", "MAX_PER", "2"],
+        ["zone", "CLUSTER"],
+        ["rack", "CLUSTER", "r1"],
+        ["disk", "LIKE", "ssd.*"],
+    ]);
+    let posted = json!({ "name": "a", "command": "true", "constraints": constraints });
+    let (job, _) = tepui_formats::job(&posted, tepui_core::time::Wall(0)).unwrap();
+    let written = tepui_formats::write_job(&job);
+    let all = written["constraints"].as_array().unwrap();
+    let kept = Vec::from_iter(all.iter().filter(|one| !counts_tasks(one)));
+    assert_eq!(kept, [&constraints[4], &constraints[5]]);
 }
