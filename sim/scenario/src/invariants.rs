@@ -133,7 +133,7 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "claims.guarantees-are-kept",
-        "preemption takes no role below its guarantee",
+        "preemption takes no role below its guarantee; a gang that loses one task counts as lost",
     ),
     (
         "claims.preemption-makes-capacity",
@@ -145,8 +145,8 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "claims.preemption-leads-to-a-launch",
-        "without faults, a claimant launches a task within 5 s after its victims have ended, or \
-         withdraws the claim",
+        "without faults, a claimant launches a task of the claim's size, or on its agents, within \
+         5 s after its victims have ended, unless it changes or withdraws the claim",
     ),
     (
         "claims.impossible-ones-hold-nothing",
@@ -162,7 +162,8 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "claims.holds-end",
-        "capacity is held for a claim no longer than its timeout",
+        "a claim gathers capacity no longer than its timeout, and waits for victims or for its \
+         scheduler no longer than their grace period and 2 minutes",
     ),
     (
         "claims.holds-are-within-limits",

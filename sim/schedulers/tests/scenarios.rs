@@ -239,6 +239,14 @@ fn apps_and_batch_work_share_a_cluster() {
 }
 
 #[test]
+fn the_rare_cases_of_sharing_have_scenarios_of_their_own() {
+    reach("sharing/contention", 10, &["claims.gang-preempted"]);
+    let probes = ["queue.start-compared-with-limits"];
+    reach("sharing/queue_alone", 4, &probes);
+    reach("sharing/restarts", 5, &["queue.preempted", "queue.lost"]);
+}
+
+#[test]
 fn shared_clusters_keep_their_promises_across_failovers() {
     reach("sharing/failovers", 12, &["queue.preempted"]);
 }

@@ -19,7 +19,9 @@ mod volumes;
 mod words;
 
 pub use access::AccessChecker;
-pub use claims::{Amounts, ClaimChecker, Occupancy, Occupant, Occupied, is_marked, times};
+pub use claims::{
+    Amounts, ClaimChecker, Occupancy, Occupant, Occupied, UnusedPreemption, is_marked, times,
+};
 pub use ends::EndsChecker;
 pub use exits::ExitChecker;
 pub use log::LogChecker;

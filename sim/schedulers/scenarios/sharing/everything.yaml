@@ -30,9 +30,12 @@ workload:
       settings: { retry_backoff_max: 2s }
 variants:
   - { name: no other framework, share: 45%, batch: { arrivals: { random: { jobs: 0 } } } }
+  - name: the settings of tepui init
+    share: 35%
+    master: { leading: { agent_order: gpupacking, offer_timeout: 30s } }
   - { name: short holds, share: 25%, master: { leading: { hold_timeout: 6s } } }
   - { name: offers expire, share: 30%, master: { leading: { offer_timeout: 5s } } }
-  - { name: best fit, share: 50%, master: { leading: { agent_order: bestfit } } }
+  - { name: best fit, share: 30%, master: { leading: { agent_order: bestfit } } }
 random:
   from: 2s
   share: 45%
@@ -49,5 +52,6 @@ random:
   crash_executor: { per_minute: 4 }
   hoard: { per_minute: 2, of: spark, for: [5s, 15s] }
   reclaim: { per_minute: 10 }
+  teardown: { per_minute: 1, of: leader of cron }
 # A reservation on an agent that was away is found by the next search, after 10 minutes.
 liveness: { after: 25s, within: 15min }

@@ -48,7 +48,7 @@ fn program(rng: &mut Rng) -> Program {
 }
 
 /// The resources of one task, in whole units.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Size {
     cpus: u32,
     mem: u32,

@@ -2,6 +2,7 @@
 
 use super::Broken;
 use super::occupancy::{Amounts, Occupancy, times};
+use tepui_core::ids::AgentId;
 use tepui_core::master::leading::{ClaimView, Leading};
 use tepui_core::model::Claim;
 use tepui_core::resources::Quantities;
@@ -18,17 +19,26 @@ pub(super) fn held(view: &ClaimView) -> Quantities {
     sum
 }
 
+pub(super) fn is_on(view: &ClaimView, agent_id: &AgentId) -> bool {
+    let mut holds = view.status.holds.iter();
+    holds.any(|hold| hold.agent_id == *agent_id)
+}
+
+/// Whether the claim, or one of its independent parts, fits on agents with these capacities.
+pub(super) fn fits(claim: &Claim, capacities: impl Iterator<Item = Quantities>) -> bool {
+    let mut parts = 0;
+    for capacity in capacities {
+        let amounts = claim.amounts.iter().filter(|(_, milli)| *milli > 0);
+        let fitting = amounts.map(|(name, milli)| capacity.milli(name) / milli);
+        let most = i64::from(claim.per_agent_max.unwrap_or(claim.count));
+        parts += fitting.min().unwrap_or(most).min(most);
+    }
+    parts > 0 && (!claim.together || parts >= i64::from(claim.count))
+}
+
 /// Whether the claim would not fit even if the agents were empty and had no constraints.
 pub(super) fn is_impossible(claim: &Claim, occupancy: &Occupancy) -> bool {
-    let mut parts = 0;
-    for host in occupancy.hosts.values() {
-        let total = host.total().all;
-        let amounts = claim.amounts.iter().filter(|(_, milli)| *milli > 0);
-        let fitting = amounts.map(|(name, milli)| total.milli(name) / milli).min();
-        let most = i64::from(claim.per_agent_max.unwrap_or(claim.count));
-        parts += fitting.unwrap_or(most).min(most);
-    }
-    parts == 0 || claim.together && parts < i64::from(claim.count)
+    !fits(claim, occupancy.hosts.values().map(|host| host.total().all))
 }
 
 /// Checks that no more is held than the claim asks for.

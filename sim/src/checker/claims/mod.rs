@@ -3,34 +3,32 @@
 //! of victims.
 
 mod holds;
+mod launches;
 mod occupancy;
+mod timeouts;
 mod victims;
 
+pub use launches::UnusedPreemption;
 pub use occupancy::{Amounts, Occupancy, Occupant, Occupied, is_marked, times};
 
 use super::Broken;
+use launches::DueLaunch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::leading::{ClaimView, Leading, Notice};
 use tepui_core::message::agent::ToAgent;
 use tepui_core::message::operator::Request;
-use tepui_core::model::ClaimState;
+use tepui_core::model::{Claim, ClaimState};
 use tepui_core::resources::Quantities;
-use tepui_core::time::{Now, Time};
-use victims::Decision;
+use tepui_core::time::{Now, Time, Wall};
+use timeouts::Clocks;
 
 /// The longest time between two checks of a leader's claims. Each allocation cycle is checked too.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The time that a leader may take to adapt its holds to a change.
 const REACTS_WITHIN: Duration = Duration::from_secs(2);
-
-/// How long a leader waits for capacity that is about to become free. Only faults make it wait.
-const WAITS_FOR: Duration = Duration::from_secs(120);
-
-/// The time from the end of the last victim until the claimant's launch.
-const LAUNCHES_WITHIN: Duration = Duration::from_secs(5);
 
 /// A check visits all tasks, so clusters with more agents are left to the leader's own invariants.
 const AGENTS_MAX: usize = 1_000;
@@ -49,6 +47,13 @@ struct ClaimKey {
 }
 
 impl ClaimKey {
+    fn of(view: &ClaimView) -> ClaimKey {
+        ClaimKey {
+            framework_id: view.framework_id.clone(),
+            name: view.claim.name.clone(),
+        }
+    }
+
     fn names(&self, view: &ClaimView) -> bool {
         self.framework_id == view.framework_id && self.name == view.claim.name
     }
@@ -61,32 +66,34 @@ struct Preemption {
     agent_id: AgentId,
 }
 
-impl Occupant {
-    fn is_task(&self, framework_id: &FrameworkId, task_id: &TaskId) -> bool {
-        self.framework_id == *framework_id && self.task_id.as_ref() == Some(task_id)
-    }
-
-    fn is_being_killed(&self, killed: &BTreeSet<TaskKey>) -> bool {
-        let task_id = self.task_id.clone();
-        self.is_killing
-            || task_id.is_some_and(|id| killed.contains(&(self.framework_id.clone(), id)))
-    }
+#[derive(Debug)]
+struct Launch {
+    task: TaskKey,
+    agent_id: AgentId,
 }
 
-/// What earlier checks have seen of one claim.
-#[derive(Debug, Default)]
+/// What earlier checks have seen of one version of a claim.
+#[derive(Debug)]
 struct Record {
-    amounts: Quantities,
+    claim: Claim,
+    claimed_at: Wall,
     /// What was held at the last check. `None` if the quotas may have changed since.
     held: Option<Quantities>,
-    /// Since when capacity is held without a pause, and without a launch of the claimant.
-    holding_since: Option<Time>,
-    timeout: Option<Duration>,
+    clocks: Clocks,
     /// Since when capacity is held although the claim cannot fit.
     impossible_since: Option<Time>,
-    /// If tasks were preempted and the claimant has launched nothing since: the last time at which
-    /// tasks were still being stopped.
-    launch_due_since: Option<Time>,
+}
+
+impl Record {
+    fn new(view: &ClaimView) -> Record {
+        Record {
+            claim: view.claim.clone(),
+            claimed_at: view.since,
+            held: None,
+            clocks: Clocks::default(),
+            impossible_since: None,
+        }
+    }
 }
 
 /// The claims of one leader.
@@ -98,8 +105,11 @@ struct Term {
     checks: u64,
     /// The preemptions of the input that is being handled.
     fresh: Vec<Preemption>,
+    /// The launches since the previous check.
+    launches: Vec<Launch>,
     killed: BTreeSet<TaskKey>,
     records: BTreeMap<ClaimKey, Record>,
+    due: BTreeMap<ClaimKey, DueLaunch>,
 }
 
 /// Checks the invariants of claims.
@@ -110,6 +120,8 @@ pub struct ClaimChecker {
     preempted: BTreeSet<TaskKey>,
     /// For each claimant, in how many decisions tasks were preempted for it.
     decisions: BTreeMap<FrameworkId, u64>,
+    /// The preemptions that have led to no launch in a run without faults, oldest first.
+    pub unused: Vec<UnusedPreemption>,
     /// Whether an operator has acted on hosts, tasks or frameworks.
     pub has_interventions: bool,
     /// The cases that the checks have met, until the observer counts them.
@@ -149,8 +161,8 @@ impl ClaimChecker {
     /// victims were killed.
     pub fn on_answer(&mut self) {
         for term in self.terms.values_mut() {
+            term.due.clear();
             for record in term.records.values_mut() {
-                record.launch_due_since = None;
                 record.held = None;
             }
         }
@@ -159,8 +171,16 @@ impl ClaimChecker {
     /// Called when a leader emits a notice.
     pub fn on_notice(&mut self, master: usize, notice: &Notice) {
         match notice {
-            Notice::Claim { state, .. } => {
-                self.terms.entry(master).or_default().has_claims = true;
+            Notice::Claim {
+                framework_id,
+                name,
+                state,
+            } => {
+                let key = ClaimKey {
+                    framework_id: framework_id.clone(),
+                    name: name.clone(),
+                };
+                self.terms.entry(master).or_default().on_state(&key, *state);
                 self.probes.push(probe_of(*state));
             }
             Notice::Preempted {
@@ -202,16 +222,24 @@ impl ClaimChecker {
             } => {
                 term.killed.insert((framework_id.clone(), task_id.clone()));
             }
-            ToAgent::Run { framework, .. } => {
-                for (key, record) in &mut term.records {
-                    if framework.id.as_ref() != Some(&key.framework_id) {
-                        continue;
+            ToAgent::Run {
+                framework, tasks, ..
+            } if term.has_claims => {
+                let Some(framework_id) = &framework.id else {
+                    return;
+                };
+                term.launches.extend(tasks.iter().map(|task| Launch {
+                    task: (framework_id.clone(), task.task_id.clone()),
+                    agent_id: task.agent_id.clone(),
+                }));
+                term.due.retain(|key, due| {
+                    if key.framework_id != *framework_id {
+                        return true;
                     }
-                    record.holding_since = None;
-                    if record.launch_due_since.take().is_some() {
-                        self.probes.push("claims.launched-after-preemption");
-                    }
-                }
+                    let probe = due.settled_by(tasks);
+                    self.probes.extend(probe);
+                    probe.is_none()
+                });
             }
             _ => {}
         }
@@ -236,55 +264,68 @@ impl ClaimChecker {
             return Ok(());
         }
         let claims = leading.claims(now);
-        term.records.retain(|key, record| {
-            let mut views = claims.iter();
-            views.any(|view| key.names(view) && view.claim.amounts == record.amounts)
-        });
-        // Check once more after the last claim has ended, in case its resources were lost.
-        term.has_claims = !claims.is_empty();
         let occupancy = Occupancy::of(leading);
-        let mut decision = Decision {
-            leading,
-            occupancy: &occupancy,
-            claims: &claims,
-            killed: &term.killed,
-            probes: &mut self.probes,
-        };
-        for preemption in &fresh {
-            decision.check(preemption)?;
-        }
-        holds::check_sums(&claims, &occupancy)?;
-        let mut occupants = occupancy.hosts.values().flat_map(|host| &host.occupants);
+        let launches = std::mem::take(&mut term.launches);
         let mut check = Check {
             leading,
             occupancy: &occupancy,
             claims: &claims,
+            fresh: &fresh,
+            launches: &launches,
+            killed: &term.killed,
             now: now.mono,
             is_calm,
-            are_tasks_stopping: occupants.any(|one| one.is_being_killed(&term.killed)),
             probes: &mut self.probes,
         };
+        for preemption in &fresh {
+            check.check_preemption(preemption)?;
+        }
+        holds::check_sums(&claims, &occupancy)?;
+        term.records.retain(|key, record| {
+            let mut views = claims.iter();
+            views.any(|view| key.names(view) && view.since == record.claimed_at)
+        });
         for view in &claims {
-            let key = ClaimKey {
-                framework_id: view.framework_id.clone(),
-                name: view.claim.name.clone(),
-            };
-            let has_preempted = fresh.iter().any(|one| one.claim == key);
-            let record = term.records.entry(key).or_default();
-            record.amounts.clone_from(&view.claim.amounts);
-            check.holds(view, record)?;
-            if has_preempted {
-                record.launch_due_since = Some(now.mono);
-            }
-            if is_calm {
-                check.launch(view, record)?;
+            let record = term.records.entry(ClaimKey::of(view));
+            check.check_holds(view, record.or_insert_with(|| Record::new(view)))?;
+            if fresh.iter().any(|one| one.claim.names(view)) {
+                term.due.insert(ClaimKey::of(view), check.due_launch(view));
             }
         }
+        for (key, mut due) in std::mem::take(&mut term.due) {
+            if !is_calm {
+                break;
+            }
+            if let Some(unused) = check.check_launch(&key, &mut due)? {
+                check.probes.push("claims.withdrawn-after-preemption");
+                self.unused.push(unused);
+            } else {
+                term.due.insert(key, due);
+            }
+        }
+        // Check once more after the last claim has ended, in case its resources were lost.
+        term.has_claims = !claims.is_empty() || !term.due.is_empty();
         Ok(())
     }
 }
 
 impl Term {
+    fn on_state(&mut self, key: &ClaimKey, state: ClaimState) {
+        self.has_claims = true;
+        if state == ClaimState::OverQuota {
+            // Other work of the role has used up its limit.
+            self.due.remove(key);
+        }
+        let has_holds = matches!(
+            state,
+            ClaimState::Holding | ClaimState::Preempting | ClaimState::Ready
+        );
+        if !has_holds && let Some(record) = self.records.get_mut(key) {
+            // The next hold may begin before the next check.
+            record.clocks = Clocks::default();
+        }
+    }
+
     fn is_check_due(&mut self, leading: &Leading, now: Time, has_victims: bool) -> bool {
         let cycles = leading.allocation_runs();
         let had_cycle = std::mem::replace(&mut self.cycles, cycles) != cycles;
@@ -299,6 +340,8 @@ impl Term {
         if !is_due {
             // The records would have a gap.
             self.records.clear();
+            self.due.clear();
+            self.launches.clear();
         }
         is_due
     }
@@ -309,15 +352,22 @@ struct Check<'a> {
     leading: &'a Leading,
     occupancy: &'a Occupancy,
     claims: &'a [ClaimView],
+    fresh: &'a [Preemption],
+    launches: &'a [Launch],
+    /// The tasks that the leader has asked agents to kill, for any reason.
+    killed: &'a BTreeSet<TaskKey>,
     now: Time,
     is_calm: bool,
-    are_tasks_stopping: bool,
     probes: &'a mut Vec<&'static str>,
 }
 
 impl Check<'_> {
-    fn holds(&mut self, view: &ClaimView, record: &mut Record) -> Result<(), Broken> {
+    fn check_holds(&mut self, view: &ClaimView, record: &mut Record) -> Result<(), Broken> {
         let claim = &view.claim;
+        if record.claim != *claim {
+            record.claim.clone_from(claim);
+            record.clocks = Clocks::default();
+        }
         holds::check_size(view)?;
         let held = holds::held(view);
         if let Some(before) = record.held.replace(held.clone())
@@ -331,9 +381,8 @@ impl Check<'_> {
             holds::check_limits(self.leading, self.claims, self.occupancy, claim, &growth)?;
         }
         if view.status.holds.is_empty() && view.held.is_empty() {
-            record.holding_since = None;
+            record.clocks = Clocks::default();
             record.impossible_since = None;
-            record.timeout = None;
             return Ok(());
         }
         if holds::is_impossible(claim, self.occupancy) {
@@ -345,43 +394,32 @@ impl Check<'_> {
         } else {
             record.impossible_since = None;
         }
-        let timeout = claim.hold_for.or(self.leading.config().hold_timeout);
-        record.timeout = record.timeout.max(timeout);
-        if !view.victims.is_empty() || view.status.state == ClaimState::Ready {
-            // Stopping the victims and answering the offer have their own timeouts.
-            record.holding_since = None;
-        }
-        let since = *record.holding_since.get_or_insert(self.now);
-        let lasted = self.now.since(since);
-        if timeout.is_some_and(|most| lasted + REACTS_WITHIN >= most) {
-            self.probes.push("claims.hold-near-its-timeout");
-        }
-        let slack = if self.is_calm {
-            REACTS_WITHIN
-        } else {
-            WAITS_FOR + REACTS_WITHIN
-        };
-        let is_in_time = record.timeout.is_none_or(|most| lasted <= most + slack);
-        Broken::unless(is_in_time, "claims.holds-end", || {
-            format!("'{}' has held capacity for {lasted:?}", claim.name)
-        })
+        self.check_timeouts(view, &mut record.clocks)
     }
 
-    fn launch(&self, view: &ClaimView, record: &mut Record) -> Result<(), Broken> {
-        let Some(since) = &mut record.launch_due_since else {
-            return Ok(());
-        };
-        if self.are_tasks_stopping {
-            *since = self.now;
+    fn is_new(&self, occupant: &Occupant) -> bool {
+        let mut tasks = self.launches.iter().map(|launch| &launch.task);
+        tasks.any(|(framework_id, task_id)| occupant.is_task(framework_id, task_id))
+    }
+
+    fn is_victim(&self, occupant: &Occupant) -> bool {
+        let mut victims = self.claims.iter().flat_map(|view| &view.victims);
+        victims.any(|victim| occupant.is_task(&victim.framework_id, &victim.task_id))
+    }
+
+    /// Whether the occupant is being stopped, for any reason.
+    fn is_leaving(&self, occupant: &Occupant) -> bool {
+        if let Some(task_id) = &occupant.task_id {
+            let key = (occupant.framework_id.clone(), task_id.clone());
+            return occupant.is_killing || self.killed.contains(&key) || self.is_victim(occupant);
         }
-        let is_in_time = self.now.since(*since) <= LAUNCHES_WITHIN;
-        Broken::unless(is_in_time, "claims.preemption-leads-to-a-launch", || {
-            let state = view.status.state.name();
-            format!(
-                "the victims of '{}' have ended, but it is {state}",
-                view.claim.name
-            )
-        })
+        // An executor ends with its last task.
+        let mut tasks = self.occupancy.occupants().filter(|one| {
+            one.task_id.is_some()
+                && one.framework_id == occupant.framework_id
+                && one.executor_id == occupant.executor_id
+        });
+        tasks.all(|task| self.is_leaving(task))
     }
 }
 

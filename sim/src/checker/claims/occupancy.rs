@@ -1,6 +1,7 @@
 //! What runs on each agent, recounted from the leader's tasks and executors.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
 use tepui_core::master::leading::{AgentPart, Leading};
 use tepui_core::model::TaskState;
@@ -39,8 +40,10 @@ pub struct Occupant {
     pub amounts: Amounts,
     /// Whether it uses a persistent volume.
     pub has_volume: bool,
-    /// Whether its agent has reported that it is being killed.
+    /// Whether the leader has a request to kill it, or its agent reports that it is being killed.
     pub is_killing: bool,
+    /// The task's own grace period, or zero.
+    pub grace: Duration,
 }
 
 /// The scalars among some resources. Revocable resources are not counted.
@@ -94,7 +97,26 @@ impl Occupant {
             amounts: Amounts::of(resources),
             has_volume: resources.has_volumes(),
             is_killing: false,
+            grace: Duration::ZERO,
         }
+    }
+
+    pub(super) fn is_task(&self, framework_id: &FrameworkId, task_id: &TaskId) -> bool {
+        self.framework_id == *framework_id && self.task_id.as_ref() == Some(task_id)
+    }
+
+    /// The part of the task's id that all tasks of one attempt in the queue share. The leader
+    /// recognises gangs by a label instead.
+    fn attempt(&self) -> Option<(&str, &str)> {
+        let id = self.task_id.as_ref()?.as_str().strip_prefix("ct:q")?;
+        let (attempt, member) = id.rsplit_once(':')?;
+        Some((attempt, member.split('.').next()?))
+    }
+
+    /// Whether `other` is this task, or belongs to the same gang.
+    pub(super) fn ends_with(&self, other: &Occupant) -> bool {
+        let is_gang = self.attempt().is_some() && self.attempt() == other.attempt();
+        std::ptr::eq(self, other) || is_gang && self.framework_id == other.framework_id
     }
 }
 
@@ -161,7 +183,8 @@ impl Occupancy {
                     host.occupants.push(Occupant {
                         task_id: Some(info.task_id.clone()),
                         executor_id: info.executor.as_ref().map(|one| one.executor_id.clone()),
-                        is_killing: task.state == TaskState::Killing,
+                        is_killing: task.is_stopping || task.state == TaskState::Killing,
+                        grace: info.kill_grace.unwrap_or_default(),
                         ..Occupant::new(id, &info.resources)
                     });
                 }
@@ -174,6 +197,10 @@ impl Occupancy {
             }
         }
         Occupancy { hosts }
+    }
+
+    pub(super) fn occupants(&self) -> impl Iterator<Item = &Occupant> {
+        self.hosts.values().flat_map(|host| &host.occupants)
     }
 
     /// What counts towards the quota of a role: its reservations, and the other resources of those

@@ -1,20 +1,9 @@
 //! Checks a decision to preempt tasks, against a recount of what runs on the agents.
 
-use super::occupancy::{Occupancy, Occupant, Occupied, is_marked, times};
-use super::{Broken, Preemption, TaskKey};
-use std::collections::BTreeSet;
-use tepui_core::master::leading::{ClaimView, Leading};
+use super::occupancy::{Occupant, Occupied, is_marked, times};
+use super::{Broken, Check, Preemption};
+use tepui_core::master::leading::ClaimView;
 use tepui_core::resources::{Quantities, Role};
-
-/// The leader's state, right after it has chosen victims.
-pub(super) struct Decision<'a> {
-    pub leading: &'a Leading,
-    pub occupancy: &'a Occupancy,
-    pub claims: &'a [ClaimView],
-    /// The tasks that the leader has asked agents to kill, for any reason.
-    pub killed: &'a BTreeSet<TaskKey>,
-    pub probes: &'a mut Vec<&'static str>,
-}
 
 fn parts_on(view: &ClaimView, host: &Occupied) -> u32 {
     let holds = view.status.holds.iter();
@@ -22,8 +11,12 @@ fn parts_on(view: &ClaimView, host: &Occupied) -> u32 {
     here.map(|hold| hold.parts).sum()
 }
 
-impl Decision<'_> {
-    pub(super) fn check(&mut self, preemption: &Preemption) -> Result<(), Broken> {
+fn is_among(host: &Occupied, hosts: &[&Occupied]) -> bool {
+    hosts.iter().any(|one| one.agent.id == host.agent.id)
+}
+
+impl Check<'_> {
+    pub(super) fn check_preemption(&mut self, preemption: &Preemption) -> Result<(), Broken> {
         let (framework_id, task_id) = &preemption.victim;
         let mut views = self.claims.iter();
         let view = views.find(|view| preemption.claim.names(view));
@@ -32,7 +25,7 @@ impl Decision<'_> {
             let mut occupants = host.occupants.iter();
             occupants.find(|one| one.is_task(framework_id, task_id))
         });
-        let (Some(view), Some(host), Some(victim)) = (view, host, victim) else {
+        let (Some(view), Some(victim)) = (view, victim) else {
             let name = &preemption.claim.name;
             return Err(Broken {
                 invariant: "claims.preemption-makes-capacity",
@@ -42,8 +35,15 @@ impl Decision<'_> {
         let what = format!("{task_id} is preempted for '{}'", view.claim.name);
         self.check_roles(view, victim, &what)?;
         self.check_guarantee(victim, &what)?;
-        self.check_fit(view, host, &what)?;
-        self.check_need(view, host, victim, &what)
+        // A gang is one victim, on all its agents.
+        let has_victim = |host: &&Occupied| host.occupants.iter().any(|one| victim.ends_with(one));
+        let occupancy = self.occupancy;
+        let hosts: Vec<&Occupied> = occupancy.hosts.values().filter(has_victim).collect();
+        if hosts.len() > 1 {
+            self.probes.push("claims.gang-preempted");
+        }
+        self.check_fit(view, &hosts, &what)?;
+        self.check_need(view, &hosts, victim, &what)
     }
 
     fn check_roles(
@@ -59,11 +59,8 @@ impl Decision<'_> {
         Broken::unless(!victim.has_volume, invariant, || {
             format!("{what}, but it has a volume")
         })?;
-        let mut occupants = self
-            .occupancy
-            .hosts
-            .values()
-            .flat_map(|host| &host.occupants);
+        let occupancy = self.occupancy;
+        let mut occupants = occupancy.occupants();
         if occupants.any(|one| one.has_volume && is_marked(self.leading, &one.role)) {
             self.probes.push("claims.volume-spared");
         }
@@ -87,7 +84,10 @@ impl Decision<'_> {
             return Ok(());
         }
         self.probes.push("claims.guarantee-compared");
-        let kept = self.occupancy.consumed(&role, |one| !self.is_victim(one));
+        // The other tasks of a gang are lost too, even if the leader does not stop them.
+        let is_lost = |one: &Occupant| victim.ends_with(one) && !self.is_leaving(one);
+        let stays = |one: &Occupant| !self.is_victim(one) && !is_lost(one);
+        let kept = self.occupancy.consumed(&role, stays);
         let mut used = victim.amounts.common.iter();
         let is_kept = used.all(|(name, _)| kept.milli(name) >= guarantee.milli(name));
         Broken::unless(is_kept, "claims.guarantees-are-kept", || {
@@ -96,20 +96,25 @@ impl Decision<'_> {
     }
 
     /// Checks that the claim fits once the tasks that are being killed have ended.
-    fn check_fit(&mut self, view: &ClaimView, host: &Occupied, what: &str) -> Result<(), Broken> {
+    fn check_fit(
+        &mut self,
+        view: &ClaimView,
+        hosts: &[&Occupied],
+        what: &str,
+    ) -> Result<(), Broken> {
         let invariant = "claims.preemption-makes-capacity";
         let claim = &view.claim;
         let parts: u32 = view.status.holds.iter().map(|hold| hold.parts).sum();
         let is_whole = parts == claim.count || parts < claim.count && !claim.together;
-        Broken::unless(is_whole && parts_on(view, host) > 0, invariant, || {
-            let here = parts_on(view, host);
+        let here: u32 = hosts.iter().map(|host| parts_on(view, host)).sum();
+        Broken::unless(is_whole && here > 0, invariant, || {
             format!("{what}, with {parts} of {} parts, {here} here", claim.count)
         })?;
         if claim.together && claim.count > 1 {
             self.probes.push("claims.preempted-for-a-gang");
         }
         for other in self.occupancy.hosts.values() {
-            if other.agent.id != host.agent.id && !claim.together {
+            if !is_among(other, hosts) && !claim.together {
                 continue;
             }
             let needed = times(&claim.amounts, parts_on(view, other));
@@ -122,11 +127,11 @@ impl Decision<'_> {
         Ok(())
     }
 
-    /// Checks that the claim would not fit without this victim, on its agent or on another one.
+    /// Checks that the claim would not fit without this victim, on its agents or on another one.
     fn check_need(
         &mut self,
         view: &ClaimView,
-        host: &Occupied,
+        hosts: &[&Occupied],
         victim: &Occupant,
         what: &str,
     ) -> Result<(), Broken> {
@@ -136,12 +141,20 @@ impl Decision<'_> {
         }
         let invariant = "claims.victims-are-needed";
         self.probes.push("claims.victim-is-needed");
-        let left = host.left(|one| std::ptr::eq(one, victim) || !self.is_victim(one));
-        Broken::unless(
-            !left.common.contains(&self.promised(host)),
-            invariant,
-            || format!("{what}, which also fits if that task continues"),
-        )?;
+        // A claim that is planned later in the same step may free more than it needs.
+        let is_for_another = |one: &Occupant| {
+            let mut others = self.fresh.iter().filter(|other| !other.claim.names(view));
+            others.any(|other| one.is_task(&other.victim.0, &other.victim.1))
+        };
+        let stays =
+            |one: &Occupant| victim.ends_with(one) || !self.is_victim(one) || is_for_another(one);
+        let is_needed = hosts.iter().any(|host| {
+            let left = host.left(stays);
+            !left.common.contains(&self.promised(host))
+        });
+        Broken::unless(is_needed, invariant, || {
+            format!("{what}, which also fits if that task continues")
+        })?;
         let claim = &view.claim;
         let is_constrained = !claim.agents.is_empty()
             || !claim.only.is_empty()
@@ -151,7 +164,7 @@ impl Decision<'_> {
             return Ok(());
         }
         for other in self.occupancy.hosts.values() {
-            let is_usable = other.agent.id != host.agent.id
+            let is_usable = !is_among(other, hosts)
                 && other.is_in_service(self.leading)
                 && other.total().all.milli("gpus") == 0
                 && parts_on(view, other) < claim.per_agent_max.unwrap_or(u32::MAX);
@@ -186,29 +199,5 @@ impl Decision<'_> {
             let consumed = self.occupancy.consumed(role, |one| !self.is_leaving(one));
             !role.covers(claimant) && !consumed.contains(&quota.guarantees)
         })
-    }
-
-    fn is_victim(&self, occupant: &Occupant) -> bool {
-        let mut victims = self.claims.iter().flat_map(|view| &view.victims);
-        victims.any(|victim| occupant.is_task(&victim.framework_id, &victim.task_id))
-    }
-
-    /// Whether the occupant is being stopped, for any reason.
-    fn is_leaving(&self, occupant: &Occupant) -> bool {
-        if occupant.task_id.is_some() {
-            return self.is_victim(occupant) || occupant.is_being_killed(self.killed);
-        }
-        // An executor ends with its last task.
-        let all = self
-            .occupancy
-            .hosts
-            .values()
-            .flat_map(|host| &host.occupants);
-        let mut tasks = all.filter(|one| {
-            one.task_id.is_some()
-                && one.framework_id == occupant.framework_id
-                && one.executor_id == occupant.executor_id
-        });
-        tasks.all(|task| self.is_leaving(task))
     }
 }

@@ -4,11 +4,13 @@
 //! fits. Then they remove the apps, so that the batch work can finish.
 
 mod capacity;
+mod crashes;
 mod operator;
 
 use super::{Size, Verdict, pick, program, require, seconds};
 use crate::own::requests::{RETRY, Requests};
 use capacity::{Cluster, Instance};
+use crashes::{CRASHES_AFTER, CrashLoop};
 use operator::Operator;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -33,9 +35,11 @@ type Context<'a> = tepui_sim::replicated::Context<'a, Services>;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The time within which an instance that fits must start: half a second until it has a claim, 3 s
-/// of grace for the victims, one allocation cycle, and the interval of this check.
-const STARTS_WITHIN: Duration = Duration::from_secs(5);
+/// The time from a change of an app until the master has its new claim, and the interval of looks.
+const CHANGES_WITHIN: Duration = Duration::from_secs(2);
+
+/// The time from a change of an app until its surplus instances have ended.
+const STOPS_WITHIN: Duration = Duration::from_secs(4);
 
 /// How long timeouts and backoffs may delay an instance after the faults are healed.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
@@ -54,6 +58,15 @@ pub(crate) struct Settings {
     apps: usize,
     /// The percentage of runs without any app.
     absent: u64,
+    /// The percentage of the other runs that have only one app, which always crashes.
+    crashing: u64,
+    /// The percentage of runs in which the role of the apps is preemptible.
+    preemptible: u64,
+    /// The percentage of runs that begin with quotas.
+    quotas: u64,
+    /// The time within which an instance that fits must start: half a second until it has a claim,
+    /// 3 s of grace for the victims, one allocation cycle, and the interval of this check.
+    starts_within: Duration,
 }
 
 impl Default for Settings {
@@ -62,6 +75,10 @@ impl Default for Settings {
             every: Duration::from_secs(5),
             apps: 3,
             absent: 30,
+            crashing: 8,
+            preemptible: 15,
+            quotas: 33,
+            starts_within: Duration::from_secs(5),
         }
     }
 }
@@ -87,6 +104,7 @@ struct Wanted {
     is_unique: bool,
     avoids: Option<String>,
     has_volume: bool,
+    changed_at: Duration,
     /// By host name: since when a missing instance has fitted there.
     fits_since: BTreeMap<String, Duration>,
 }
@@ -102,6 +120,10 @@ pub(crate) struct AppOwners {
     next_change_at: Duration,
     healed_at: Option<Duration>,
     created: u32,
+    /// `Some` in the runs whose only app crashes.
+    crash_loop: Option<CrashLoop>,
+    /// How many of the observer's unused preemptions are checked.
+    unused_checked: usize,
     /// By the name of the app's tasks.
     apps: BTreeMap<String, Wanted>,
 }
@@ -184,8 +206,13 @@ impl AppOwners {
             is_unique: rng.chance(1, 4),
             avoids: rng.chance(1, 8).then(|| pick(rng, &hosts).clone()),
             has_volume: rng.chance(sixths, 6),
+            changed_at: cx.now(),
             fits_since: BTreeMap::new(),
         };
+        if self.crash_loop.is_some() {
+            wanted.instances = 1;
+            wanted.has_volume = false;
+        }
         if wanted.has_volume {
             wanted.size.gpus = 0;
         }
@@ -207,7 +234,7 @@ impl AppOwners {
         if names.len() < self.settings.apps && (names.is_empty() || self.rng.chance(1, 2)) {
             return self.create(cx);
         }
-        if names.is_empty() {
+        if names.is_empty() || self.crash_loop.is_some() {
             return;
         }
         let name = pick(&mut self.rng, &names);
@@ -216,6 +243,7 @@ impl AppOwners {
         }
         let wanted = self.apps.get_mut(&name).expect("it was just listed");
         wanted.instances = self.rng.below(4) as u32;
+        wanted.changed_at = cx.now();
         wanted.fits_since.clear();
         cx.note(|| format!("scale {name} to {}", wanted.instances));
         let apps = vec![(path(&name), AppChange::Scale(wanted.instances))];
@@ -229,9 +257,17 @@ impl AppOwners {
         self.send(cx, Change::DeleteApp(path(name)));
     }
 
+    /// An upper bound of the instances that the scheduler has yet to launch.
     fn missing_instances(&self, cx: &Context<'_>) -> u64 {
         let missing = |(name, wanted): (&String, &Wanted)| {
-            u64::from(wanted.instances).saturating_sub(hosts_of(cx, name).len() as u64)
+            // After a change, some processes may belong to instances that are being stopped.
+            let is_settled = cx.now() >= wanted.changed_at + STOPS_WITHIN;
+            let running = if is_settled {
+                hosts_of(cx, name).len()
+            } else {
+                0
+            };
+            u64::from(wanted.instances).saturating_sub(running as u64)
         };
         self.apps.iter().map(missing).sum()
     }
@@ -284,7 +320,7 @@ impl AppOwners {
         };
         for (name, wanted) in &self.apps {
             for (host, since) in &wanted.fits_since {
-                let is_in_time = cx.now() <= not_before.max(*since + STARTS_WITHIN);
+                let is_in_time = cx.now() <= not_before.max(*since + self.settings.starts_within);
                 require(is_in_time, "sharing.apps-start-in-time", || {
                     let leader = cx.leader().zip(cx.leader_now());
                     let why = leader.and_then(|(leader, now)| leader.why(now, &path(name)));
@@ -296,6 +332,34 @@ impl AppOwners {
         Ok(())
     }
 
+    /// Checks that the scheduler gives up a preemption only if the app has changed.
+    fn check_unused(&mut self, cx: &Context<'_>) -> Verdict {
+        let all = &cx.observer().claims.unused;
+        let new = &all[std::mem::replace(&mut self.unused_checked, all.len())..];
+        for unused in new {
+            let wanted = self.apps.get(unused.name.trim_start_matches('/'));
+            let is_excused = cx.framework_id() != Some(&unused.framework_id)
+                || wanted
+                    .is_none_or(|app| app.changed_at + CHANGES_WITHIN + unused.age >= cx.now());
+            require(is_excused, "sharing.preemptions-are-used", || {
+                let (name, age) = (&unused.name, unused.age);
+                format!("tasks were preempted for {name} {age:?} ago, but nothing was launched")
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, cx: &mut Context<'_>) -> Verdict {
+        if let Some(crash_loop) = &self.crash_loop {
+            return crash_loop.check(cx, Self::decisions(cx));
+        }
+        if cx.is_calm() || self.healed_at.is_some() {
+            self.look(cx);
+        }
+        self.check_starts(cx)?;
+        self.check_unused(cx)
+    }
+
     fn decisions(cx: &Context<'_>) -> u64 {
         let claims = &cx.observer().claims;
         cx.framework_id().map_or(0, |id| claims.decisions_for(id))
@@ -304,7 +368,7 @@ impl AppOwners {
     fn advance(&mut self, cx: &mut Context<'_>) -> Verdict {
         match &mut self.phase {
             Phase::Starting => {
-                self.operator.begin(cx, &mut self.rng);
+                self.operator.begin(cx, &mut self.rng, &self.settings);
                 self.phase = Phase::Changing;
             }
             Phase::Changing if self.healed_at.is_none() => {
@@ -332,7 +396,7 @@ impl AppOwners {
                 quiet_since,
                 decisions_max,
             } => {
-                let is_bounded = Self::decisions(cx) <= *decisions_max;
+                let is_bounded = Self::decisions(cx) <= *decisions_max || self.crash_loop.is_some();
                 require(is_bounded, "sharing.preemptions-stop", || {
                     "the apps are fixed, but preempt more often than instances are missing".into()
                 })?;
@@ -369,6 +433,12 @@ impl Users for AppOwners {
         if rng.chance(settings.absent.min(100), 100) {
             settings.apps = 0;
         }
+        let mut crash_loop = None;
+        if rng.chance(settings.crashing.min(100), 100) {
+            // Other apps would have to wait while this one uses the capacity that is held for them.
+            settings.apps = settings.apps.min(1);
+            crash_loop = Some(CrashLoop::default());
+        }
         AppOwners {
             settings,
             role: Role::new("services").expect("it is a role"),
@@ -379,6 +449,8 @@ impl Users for AppOwners {
             next_change_at: seconds(&mut rng, 2, 8),
             healed_at: None,
             created: 0,
+            crash_loop,
+            unused_checked: 0,
             apps: BTreeMap::new(),
             rng,
         }
@@ -407,10 +479,7 @@ impl Users for AppOwners {
             return;
         }
         cx.wake_after(LOOK_EVERY, 0);
-        if cx.is_calm() || self.healed_at.is_some() {
-            self.look(cx);
-        }
-        let verdict = self.check_starts(cx).and_then(|()| self.advance(cx));
+        let verdict = self.check(cx).and_then(|()| self.advance(cx));
         if let Err((invariant, found)) = verdict {
             cx.violate(invariant, found);
         }
@@ -433,9 +502,29 @@ impl Users for AppOwners {
     }
 
     fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
-        cx.run_program(process, program(&mut self.rng));
+        let mut program = program(&mut self.rng);
+        if self.crash_loop.is_some() {
+            program.exit = Some((process.started + process.delay + CRASHES_AFTER, 1));
+        }
+        cx.run_program(process, program);
         if let Some(wanted) = self.apps.get_mut(&process.task.name) {
             wanted.fits_since.clear();
+        }
+    }
+
+    fn on_process_end(&mut self, cx: &mut Context<'_>, _process: &Process, status: Option<i32>) {
+        // In a preemptible role, a crash can be reported as a preemption.
+        let is_safe = cx.leading().is_some_and(|one| !is_marked(one, &self.role));
+        if let Some(crash_loop) = &mut self.crash_loop
+            && status == Some(1)
+            && is_safe
+        {
+            let decisions = Self::decisions(cx);
+            let verdict = crash_loop.check(cx, decisions);
+            crash_loop.on_crash(cx, decisions);
+            if let Err((invariant, found)) = verdict {
+                cx.violate(invariant, found);
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! The operator of a shared cluster, who marks roles as preemptible and sets quotas.
 
-use super::Context;
+use super::{Context, Settings};
 use crate::sharing::pick;
 use std::collections::BTreeSet;
 use tepui_core::message::operator::{Amount, QuotaConfig, Request};
@@ -36,18 +36,18 @@ fn no_quota(role: &str) -> QuotaConfig {
 }
 
 impl Operator {
-    pub(super) fn begin(&mut self, cx: &mut Context<'_>, rng: &mut Rng) {
-        let marked: &[&str] = match rng.below(16) {
+    pub(super) fn begin(&mut self, cx: &mut Context<'_>, rng: &mut Rng, settings: &Settings) {
+        let marked: &[&str] = match rng.below(14) {
+            _ if rng.chance(settings.preemptible.min(100), 100) => &["services", "spark"],
             0 => &[],
-            1 | 2 => &["services", "spark"],
-            3..=5 => &["spark"],
-            6 => &["batch"],
+            1..=3 => &["spark"],
+            4 => &["batch"],
             _ => &["batch", "spark"],
         };
         for role in marked {
             mark(cx, role, true);
         }
-        if rng.chance(1, 3) {
+        if rng.chance(settings.quotas.min(100), 100) {
             self.add_quota(cx, rng);
             self.add_quota(cx, rng);
         }

@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskInfo;
+use tepui_core::resources::Quantities;
 use tepui_core::rng::Rng;
-use tepui_queue::{SubmissionId, TaskKey};
+use tepui_queue::{Ending, SubmissionId, TaskKey};
 use tepui_sim::replicated::Process;
 
 /// Without faults, the time within which a gang is complete, or all its tasks are stopped. A task
@@ -27,6 +28,12 @@ pub(super) struct Attempt {
     time_limit: Option<Duration>,
     launched_at: Duration,
     agents: BTreeSet<AgentId>,
+    /// What each task asks for.
+    pub amounts: Quantities,
+    /// Whether the queue has published the attempt's end.
+    is_over: bool,
+    /// Whether the queue has stored that the command runs.
+    is_known_to_run: bool,
     /// The tasks whose processes run, by rank.
     running: BTreeMap<u32, TaskId>,
     incomplete_since: Option<Duration>,
@@ -56,7 +63,42 @@ fn key_of(task: TaskKey) -> AttemptKey {
     (task.id, task.index, task.attempt)
 }
 
+impl Attempt {
+    pub(super) fn limit_ends_at(&self) -> Option<Duration> {
+        Some(self.started_at.unwrap_or(self.launched_at) + self.time_limit?)
+    }
+}
+
 impl Attempts {
+    /// The attempts that have a task on this agent, and have not ended.
+    pub(super) fn running_on(&self, agent_id: &AgentId) -> impl Iterator<Item = &Attempt> {
+        let all = self.all.values();
+        all.filter(move |attempt| !attempt.is_over && attempt.agents.contains(agent_id))
+    }
+
+    /// Called when a stored state shows that the queue has seen the attempt run.
+    pub(super) fn on_known_to_run(&mut self, key: AttemptKey) {
+        if let Some(attempt) = self.all.get_mut(&key) {
+            attempt.is_known_to_run = true;
+        }
+    }
+
+    /// Called when the queue publishes the end of an attempt. One that counts as not started runs
+    /// again, even without retries.
+    pub(super) fn on_ending(&mut self, key: AttemptKey, how: Ending) -> Verdict {
+        let Some(attempt) = self.all.get_mut(&key) else {
+            return Ok(());
+        };
+        attempt.is_over = true;
+        // The script of a gang does not start if one of its tasks does not.
+        let has_run = attempt.is_known_to_run && attempt.started_at.is_some() && attempt.hosts == 1;
+        let is_right = how != Ending::NotStarted || !has_run;
+        require(is_right, "queue.started-attempts-count", || {
+            let (id, index, _) = key;
+            format!("member {index} of submission {id} has run, but counts as not started")
+        })
+    }
+
     pub(super) fn get(&self, key: AttemptKey) -> Option<&Attempt> {
         self.all.get(&key)
     }
@@ -82,6 +124,7 @@ impl Attempts {
             hosts: work.submission.hosts,
             time_limit: work.submission.time_limit(),
             launched_at: now,
+            amounts: work.size.amounts(),
             ..Attempt::default()
         });
         if attempt.hosts > 1 {

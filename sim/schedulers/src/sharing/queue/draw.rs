@@ -24,6 +24,8 @@ pub(super) struct Work {
     pub runs_for: (Duration, Duration),
     /// The percentage of attempts that fail.
     pub fails: u64,
+    /// The host to which a constraint restricts it.
+    pub only_on: Option<String>,
     /// Whether a member fits into the empty cluster.
     pub fits: bool,
 }
@@ -54,12 +56,14 @@ pub(super) fn any(cx: &Context<'_>, rng: &mut Rng, settings: &Settings, name: &s
     template.needs.accepts_revocable = percent(rng, settings.revocable);
     let mut hosts: Vec<_> = cx.agents().collect();
     let mut gang = 1;
+    let mut only_on = None;
     if percent(rng, settings.gangs) {
         gang = pick(rng, &[2, 2, 2, 3]);
     } else if rng.chance(1, 10) {
         hosts = vec![pick(rng, &hosts)];
         let constraint = Constraint::parse(&["hostname", "IS", hosts[0].hostname.as_str()]);
         template.constraints = vec![constraint.expect("the constraint is valid")];
+        only_on = Some(hosts[0].hostname.clone());
     }
     let mut submission = Submission::new(name, pick(rng, &OWNERS), template);
     submission.key = Some(name.to_owned());
@@ -75,6 +79,7 @@ pub(super) fn any(cx: &Context<'_>, rng: &mut Rng, settings: &Settings, name: &s
         size,
         runs_for: (longest / 2, longest),
         fails: pick(rng, &[0, 0, 0, 40]),
+        only_on,
         fits: hosts.iter().filter(|host| size.fits(host)).count() >= gang as usize,
     }
 }
@@ -99,6 +104,7 @@ pub(super) fn shares(cx: &Context<'_>, rng: &mut Rng) -> Vec<Work> {
             size,
             runs_for: (shortest, SHARE_RUNS_FOR),
             fails: 0,
+            only_on: None,
             fits: true,
         }
     };

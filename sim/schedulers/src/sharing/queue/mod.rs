@@ -5,6 +5,7 @@ mod attempts;
 mod draw;
 mod jobs;
 mod order;
+mod promises;
 mod results;
 
 use super::{Verdict, pick, require, seconds};
@@ -12,7 +13,8 @@ use crate::own::requests::{RETRY, Requests};
 use attempts::Attempts;
 use draw::Work;
 use jobs::OneOffJobs;
-use order::{Launch, Promise};
+use order::Launch;
+use promises::Promise;
 use results::MemberResult;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +33,7 @@ type Context<'a> = tepui_sim::replicated::Context<'a, Jobs>;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The settings that a scenario can change. Numbers other than `requests` are percentages.
+/// The settings that a scenario can change. Plain numbers other than `requests` are percentages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// How many requests the users send at most.
@@ -58,6 +60,13 @@ pub(crate) struct Settings {
     jobs: u64,
     /// Runs in which the users only compete with one large array each.
     shares: u64,
+    /// How much later than promised a member may be launched. A promise excludes the time to stop
+    /// the tasks before it: 3 s of grace at a time limit, 3 s more for an eviction or for the rest
+    /// of a gang, 1 s until an eviction, and one cycle.
+    after_promise: Duration,
+    /// The same for the time at which time limits make room. The queue may also need 6 s to correct
+    /// its picture of the cluster.
+    after_limits: Duration,
 }
 
 impl Default for Settings {
@@ -75,6 +84,8 @@ impl Default for Settings {
             repeats: 8,
             jobs: 10,
             shares: 12,
+            after_promise: Duration::from_secs(8),
+            after_limits: Duration::from_secs(14),
         }
     }
 }
@@ -92,8 +103,10 @@ struct Submitted {
     is_cancelled: bool,
     /// How many requests to retry it have no response yet.
     open_retries: u32,
-    /// Whether the queue has ever said that it can never fit.
-    was_refused: bool,
+    accepted_at: Option<Wall>,
+    /// Whether some agents had not registered then, so that it could seem never to fit.
+    lacked_agents: bool,
+    has_launched: bool,
     is_finished: bool,
 }
 
@@ -124,8 +137,11 @@ pub(crate) struct Submitters {
     promise: Option<Promise>,
     /// The time of the last arrival, launch or end. The queue computes its order for that time.
     last_event_at: Wall,
-    /// The submissions that were first when the queue killed a task.
-    evicted_for: BTreeSet<SubmissionId>,
+    /// The submissions that were first when the queue evicted a member, with the latest such time.
+    evicted_for: BTreeMap<SubmissionId, Duration>,
+    /// The submissions with an attempt that has failed.
+    have_failed: BTreeSet<SubmissionId>,
+    has_had_quota: bool,
     /// How many processes other than the queue's had started at the last look.
     foreign_starts: u64,
     /// When something outside the queue last may have delayed its first submission.
@@ -169,7 +185,9 @@ impl Submitters {
             has_cancel: false,
             is_cancelled: false,
             open_retries: 0,
-            was_refused: false,
+            accepted_at: None,
+            lacked_agents: false,
+            has_launched: false,
             is_finished: false,
         });
         self.requests.push(cx, Purpose::Submit(name), request);
@@ -250,9 +268,8 @@ impl Submitters {
                 .expect("only these users submit");
             stored += 1;
             submitted.set_id(summary.id)?;
-            submitted.was_refused |= summary.never_fits;
             if !submitted.is_finished || !summary.counts.is_finished() {
-                submitted.check_members(cx, queue, &summary, &self.attempts)?;
+                submitted.check_members(cx, queue, &summary, &mut self.attempts)?;
             }
             if summary.counts.waiting > 0 && summary.never_fits && !submitted.work.fits {
                 hopeless.push(name.clone());
@@ -283,6 +300,8 @@ impl Submitters {
 
     fn look(&mut self, cx: &mut Context<'_>) -> Verdict {
         self.attempts.run_gangs(cx, &mut self.rng)?;
+        let quotas = cx.leading().map(|leading| &leading.operator_state().quotas);
+        self.has_had_quota |= quotas.is_some_and(|quotas| !quotas.is_empty());
         let Some(queue) = cx.leader().map(Jobs::queue) else {
             return Ok(());
         };
@@ -332,11 +351,11 @@ impl Submitters {
         match *event {
             queue::Output::Launched { id, at, passed, .. } => {
                 let name = name_of(id).expect("no submission is deleted");
-                require(
-                    !self.submitted[&name].is_cancelled,
-                    "queue.results-are-true",
-                    || format!("{name} is cancelled, but launches a member"),
-                )?;
+                let submitted = self.submitted.get_mut(&name).expect("it was submitted");
+                submitted.has_launched = true;
+                require(!submitted.is_cancelled, "queue.results-are-true", || {
+                    format!("{name} is cancelled, but launches a member")
+                })?;
                 self.check_order(cx, queue, &Launch { id, at, passed })
             }
             queue::Output::Ended {
@@ -349,11 +368,23 @@ impl Submitters {
                 let real = self.attempts.get((id, index, attempt));
                 let is_preempted = real.is_some_and(|real| real.is_preempted);
                 results::check_ending(cx, how, is_preempted)?;
+                self.attempts.on_ending((id, index, attempt), how)?;
+                if how == queue::Ending::Failed {
+                    self.have_failed.insert(id);
+                }
                 let name = name_of(id).expect("no submission is deleted");
                 let submitted = self.submitted.get_mut(&name).expect("it was submitted");
                 submitted.on_state(index, (state, attempt))
             }
-            queue::Output::Submitted { .. } | queue::Output::Finished { .. } => Ok(()),
+            queue::Output::Submitted { id } => {
+                let name = name_of(id).expect("no submission is deleted");
+                let submitted = self.submitted.get_mut(&name).expect("it was submitted");
+                let registered = cx.leading().map_or(0, |one| one.known_agents().count());
+                submitted.lacked_agents = registered < cx.agents().count();
+                submitted.accepted_at = Some(cx.wall());
+                submitted.set_id(id)
+            }
+            queue::Output::Finished { .. } => Ok(()),
         }
     }
 }
@@ -382,7 +413,9 @@ impl Users for Submitters {
             jobs: OneOffJobs::default(),
             promise: None,
             last_event_at: Wall(0),
-            evicted_for: BTreeSet::new(),
+            evicted_for: BTreeMap::new(),
+            have_failed: BTreeSet::new(),
+            has_had_quota: false,
             foreign_starts: 0,
             disturbed_at: Wall(0),
             rng,
@@ -467,8 +500,9 @@ impl Users for Submitters {
             Call::Kill { task_id, .. } => {
                 if let Some(key) = TaskKey::of(task_id) {
                     self.attempts.on_kill(key);
-                    let first = cx.leader().and_then(|leader| leader.queue().first());
-                    self.evicted_for.extend(first.map(|first| first.id));
+                    if let Some(leader) = cx.leader() {
+                        self.note_kill(cx, leader.queue(), key);
+                    }
                 }
             }
             _ => {}

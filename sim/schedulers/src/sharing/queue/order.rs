@@ -1,24 +1,15 @@
-//! Checks the order in which members start: promised starts, ageing, and the shares of users. These
-//! checks apply only to runs without faults.
+//! Checks the order in which members start: ageing, and the shares of users. These checks apply
+//! only to runs without faults.
 
 use super::draw::SHARE_RUNS_FOR;
 use super::{Context, Submitted, Submitters};
 use crate::sharing::{Verdict, require};
 use std::time::Duration;
 use tepui_core::time::Wall;
-use tepui_queue::{Order, Queue, SubmissionId};
+use tepui_queue::{Ending, Order, Queue, SubmissionId, TaskKey};
 
-/// How much later than promised a member may be launched. A promise excludes the time to stop the
-/// tasks before it: 1 s until an eviction, 2 s for a gang to exit, 3 s of grace, and one cycle.
-const LATE_BY_MS: i64 = 7_000;
-
-/// The earliest start that the queue has promised to its first submission.
-#[derive(Debug)]
-pub(super) struct Promise {
-    id: SubmissionId,
-    start: Wall,
-    is_passed: bool,
-}
+/// The queue may set work aside that apps or quotas have blocked for 45 s.
+const BLOCKED_AFTER_MS: i64 = 44_000;
 
 /// The launch of one attempt.
 pub(super) struct Launch {
@@ -29,68 +20,6 @@ pub(super) struct Launch {
 }
 
 impl Submitters {
-    /// Whether processes run that are not the queue's, or have started since the last call. The
-    /// queue sees neither these processes nor the capacity that they take.
-    fn has_neighbours(&mut self, cx: &Context<'_>) -> bool {
-        let observer = cx.observer();
-        let starts = observer.tallies.task_starts - self.attempts.starts;
-        let has_new = std::mem::replace(&mut self.foreign_starts, starts) != starts;
-        has_new || observer.tasks.running() as u64 > self.attempts.starts - self.attempts.ends
-    }
-
-    /// Records the promise to the first submission. It ends if another one becomes first.
-    pub(super) fn note_promise(&mut self, cx: &Context<'_>, queue: &Queue) {
-        let first = if self.has_neighbours(cx) {
-            None
-        } else {
-            queue.first()
-        };
-        let Some(first) = first else {
-            self.promise = None;
-            return;
-        };
-        self.promise.take_if(|promise| promise.id != first.id);
-        let Some(start) = first.start else {
-            return;
-        };
-        let promise = self.promise.get_or_insert(Promise {
-            id: first.id,
-            start,
-            is_passed: false,
-        });
-        promise.start = promise.start.min(start);
-    }
-
-    pub(super) fn check_promise(&mut self, cx: &Context<'_>, queue: &Queue) -> Verdict {
-        self.note_promise(cx, queue);
-        let Some(promise) = &self.promise else {
-            return Ok(());
-        };
-        let mut claims = cx.claims().into_iter();
-        let own = format!("submission {}", promise.id);
-        let leading = cx.leading();
-        let is_void = !cx.is_calm()
-            || cx.is_any_misbehaving()
-            || leading.is_none_or(|one| !one.operator_state().quotas.is_empty())
-            || claims.any(|view| view.claim.name != own && !view.status.holds.is_empty());
-        if is_void {
-            self.promise = None;
-            self.disturbed_at = cx.wall();
-            return Ok(());
-        }
-        let late_by = cx.wall().0 - promise.start.max(self.disturbed_at).0;
-        require(
-            late_by <= LATE_BY_MS,
-            "queue.promised-starts-are-kept",
-            || {
-                format!(
-                    "submission {} should have started {late_by} ms ago",
-                    promise.id
-                )
-            },
-        )
-    }
-
     pub(super) fn check_order(
         &mut self,
         cx: &mut Context<'_>,
@@ -100,66 +29,78 @@ impl Submitters {
         if launch.passed.is_some() {
             cx.probe("queue.backfilled");
         }
-        if let Some(promise) = &mut self.promise {
-            promise.is_passed |= launch.passed == Some(promise.id);
-        }
-        if let Some(promise) = self.promise.take_if(|one| one.id == launch.id) {
-            cx.probe(match promise.is_passed {
-                true => "queue.promise-kept-despite-backfill",
-                false => "queue.promise-kept",
-            });
-        }
-        if launch.passed.is_none() {
-            // Another submission was first, if only within one step.
-            self.promise = None;
-        }
+        self.settle_promise(cx, launch);
         if !cx.is_calm() {
             return Ok(());
         }
         if self.compares_shares {
             return self.check_shares(cx, queue, launch);
         }
-        self.check_age(cx, queue, launch)
+        let verdict = self.check_age(cx, launch);
+        // An eviction in the same step is for the next member.
+        let evicted_at = self.evicted_for.get(&launch.id);
+        if launch.passed.is_none() && evicted_at.is_some_and(|at| *at < cx.now()) {
+            self.evicted_for.remove(&launch.id);
+        }
+        verdict
     }
 
-    /// Checks that an old submission is passed only by backfilling.
-    fn check_age(&mut self, cx: &mut Context<'_>, queue: &Queue, launch: &Launch) -> Verdict {
-        if self.evicted_for.remove(&launch.id) {
-            // A submission stays first once members were evicted for it.
+    /// Called when the queue kills a task. A submission stays first once members were evicted for
+    /// it, but not after any other kill.
+    pub(super) fn note_kill(&mut self, cx: &Context<'_>, queue: &Queue, key: TaskKey) {
+        let attempt = self.attempts.get((key.id, key.index, key.attempt));
+        let ended_at = attempt.and_then(|attempt| attempt.ended_at);
+        let is_clean_up = ended_at.is_some_and(|at| cx.now() >= at + Duration::from_secs(1));
+        let end = queue.member(key.id, key.index).and_then(|one| one.end);
+        // A success can replace the eviction before the kill is sent.
+        let may_be_evicted =
+            end.is_none_or(|end| matches!(end.how, Ending::Evicted | Ending::Succeeded));
+        if may_be_evicted && !is_clean_up {
+            let first = queue.first().map(|first| (first.id, cx.now()));
+            self.evicted_for.extend(first);
+        }
+    }
+
+    /// Whether the queue may have taken a submission out of the order. It decides that for all
+    /// work of one size together.
+    fn may_be_set_aside(&self, submitted: &Submitted, now: Wall) -> bool {
+        let may_be_blocked = self.foreign_starts > 0 || self.has_had_quota;
+        let mut alike = self.submitted.values();
+        !submitted.work.fits
+            || alike.any(|one| {
+                let is_old = one
+                    .accepted_at
+                    .is_some_and(|at| now.0 - at.0 >= BLOCKED_AFTER_MS);
+                one.work.size == submitted.work.size
+                    && (one.lacked_agents || may_be_blocked && is_old)
+            })
+    }
+
+    /// Checks that no younger submission is first while an old one waits. Whether the launch
+    /// delays the first submission shows in its start.
+    fn check_age(&self, cx: &mut Context<'_>, launch: &Launch) -> Verdict {
+        let first = launch.passed.unwrap_or(launch.id);
+        if self.evicted_for.contains_key(&first) {
             return Ok(());
         }
-        let (ordered_at, ageing) = match self.config.order {
-            Order::Fair => (
-                self.last_event_at,
-                self.config.ageing + Duration::from_secs(1),
-            ),
-            Order::Arrival => (launch.at, Duration::ZERO),
-        };
-        let ageing_ms = ageing.as_millis() as i64;
-        for summary in queue.summaries().filter(|summary| summary.id <= launch.id) {
-            let waited_ms = ordered_at.0 - summary.submitted.0;
-            if summary.id == launch.id && waited_ms > ageing_ms && self.config.order == Order::Fair
-            {
+        let ageing_ms = (self.config.ageing + Duration::from_secs(1)).as_millis() as i64;
+        for submitted in self.submitted.values() {
+            let Some((id, accepted_at)) = submitted.id.zip(submitted.accepted_at) else {
+                continue;
+            };
+            let is_aged = self.last_event_at.0 - accepted_at.0 > ageing_ms;
+            if id == launch.id && is_aged && self.config.order == Order::Fair {
                 cx.probe("queue.old-submission-started");
             }
-            let submitted = &self.submitted[&summary.submission.name];
-            let is_due = summary.id < launch.id
-                && summary.started.is_none()
-                && waited_ms > ageing_ms
-                && !summary.never_fits
-                && !submitted.was_refused
-                && !submitted.has_cancel;
-            require(
-                !is_due || launch.passed.is_some(),
-                "queue.old-ones-go-first",
-                || {
-                    let old = summary.id;
-                    format!(
-                        "submission {} is first, but {old} has waited {waited_ms} ms",
-                        launch.id
-                    )
-                },
-            )?;
+            let is_due = id < first
+                && (is_aged || self.config.order == Order::Arrival)
+                && !submitted.has_launched
+                && !submitted.has_cancel
+                && !self.may_be_set_aside(submitted, launch.at);
+            require(!is_due, "queue.old-ones-go-first", || {
+                let waited_ms = launch.at.0 - accepted_at.0;
+                format!("submission {first} is first, but {id} has waited {waited_ms} ms")
+            })?;
         }
         Ok(())
     }
@@ -192,8 +133,7 @@ impl Submitters {
             let waits = other.id != own.id
                 && other.counts.waiting > 0
                 && other.submitted < launch.at
-                && !other.never_fits
-                && !submitted.was_refused;
+                && !self.may_be_set_aside(submitted, launch.at);
             if !waits {
                 continue;
             }

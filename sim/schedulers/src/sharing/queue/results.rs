@@ -49,7 +49,7 @@ impl Submitted {
         cx: &mut Context<'_>,
         queue: &Queue,
         summary: &Summary,
-        attempts: &Attempts,
+        attempts: &mut Attempts,
     ) -> Verdict {
         let mut counts = Counts::default();
         for index in self.work.submission.indices().iter_from(0) {
@@ -64,6 +64,9 @@ impl Submitted {
                 MemberState::Failed => &mut counts.failed,
                 MemberState::Cancelled => &mut counts.cancelled,
             } += 1;
+            if member.state == MemberState::Running && member.started.is_some() {
+                attempts.on_known_to_run((summary.id, index, member.attempts));
+            }
             self.on_state(index, (member.state, member.attempts))?;
             self.check_member(cx, summary, &member, attempts)?;
         }
