@@ -12,10 +12,10 @@ const MASTER: &str = "master-";
 
 /// The name prefixes of all entries in a local cluster's directory, other than the masters'
 /// directories.
-const OTHER_NAMES: [&str; 6] = ["agent-", "lock", "logs", "lost+found", SHARING, "state"];
+const OTHER_NAMES: [&str; 5] = ["agent-", "lock", "logs", "lost+found", "state"];
 
-/// An empty file that marks a cluster with the settings for sharing. Release 0.2.0 did not write
-/// it, so the clusters of that release keep their behaviour.
+/// An empty file in each master's directory that marks a cluster with the settings for sharing.
+/// Release 0.2.0 did not write it, so the clusters of that release keep their behaviour.
 const SHARING: &str = "sharing";
 
 /// Creates a directory for each master, and lets tasks reach their files.
@@ -38,20 +38,23 @@ pub(super) fn prepare(directory: &Path, masters: u16) -> Result<(), Failure> {
              another --work_dir"
         )));
     }
-    if found == 0 {
-        fs::write(directory.join(SHARING), "").map_err(failed)?;
-    }
     // Create all directories before the first master starts. If this process is killed soon after,
     // the next one still finds the right number of masters.
     for number in 1..=masters {
-        fs::create_dir_all(directory.join(format!("{MASTER}{number}"))).map_err(failed)?;
+        let own = directory.join(format!("{MASTER}{number}"));
+        fs::create_dir_all(&own).map_err(failed)?;
+        if found == 0 {
+            fs::write(own.join(SHARING), "").map_err(failed)?;
+        }
     }
     let_tasks_pass(directory).map_err(failed)
 }
 
 /// Whether the cluster gets the settings for sharing that `tepui init` gives a new cluster.
 pub(super) fn has_sharing_settings(directory: &Path) -> bool {
-    directory.join(SHARING).exists()
+    let masters = (1..=u16::MAX).map(|number| directory.join(format!("{MASTER}{number}")));
+    let mut masters = masters.take_while(|own| own.is_dir());
+    masters.any(|own| own.join(SHARING).exists())
 }
 
 /// Lets tasks that do not run as root traverse the directory, to reach their sandboxes and volumes.
@@ -88,4 +91,18 @@ pub(super) fn note_resources(directory: &Path, name: &str, resources: &str) -> R
     let path = directory.join(format!("{name}.resources"));
     let failed = |error| Failure::run(format!("cannot write {}: {error}", path.display()));
     fs::write(&path, resources).map_err(failed)
+}
+
+#[test]
+fn a_file_of_the_user_is_neither_changed_nor_taken_for_a_mark() {
+    let new = tempfile::tempdir().unwrap();
+    let old = tempfile::tempdir().unwrap();
+    fs::create_dir(old.path().join("master-1")).unwrap();
+    for (directory, is_new) in [(new.path(), true), (old.path(), false)] {
+        let notes = directory.join("sharing");
+        fs::write(&notes, "notes").unwrap();
+        assert!(prepare(directory, 1).is_ok());
+        assert_eq!(fs::read_to_string(notes).unwrap(), "notes");
+        assert_eq!(has_sharing_settings(directory), is_new);
+    }
 }
