@@ -1,6 +1,6 @@
 //! The agents of an export, with their free resources.
 
-use crate::preemption::{Stoppable, stoppable};
+use crate::preemption::{Stoppable, join_groups, stoppable};
 use crate::quota::Usage;
 use crate::{Error, STEPS_DEFAULT, UsedNetworks};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -31,6 +31,11 @@ pub struct Agents<'a> {
     pub yielding: Quantities,
     /// Whether any agent has a task that may be preempted.
     pub has_stoppable: bool,
+    /// The members of each group of stoppable tasks: the index of an agent, and an index into its
+    /// [`Host::stoppable`].
+    pub groups: BTreeMap<usize, Vec<(usize, usize)>>,
+    /// The resources of the tasks that the master is stopping for claims, each with its agent.
+    pub stopping: Vec<(usize, &'a Resources)>,
     /// How many agents are not marked unreachable. `unresponsive` counts how many of these agents
     /// do not respond.
     pub admitted: usize,
@@ -62,13 +67,13 @@ pub struct Host<'a> {
     pub agent: Arc<tepui_workload::Agent>,
     pub total: Resources,
     pub free: Resources,
-    /// The resources in use, each allocated to its role.
+    /// The resources in use, each allocated to its role. The first entry is the anonymous load.
     pub used: Vec<Resources>,
     /// The tasks of frameworks that are not app schedulers, each with the index of its framework.
     pub foreign: Vec<(usize, &'a tepui_export::Task)>,
-    /// The tasks that may be preempted.
+    /// The tasks that may be preempted. Where no claim is served, only the members of groups.
     pub stoppable: Vec<Stoppable<'a>>,
-    /// The sum of `stoppable`.
+    /// The sum of `stoppable`; zero where no claim is served.
     pub preemptible: Quantities,
     /// The part of `preemptible` that no guarantee can protect.
     pub yielding: Quantities,
@@ -102,6 +107,8 @@ impl<'a> Agents<'a> {
             by_cpus_without_yielding: Vec::new(),
             yielding: Quantities::ZERO,
             has_stoppable: false,
+            groups: BTreeMap::new(),
+            stopping: Vec::new(),
             admitted: admitted.count(),
             unresponsive: unresponsive.count(),
             usage: Usage::default(),
@@ -130,6 +137,9 @@ impl<'a> Agents<'a> {
             let Some(agent) = self.index(&task.agent_id) else {
                 continue;
             };
+            if task.is_preempted {
+                self.stopping.push((agent, &task.resources));
+            }
             if framework.apps().is_none() {
                 self.all[agent].foreign.push((index, task));
                 self.all[agent].used.push(task.resources.clone());
@@ -206,31 +216,47 @@ impl<'a> Agents<'a> {
         }
     }
 
-    fn add_stoppable(&mut self) {
-        let export = self.export;
-        for one in export
-            .frameworks
-            .iter()
-            .flat_map(|one| stoppable(export, one))
-        {
-            let task = one.tasks[0];
-            // The resources of an instance that is being killed already count as free.
-            let is_ending = one.framework.apps().is_some()
-                && (one.framework.info.id.as_ref())
-                    .is_some_and(|id| self.used_by(id, &Task::instance_of(&task.id)).is_none());
-            let Some(host) = self.index(&task.agent_id).map(|index| &mut self.all[index]) else {
-                continue;
-            };
-            if is_ending || !host.is_open || host.excludes_claims {
-                continue;
-            }
+    /// Whether these are tasks of an instance that is being killed. Its resources already count as
+    /// free.
+    fn is_ending(&self, one: &Stoppable<'_>) -> bool {
+        let Some(id) = one.framework.apps().and(one.framework.info.id.as_ref()) else {
+            return false;
+        };
+        let instance = Task::instance_of(&one.tasks[0].id);
+        self.used_by(id, &instance).is_none()
+    }
+
+    fn add_to_its_host(&mut self, one: Stoppable<'a>) {
+        let Some(agent) = self.index(&one.tasks[0].agent_id) else {
+            return;
+        };
+        let host = &mut self.all[agent];
+        if let Some(group) = &one.victim.group {
+            let members = self.groups.entry(group.id).or_default();
+            members.push((agent, host.stoppable.len()));
+        }
+        if host.is_open && !host.excludes_claims {
             host.preemptible.add(&one.victim.amounts);
-            if export.always_yields(&one.victim.role) {
+            if self.export.always_yields(&one.victim.role) {
                 host.yielding.add(&one.victim.amounts);
                 self.yielding.add(&one.victim.amounts);
             }
-            host.stoppable.push(one);
             self.has_stoppable = true;
+        } else if one.victim.group.is_none() {
+            return;
+        }
+        host.stoppable.push(one);
+    }
+
+    fn add_stoppable(&mut self) {
+        let export = self.export;
+        let mut next_group = 0;
+        for framework in &export.frameworks {
+            let mut all = stoppable(export, framework);
+            all.retain(|one| !self.is_ending(one));
+            for one in join_groups(all, &mut next_group) {
+                self.add_to_its_host(one);
+            }
         }
         if !self.has_stoppable {
             return;

@@ -47,6 +47,8 @@ pub struct Available<'a> {
     pub agents: &'a Agents<'a>,
     changed: BTreeMap<usize, Resources>,
     closed: BTreeSet<usize>,
+    /// See [`Self::vacate`].
+    pub vacated: BTreeSet<usize>,
     pub usage: Usage,
     /// The preempted tasks: the index of an agent, and an index into its stoppable tasks.
     pub preempted: BTreeSet<(usize, usize)>,
@@ -63,6 +65,7 @@ impl<'a> Available<'a> {
             agents,
             changed: BTreeMap::new(),
             closed: BTreeSet::new(),
+            vacated: BTreeSet::new(),
             usage: agents.usage.clone(),
             preempted: BTreeSet::new(),
             is_without_yielding: false,
@@ -115,6 +118,7 @@ impl<'a> Available<'a> {
     /// roles' quota usage. If `is_lost` is set, also subtracts the agent's reservations.
     pub fn vacate(&mut self, agent: usize, is_lost: bool) {
         self.usage.vacate(&self.agents.all[agent], is_lost);
+        self.vacated.insert(agent);
     }
 
     pub fn allowance(&self, role: &Role) -> Option<Quantities> {

@@ -6,6 +6,7 @@ use crate::progress::Progress;
 use crate::work::Work;
 use crate::{Capacity, Error, Uncertainty, Verdict};
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::rc::Rc;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -378,6 +379,8 @@ impl<'a> Capacity<'a> {
         }
         let mut work = Work::new(framework, job.name.as_str(), role, job.needs(), 1);
         work.census = RefCell::new(census);
+        // A further run of a concurrent job competes with the run that waits.
+        work.claim_name = (!job.concurrent).then(|| format!("job {}", job.name));
         if job.network_group.is_some() && work.uncertainty_if_fits.is_none() {
             let networks = &self.agents.networks;
             work.uncertainty_if_fits = networks.of_run(self.agents.export, &work.name, job);

@@ -116,7 +116,7 @@ impl Capacity<'_> {
         agents.networks.of_instances(agents.export, &joining)
     }
 
-    fn others<'q>(&'q self, question: &Question<'_>) -> Vec<&'q Progress> {
+    pub(crate) fn others<'q>(&'q self, question: &Question<'_>) -> Vec<&'q Progress> {
         let mut all = question.subjects.iter().chain(&self.advancing);
         let frees_resources = all.any(Progress::has_kills);
         // A stuck app can advance only if kills free resources, or if the app's role gets more

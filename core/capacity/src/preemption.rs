@@ -1,23 +1,23 @@
 //! Preemption and held capacity. The scheduler's own [`Pool`](tepui_workload::Pool) builds each
 //! claim, and the master's own [`choose`] picks its agents and victims.
 
-use crate::agents::{Agents, add};
+use crate::agents::{Agents, add, is_exclusive};
 use crate::available::Available;
 use crate::orders::Question;
 use crate::progress::Progress;
 use crate::work::Work;
 use crate::{Capacity, Cause, Preempted, Uncertainty, Verdict};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{Claim, ClaimState};
 use tepui_core::placement::{
-    Need, Site, Victim, choose, is_protected, may_preempt, parts_guaranteed, parts_within, reduced,
-    set_limit, slack,
+    Group, Need, Site, Victim, choose, is_protected, may_preempt, parts_guaranteed, parts_within,
+    reduced, set_limit, slack,
 };
-use tepui_core::resources::{Quantities, Resources, Value};
+use tepui_core::resources::{Quantities, Resources, Role, Value};
 use tepui_export::{Export, Framework, Gap, Task};
 use tepui_workload::{Agent, ClaimRank, ClaimTerms};
 
@@ -80,12 +80,49 @@ pub fn stoppable<'a>(export: &Export, framework: &'a Framework) -> Vec<Stoppable
                 amounts: resources.quantities(),
                 tasks: tasks.len() as u32,
                 started_at: starts.min().unwrap_or_default(),
+                group: None,
             },
             tasks,
             resources,
         });
     }
     all
+}
+
+/// Links those stoppable tasks of one framework that end together, and numbers their groups from
+/// `next_id`. Leaves out a group unless each of its tasks may be stopped.
+pub fn join_groups<'a>(all: Vec<Stoppable<'a>>, next_id: &mut usize) -> Vec<Stoppable<'a>> {
+    let mut joined = Vec::new();
+    let mut groups: BTreeMap<(u32, u32), Vec<Stoppable<'a>>> = BTreeMap::new();
+    for one in all {
+        match one.tasks[0].group {
+            Some(group) => groups.entry((group.id, group.tasks)).or_default().push(one),
+            None => joined.push(one),
+        }
+    }
+    for ((_, tasks), members) in groups {
+        let first = &members[0].victim;
+        let has_one_role = members.iter().all(|one| one.victim.role == first.role);
+        if members.len() != tasks as usize || !has_one_role {
+            continue;
+        }
+        let mut group = Group {
+            id: *next_id,
+            amounts: Quantities::ZERO,
+            tasks,
+            started_at: first.started_at,
+        };
+        *next_id += 1;
+        for one in &members {
+            group.amounts.add(&one.victim.amounts);
+            group.started_at = group.started_at.min(one.victim.started_at);
+        }
+        for mut one in members {
+            one.victim.group = Some(group.clone());
+            joined.push(one);
+        }
+    }
+    joined
 }
 
 impl Work {
@@ -98,7 +135,8 @@ impl Work {
     }
 
     fn is_claimant(&self, claim: &tepui_export::Claim) -> bool {
-        claim.framework_id.as_ref() == Some(&self.framework_id) && claim.name == self.name.id
+        claim.framework_id.as_ref() == Some(&self.framework_id)
+            && self.claim_name.as_ref() == Some(&claim.name)
     }
 }
 
@@ -243,6 +281,7 @@ impl<'a> Available<'a> {
                 .collect()
         });
         let mut placed = Vec::new();
+        let mut groups = BTreeSet::new();
         for part in choice.placed {
             let agent = agents[part.site];
             let candidates = self.candidates_on(agent, work);
@@ -258,11 +297,56 @@ impl<'a> Available<'a> {
                     self.occupy(agent, &one.resources, &one.victim.role);
                 } else {
                     self.preempted.insert((agent, index));
+                    groups.extend(one.victim.group.as_ref().map(|group| group.id));
                 }
             }
             placed.extend(more);
         }
+        for id in groups {
+            self.stop_group(id);
+        }
         placed
+    }
+
+    /// Stops those members of a group that still run.
+    fn stop_group(&mut self, id: usize) {
+        let agents = self.agents;
+        for &(agent, index) in &agents.groups[&id] {
+            let host = &agents.all[agent];
+            let is_freed = host.is_draining || self.vacated.contains(&agent);
+            if self.preempted.insert((agent, index)) && !is_freed {
+                agents.spend(SITE_STEPS);
+                self.release(agent, &host.stoppable[index].resources);
+            }
+        }
+    }
+
+    /// Frees all that could be preemptible without the reader's knowledge: whatever runs in other
+    /// roles than `own`, except for the tasks that are known to be preemptible.
+    fn release_possible_victims(&mut self, own: &BTreeSet<&Role>) {
+        let agents = self.agents;
+        for (agent, host) in agents.all.iter().enumerate() {
+            if !self.is_open(agent) || agents.is_spent() {
+                continue;
+            }
+            let mut by_role: BTreeMap<&Role, Resources> = BTreeMap::new();
+            for (index, used) in host.used.iter().enumerate() {
+                agents.spend(SITE_STEPS);
+                let is_load = index == 0;
+                for item in used.iter().filter(|item| is_exclusive(item)) {
+                    if let Some(role) = &item.kind.allocation
+                        && !own.contains(role)
+                        && (is_load || !agents.export.operator.is_preemptible(role))
+                    {
+                        // This fails only if a damaged export uses a port or a disk twice.
+                        let _ = by_role.entry(role).or_default().include(item);
+                    }
+                }
+            }
+            for used in by_role.values() {
+                self.release(agent, used);
+            }
+        }
     }
 
     /// The tasks that have been preempted so far.
@@ -305,26 +389,32 @@ impl Capacity<'_> {
                 |one: &Progress| one.goal.is_some() || !export.always_yields(&one.work.role);
             question.subjects.retain(stays);
         }
+        if export.claims.is_empty() {
+            return self.with_unknowns(&question, self.decide_orders(&question));
+        }
+        let others = self.others(&question);
         let holds = Vec::from_iter(export.claims.iter().filter(|claim| {
-            let mut subjects = question.subjects.iter();
-            let is_usable = subjects.any(|one| one.work.is_claimant(claim))
+            // Free capacity is open to all who compete, so a hold is freed only if its claimant
+            // has no rival.
+            let mut competing = question.subjects.iter().chain(others.iter().copied());
+            let is_usable = competing.all(|one| one.work.is_claimant(claim))
                 || (is_free_to_preempt && export.always_yields(&claim.role));
-            !claim.held.is_empty() && !is_usable
+            claim.has_holds() && !is_usable
         }));
         let Some(first) = holds.first() else {
             return self.with_unknowns(&question, self.decide_orders(&question));
         };
-        let without_holds = question.clone();
+        let mut with_holds = question.clone();
         for claim in &holds {
             self.agents.spend(claim.held.len() as u64);
             for (id, held) in claim.holds() {
                 if let Some(agent) = self.agents.index(id) {
-                    question.available.occupy(agent, &held, &claim.role);
+                    with_holds.available.occupy(agent, &held, &claim.role);
                 }
             }
         }
-        let verdict = self.decide_orders(&question);
-        if matches!(verdict, Verdict::DoesNotFit(_)) && self.decide_orders(&without_holds).fits() {
+        let verdict = self.decide_orders(&with_holds);
+        if matches!(verdict, Verdict::DoesNotFit(_)) && self.decide_orders(&question).fits() {
             // The hold may expire, or the other work may use it.
             return Verdict::CannotTell(Uncertainty::Held(export.claimant(first)));
         }
@@ -377,16 +467,38 @@ impl Capacity<'_> {
         Some(Uncertainty::Claimed(export.claimant(rival)))
     }
 
-    fn unknown_with_shortfall(&self, question: &Question<'_>) -> Option<Uncertainty> {
+    /// Returns an uncertainty if victims that are not modelled could fix a shortfall: those that
+    /// are hidden, or that the master is stopping for other work.
+    fn unknown_victims(&self, question: &Question<'_>) -> Option<Uncertainty> {
         let export = self.agents.export;
+        let uncertainty = if export.gaps.contains(&Gap::HiddenPreemptible) {
+            Uncertainty::Gap(Gap::HiddenPreemptible)
+        } else {
+            let mut claims = export.claims.iter();
+            let claim = claims.find(|claim| claim.state == ClaimState::Preempting)?;
+            Uncertainty::Claimed(export.claimant(claim))
+        };
+        let mut at_best = question.clone();
+        if matches!(uncertainty, Uncertainty::Gap(_)) {
+            let with_goal = question.subjects.iter().filter(|one| one.goal.is_some());
+            let own: BTreeSet<&Role> = with_goal.map(|one| &one.work.role).collect();
+            at_best.available.release_possible_victims(&own);
+        }
+        for (agent, resources) in &self.agents.stopping {
+            self.agents.spend(SITE_STEPS);
+            if at_best.available.is_open(*agent) {
+                at_best.available.release(*agent, resources);
+            }
+        }
+        let is_hopeless = matches!(self.decide_orders(&at_best), Verdict::DoesNotFit(_));
+        (!is_hopeless).then_some(uncertainty)
+    }
+
+    fn unknown_with_shortfall(&self, question: &Question<'_>) -> Option<Uncertainty> {
         let mut subjects = question.subjects.iter().filter(|one| one.goal.is_some());
         let work = &subjects.find(|one| one.work.makes_claims)?.work;
-        if export.gaps.contains(&Gap::HiddenPreemptible) {
-            return Some(Uncertainty::Gap(Gap::HiddenPreemptible));
-        }
-        let mut claims = export.claims.iter();
-        if let Some(claim) = claims.find(|claim| claim.state == ClaimState::Preempting) {
-            return Some(Uncertainty::Claimed(export.claimant(claim)));
+        if let Some(uncertainty) = self.unknown_victims(question) {
+            return Some(uncertainty);
         }
         let has_victims = |agent: usize| !self.agents.all[agent].stoppable.is_empty();
         let mut homes = work.instances.iter().map(|instance| instance.agent);

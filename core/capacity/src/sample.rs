@@ -162,6 +162,7 @@ pub fn add_batch(export: &mut Export, agents: &[usize]) {
         is_healthy: None,
         started_at: Wall(export.taken_at.0 - 60_000 + number),
         is_preempted: false,
+        group: None,
     };
     let framework = Framework {
         info: Arc::new(FrameworkInfo {
@@ -325,6 +326,7 @@ impl Cluster {
                 is_healthy: None,
                 started_at: self.now.wall,
                 is_preempted: false,
+                group: None,
             };
             self.report(&task, TaskState::Running);
             self.tasks.insert(task.id.clone(), task);

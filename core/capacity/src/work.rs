@@ -35,6 +35,8 @@ pub struct Work {
     pub needs: Needs,
     /// Whether the scheduler claims capacity for tasks that fit nowhere, as Tepui's own do.
     pub makes_claims: bool,
+    /// The name of the claim whose held capacity these tasks would use.
+    pub claim_name: Option<String>,
     /// Whether this is an app on the cluster network.
     pub is_on_network: bool,
     /// See [`Services::excluded_agents`].
@@ -106,6 +108,7 @@ impl Work {
             accepts: Accepts::of(&info.capabilities),
             needs,
             makes_claims: framework.scheduler.is_some() && !id.is_empty(),
+            claim_name: None,
             is_on_network: false,
             excluded: BTreeSet::new(),
             census: RefCell::default(),
@@ -166,6 +169,7 @@ impl Work {
         } = placement;
         let app = &definition.app;
         let mut work = Work {
+            claim_name: Some(app.id.as_str().into()),
             is_on_network: app.network.is_cluster(),
             excluded: services.excluded_agents(app),
             census: RefCell::new(census),

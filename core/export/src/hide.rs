@@ -141,6 +141,9 @@ impl Export {
         let rename = |role: &Role| names.get(&role.top()).unwrap_or(role).clone();
         for claim in &mut self.claims {
             claim.role = rename(&claim.role);
+            for items in claim.reserved.values_mut() {
+                *items = renamed(items, &names);
+            }
         }
         for (role, amounts) in core::mem::take(&mut self.waiting_by_role) {
             let sum = self.waiting_by_role.entry(rename(&role)).or_default();

@@ -26,7 +26,7 @@ mod take;
 mod waiting;
 
 pub use gap::Gap;
-pub use preemption::{Claim, plain};
+pub use preemption::{Claim, Group, plain};
 pub use take::{APPS_PREFIX, Everything, JOBS_PREFIX, Recorded, Source, Viewer, without_program};
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -148,6 +148,9 @@ pub struct Task {
     /// Whether the master is stopping the task for a claim.
     #[serde(default)]
     pub is_preempted: bool,
+    /// The tasks that the master can only preempt together with this one.
+    #[serde(default)]
+    pub group: Option<Group>,
 }
 
 /// An executor.

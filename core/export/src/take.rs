@@ -1,5 +1,6 @@
 //! Creates an export from a leading master.
 
+use crate::preemption::{Group, groups};
 use crate::{
     Agent, AgentState, Apps, Executor, Export, Framework, Gap, Scheduler, Task, entries_of,
 };
@@ -13,6 +14,7 @@ use tepui_core::ids::FrameworkId;
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::{self, AgentPart, ClaimView, FrameworkPart, Snapshot, TaskPart};
 use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
+use tepui_core::placement::group_of;
 use tepui_core::registry::{OperatorState, SchedulerRecord, SchedulerRecords};
 use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::Rng;
@@ -161,7 +163,7 @@ impl Source {
         let sees_app = |id: &PathId| viewer.may(Action::ViewApps, &Object::app(id.as_str()));
         export.add_waiting_apps(&|_, id| !sees_app(id))?;
         export.retain_apps(&sees_app)?;
-        export.add_claims(&self.claims, viewer);
+        export.add_claims(&self.claims, &self.snapshot, viewer);
         export.redact()?;
         export.add_secrets(&self.secrets, viewer)?;
         export.hide_roles(viewer)?;
@@ -383,16 +385,17 @@ fn framework(
         }));
     }
     let tasks = part.tasks.iter().filter(|task| task.occupies);
+    let groups = groups(tasks.clone().map(|task| &*task.info));
     Framework {
         info: Arc::new(bare(&part.info)),
         is_connected: part.connected,
-        tasks: tasks.map(task).collect(),
+        tasks: tasks.map(|part| task(part, &groups)).collect(),
         executors,
         scheduler,
     }
 }
 
-fn task(part: &TaskPart) -> Task {
+fn task(part: &TaskPart, groups: &BTreeMap<&str, Group>) -> Task {
     let info = &part.info;
     Task {
         id: info.task_id.clone(),
@@ -404,6 +407,7 @@ fn task(part: &TaskPart) -> Task {
         is_healthy: part.statuses().last().and_then(|status| status.healthy),
         started_at: crate::preemption::started_at(part),
         is_preempted: false,
+        group: group_of(info).and_then(|name| groups.get(name).copied()),
     }
 }
 
@@ -441,6 +445,7 @@ pub fn without_program(job: &Job) -> Job {
         time_limit: _,
         catch_up: _,
         on_lost: _,
+        on_preempted: _,
         disabled,
         concurrent: _,
         is_async: _,

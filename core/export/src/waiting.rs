@@ -2,14 +2,72 @@
 //! export would not show that these tasks will take the capacity that a change frees.
 
 use crate::{Export, Framework};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use tepui_core::master::leading::FrameworkPart;
 use tepui_core::registry::SchedulerRecord;
 use tepui_core::resources::{Quantities, Role, Scalar};
 use tepui_core::wire::DecodeError;
 use tepui_jobs::Jobs;
 use tepui_services::{PathId, Task, export};
-use tepui_workload::Needs;
+use tepui_workload::{Agent, Census, Constraint, Needs};
+
+/// At most this many kinds of submissions are compared with the agents. Others count as waiting.
+const KINDS_MAX: usize = 256;
+
+/// The resources that [`size`] lists.
+const NAMES: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
+
+type Size = [Scalar; NAMES.len()];
+
+/// The size of one task, the parts of its constraints, and the number of hosts.
+type Kind = (Size, Vec<Vec<String>>, usize);
+
+fn size(needs: &Needs) -> Size {
+    let gpus = Scalar::from_units(needs.gpus);
+    [needs.cpus, needs.mem, needs.disk, gpus]
+}
+
+/// Finds the submissions that would not even fit on empty agents. The queue knows them too, but
+/// does not store that.
+struct EmptyAgents {
+    all: Vec<(Size, Agent)>,
+    known: BTreeMap<Kind, bool>,
+}
+
+impl EmptyAgents {
+    fn of(export: &Export) -> EmptyAgents {
+        let all = export.agents.iter().map(|(id, agent)| {
+            let total = NAMES.map(|name| agent.info.resources.scalar(name));
+            (total, export.described(id, agent))
+        });
+        EmptyAgents {
+            all: all.collect(),
+            known: BTreeMap::new(),
+        }
+    }
+
+    fn may_run(&mut self, needs: &Needs, constraints: &[Constraint], hosts: usize) -> bool {
+        let size = size(needs);
+        let parts = constraints.iter().map(Constraint::parts);
+        let kind: Kind = (size, parts.collect(), hosts);
+        if let Some(fits) = self.known.get(&kind) {
+            return *fits;
+        }
+        if self.known.len() == KINDS_MAX {
+            return true;
+        }
+        let census = Census::new(constraints);
+        let suitable = self.all.iter().filter(|(total, agent)| {
+            total.iter().zip(&size).all(|(has, needed)| has >= needed) && census.matches(agent)
+        });
+        let fits = suitable.take(hosts).count() == hosts;
+        self.known.insert(kind, fits);
+        fits
+    }
+}
 
 /// Adds `amounts` to `sum` `count` times, but stays within the range of a resource.
 pub(crate) fn add_up_to_max(sum: &mut Quantities, amounts: &Quantities, count: usize) {
@@ -24,12 +82,7 @@ impl Export {
     /// Adds `count` waiting tasks that may start in one of `roles`.
     pub(crate) fn add_waiting(&mut self, roles: &[Role], needs: &Needs, count: usize) {
         let mut amounts = Quantities::ZERO;
-        for (name, amount) in [
-            ("cpus", needs.cpus),
-            ("mem", needs.mem),
-            ("disk", needs.disk),
-            ("gpus", Scalar::from_units(needs.gpus)),
-        ] {
+        for (name, amount) in NAMES.into_iter().zip(size(needs)) {
             amounts.add_milli(&Arc::from(name), amount.milli());
         }
         if count == 0 || amounts.is_zero() {
@@ -62,12 +115,21 @@ impl Export {
 
     /// Adds the members of the queue that could start if there were capacity.
     pub(crate) fn add_waiting_members(&mut self, jobs: &Jobs, roles: &[Role]) {
-        for summary in jobs.queue().summaries().filter(|one| !one.never_fits) {
+        let mut agents: Option<EmptyAgents> = None;
+        for summary in jobs.queue().summaries() {
             let submission = &summary.submission;
             let most = submission.running_max.unwrap_or(u32::MAX);
-            let members = summary.counts.waiting.min(most) as usize;
-            let tasks = members * submission.hosts as usize;
-            self.add_waiting(roles, &submission.template.needs, tasks);
+            let allowed = most.saturating_sub(summary.counts.running);
+            let members = summary.counts.waiting.min(allowed) as usize;
+            if members == 0 {
+                continue;
+            }
+            let template = &submission.template;
+            let hosts = submission.hosts as usize;
+            let agents = agents.get_or_insert_with(|| EmptyAgents::of(self));
+            if agents.may_run(&template.needs, &template.constraints, hosts) {
+                self.add_waiting(roles, &template.needs, members * hosts);
+            }
         }
     }
 
@@ -120,7 +182,7 @@ impl Export {
         &mut self,
         is_left_out: &dyn Fn(&Framework, &PathId) -> bool,
     ) -> Result<(), DecodeError> {
-        let mut waiting = alloc::vec::Vec::new();
+        let mut waiting = Vec::new();
         for framework in &self.frameworks {
             let Some(apps) = framework.apps() else {
                 continue;
@@ -145,5 +207,47 @@ impl Export {
             self.add_waiting(&[role], &needs, count);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::AgentState;
+    use tepui_core::ids::AgentId;
+    use tepui_core::model::AgentInfo;
+    use tepui_core::resources::{Attributes, Resources};
+
+    #[test]
+    fn a_submission_that_fits_on_no_empty_agents_does_not_wait() {
+        let mut export = Export::default();
+        for (name, resources) in [("small", "cpus:2;mem:1024"), ("large", "cpus:4;mem:1024")] {
+            let id = AgentId::new(name).expect("valid");
+            let info = AgentInfo {
+                id: Some(id.clone()),
+                hostname: name.into(),
+                ip: String::new(),
+                port: 5051,
+                resources: resources.parse().expect("valid"),
+                attributes: Attributes::default(),
+                domain: None,
+                host: None,
+            };
+            let agent = crate::Agent {
+                info: Arc::new(info),
+                kept: Resources::EMPTY,
+                state: AgentState::Connected,
+                load: Resources::EMPTY,
+            };
+            export.agents.insert(id, agent);
+        }
+        let mut agents = EmptyAgents::of(&export);
+        for (cpus, hosts, fits) in [(4, 1, true), (5, 1, false), (2, 2, true), (4, 2, false)] {
+            let needs = Needs {
+                cpus: Scalar::from_units(cpus),
+                ..Needs::default()
+            };
+            assert_eq!(agents.may_run(&needs, &[], hosts), fits, "{cpus}, {hosts}");
+        }
     }
 }

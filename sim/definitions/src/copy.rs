@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, ExecutorId};
-use tepui_core::model::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
-use tepui_export::{AgentState, Apps, Export, Framework, file};
+use tepui_core::model::{CommandInfo, ExecutorInfo, FrameworkInfo, Label, TaskInfo};
+use tepui_core::placement::GROUP_LABEL;
+use tepui_export::{AgentState, Apps, Export, Framework, Group, file};
 use tepui_services::placement::Reliability;
 use tepui_services::{Config, PathId, Services, Task};
 use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialState};
@@ -35,6 +36,7 @@ fn take_preemptible(export: &mut Export) -> Vec<Framework> {
         kept.extend(tasks.map(|task| (framework.info.id.clone(), task.id.clone())));
     }
     export.retain_tasks(&|info, task| kept.contains(&(info.id.clone(), task.id.clone())));
+    export.retain_whole_groups();
     let mut others = Vec::from_iter(export.frameworks.extract_if(.., |one| one.apps().is_none()));
     others.retain(|one| !one.tasks.is_empty());
     for other in &mut others {
@@ -46,6 +48,13 @@ fn take_preemptible(export: &mut Export) -> Vec<Framework> {
         info.capabilities.task_killing_state = false;
     }
     others
+}
+
+fn label_of(group: Group) -> Label {
+    Label {
+        key: GROUP_LABEL.into(),
+        value: Some(group.id.to_string()),
+    }
 }
 
 impl Copy {
@@ -151,7 +160,7 @@ impl Copy {
                 executor: executor.clone(),
                 command: has_command.then(|| CommandInfo::shell("program")),
                 data: Arc::default(),
-                labels: Vec::new(),
+                labels: Vec::from_iter(task.group.map(label_of)),
                 kill_grace: app.and_then(|app| app.kill_grace),
                 verbatim: Arc::default(),
             });

@@ -6,7 +6,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use tepui_core::model::{ClaimState, Domain, Quota};
 use tepui_core::resources::{Quantities, Resources, Role};
-use tepui_export::{Claim, Gap};
+use tepui_export::{Claim, Gap, Group, Jobs, Scheduler};
+use tepui_jobs::{Job, JobName, Trigger};
 
 fn amounts(text: &str) -> Quantities {
     text.parse::<Resources>().expect("valid").quantities()
@@ -105,6 +106,7 @@ fn held_capacity_and_hidden_victims_leave_no_verdict() {
         count: 1,
         state: ClaimState::Holding,
         held: [(agent_id(0), amounts("cpus:2"))].into(),
+        reserved: [].into(),
     });
     let web = |cpus| put(&[app("/web", 1, cpus)]);
     assert_eq!(predict(&export, &web(1.0)), Verdict::Fits);
@@ -117,6 +119,95 @@ fn held_capacity_and_hidden_victims_leave_no_verdict() {
     export.gaps.insert(Gap::HiddenPreemptible);
     let hidden = Uncertainty::Gap(Gap::HiddenPreemptible);
     assert_eq!(predict(&export, &web(4.0)), Verdict::CannotTell(hidden));
+    // No victim makes the agent larger.
+    assert!(matches!(
+        predict(&export, &web(5.0)),
+        Verdict::DoesNotFit(_)
+    ));
+}
+
+/// A claim of the scheduler of apps, for which `held` is held on the first agent.
+fn claim(name: &str, state: ClaimState, held: &str) -> Claim {
+    Claim {
+        framework_id: Some(framework_id()),
+        name: name.into(),
+        role: role(),
+        amounts: amounts("cpus:4"),
+        count: 1,
+        state,
+        held: [(agent_id(0), amounts(held))].into(),
+        reserved: [].into(),
+    }
+}
+
+#[test]
+fn a_hold_serves_only_its_own_app() {
+    let mut export = Cluster::new(&[2, 1]).export();
+    export.claims = [claim("/a", ClaimState::Holding, "cpus:2")].into();
+    assert_eq!(predict(&export, &put(&[app("/a", 1, 2.0)])), Verdict::Fits);
+    let both = put(&[app("/a", 1, 0.5), app("/b", 1, 1.5)]);
+    let held = Uncertainty::Held("/a".into());
+    assert_eq!(predict(&export, &both), Verdict::CannotTell(held));
+}
+
+#[test]
+fn a_hold_of_reserved_resources_is_not_free() {
+    let mut export = Cluster::new(&[2]).export();
+    let parse = |text| Resources::parse(text, &role()).expect("valid");
+    let agent = export.agents.get_mut(&agent_id(0)).expect("it exists");
+    Arc::make_mut(&mut agent.info).resources = parse("cpus:2;mem:2048;ports:[20000-40000]");
+    let web = put(&[app("/web", 1, 1.0)]);
+    assert_eq!(predict(&export, &web), Verdict::Fits);
+    export.claims.push(Claim {
+        held: [].into(),
+        reserved: [(agent_id(0), parse("cpus:2"))].into(),
+        ..claim("/large", ClaimState::Holding, "cpus:2")
+    });
+    let held = Uncertainty::Held("/large".into());
+    assert_eq!(predict(&export, &web), Verdict::CannotTell(held));
+}
+
+#[test]
+fn a_preemption_for_others_withdraws_only_a_shortfall_that_its_victims_could_fix() {
+    let mut export = Cluster::new(&[2]).export();
+    add_batch(&mut export, &[0]);
+    export.operator.preemptible.insert(batch_role());
+    export.frameworks[1].tasks[0].is_preempted = true;
+    export.claims = [claim("/other", ClaimState::Preempting, "cpus:1")].into();
+    let web = |count| put(&[app("/web", count, 1.0)]);
+    let claimed = Uncertainty::Claimed("/other".into());
+    assert_eq!(predict(&export, &web(2)), Verdict::CannotTell(claimed));
+    assert!(matches!(predict(&export, &web(3)), Verdict::DoesNotFit(_)));
+}
+
+/// Three full agents with one CPU each, and one gang on all of them.
+fn gang() -> Export {
+    let mut export = Cluster::new(&[1, 1, 1]).export();
+    add_batch(&mut export, &[0, 1, 2]);
+    export.operator.preemptible.insert(batch_role());
+    for task in &mut export.frameworks[1].tasks {
+        task.group = Some(Group { id: 0, tasks: 3 });
+    }
+    export
+}
+
+#[test]
+fn a_gang_is_stopped_as_a_whole_or_not_at_all() {
+    let web = put(&[app("/web", 1, 1.0)]);
+    let all = ["spark-0", "spark-1", "spark-2"];
+    assert_eq!(victims(predict(&gang(), &web)), all);
+
+    let mut guaranteed = gang();
+    let quota = Quota {
+        guarantees: amounts("cpus:2"),
+        ..Quota::default()
+    };
+    guaranteed.operator.quotas.insert(batch_role(), quota);
+    assert!(matches!(predict(&guaranteed, &web), Verdict::DoesNotFit(_)));
+
+    let mut partly_listed = gang();
+    partly_listed.retain_tasks(&|_, task| task.id.as_str() != "spark-0");
+    assert!(!predict(&partly_listed, &web).fits());
 }
 
 #[test]
@@ -135,4 +226,18 @@ fn only_an_app_that_asks_for_regions_uses_another_one() {
     assert!(matches!(at_home, Verdict::DoesNotFit(_)));
     let far = put(&[constrained(web, "@region:IS:far")]);
     assert_eq!(predict(&export, &far), Verdict::Fits);
+}
+
+#[test]
+fn a_job_can_use_its_own_hold_unless_its_runs_compete() {
+    let mut export = Cluster::new(&[2]).export();
+    export.frameworks[0].scheduler = Some(Scheduler::Jobs(Jobs::default()));
+    export.claims = [claim("job report", ClaimState::Holding, "cpus:2")].into();
+    let mut job = Job::new(JobName::new("report").expect("valid"), Trigger::Manual, "x");
+    let capacity = Capacity::of(&export).expect("whole");
+    let run = |job: &Job| capacity.run(&framework_id(), job).expect("known");
+    assert_eq!(run(&job), Verdict::Fits);
+    job.concurrent = true;
+    let held = Uncertainty::Held("job report".into());
+    assert_eq!(run(&job), Verdict::CannotTell(held));
 }

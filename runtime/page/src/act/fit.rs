@@ -76,10 +76,9 @@ impl RoomAnswer {
             Verdict::Fits => (true, fits.to_owned()),
             Verdict::FitsByPreempting(victims) => {
                 let tasks = Preempted::in_words(&victims);
-                (
-                    true,
-                    fits.replacen(':', &format!(" by stopping {tasks}:"), 1),
-                )
+                let fits = fits.replacen(':', &format!(" by stopping {tasks}:"), 1);
+                let more = "More are stopped if waiting work takes free capacity meanwhile.";
+                (true, format!("{fits} {more}"))
             }
             Verdict::DoesNotFit(shortfalls) => (false, otherwise(&shortfalls)),
             Verdict::CannotTell(reason) => return RoomAnswer::cannot_tell(&reason.to_string()),

@@ -15,7 +15,8 @@ use tepui_core::resources::Role;
 use tepui_export::{Export, Framework, Task};
 use tepui_node::cli::Failure;
 use tepui_page::text::counted;
-use tepui_services::PathId;
+use tepui_services::placement::needs_by_default;
+use tepui_services::{App, PathId};
 use tepui_sim::machine::SimNode;
 use tepui_sim::world::World;
 
@@ -45,6 +46,34 @@ pub fn mark(cluster: &mut Cluster, roles: &[Role]) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Whether all work that the change may have to start can take capacity from preemptible roles.
+/// `export` has the marks.
+fn preempts_freely(export: &Export, cluster: &Cluster, change: &Change) -> bool {
+    let is_unmarked =
+        |role: Option<&Role>| role.is_some_and(|role| !export.operator.is_preemptible(role));
+    let existing = cluster.apps.iter();
+    let moved =
+        existing.filter(|(id, _)| change.removes_hosts() || change.concerns(id, cluster, 1));
+    let mut apps = moved
+        .map(|(_, service)| service.app())
+        .chain(change.orders.after.values());
+    let can_claim = |app: &App| {
+        let needs = needs_by_default(&Arc::new(app.clone()));
+        needs.claimed_amounts().is_some()
+    };
+    apps.all(|app| is_unmarked(cluster.role_of(app)) && can_claim(app))
+        && (change.orders.job.is_none() || is_unmarked(cluster.jobs_role()))
+}
+
+/// Removes the claims whose held capacity the master would give to the change.
+pub fn drop_yielding_claims(export: &mut Export, cluster: &Cluster, change: &Change) {
+    if !export.claims.is_empty() && preempts_freely(export, cluster, change) {
+        let mut claims = std::mem::take(&mut export.claims);
+        claims.retain(|claim| !export.always_yields(&claim.role));
+        export.claims = claims;
+    }
 }
 
 /// Leaves only the scheduler of apps and the preemptible tasks in a copy of the cluster. Apps that
@@ -199,8 +228,10 @@ pub fn assumed(cluster: &Cluster, change: &Change) -> Vec<String> {
     }
     let of_apps = cluster.framework_of_apps().map(|one| &one.info.id);
     let mut holding = Vec::new();
+    let is_free = !export.claims.is_empty() && preempts_freely(export, cluster, change);
     for claim in &export.claims {
-        if !claim.held.is_empty() && Some(&claim.framework_id) != of_apps {
+        let yields = is_free && export.always_yields(&claim.role);
+        if claim.has_holds() && !yields && Some(&claim.framework_id) != of_apps {
             holding.push(export.claimant(claim));
         }
     }

@@ -281,6 +281,7 @@ impl Adoption<'_> {
                 is_healthy: None,
                 started_at: TAKEN_AT,
                 is_preempted: false,
+                group: None,
             });
             let status = running(&task);
             self.event(&Event::Update { status });

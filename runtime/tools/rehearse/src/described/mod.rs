@@ -222,6 +222,7 @@ fn add_work(
                 is_healthy: None,
                 started_at: TAKEN_AT,
                 is_preempted: false,
+                group: None,
             });
         }
     }

@@ -3,7 +3,10 @@
 use super::Directory;
 use serde_json::Value;
 use std::process::ExitCode;
-use tepui_capacity::sample::{Cluster, add_batch, app, batch_role};
+use tepui_capacity::sample::{Cluster, add_batch, agent_id, app, batch_role};
+use tepui_core::model::ClaimState;
+use tepui_core::resources::Resources;
+use tepui_export::{Claim, Export, Group};
 
 /// Two agents with 4 CPUs. `/web` has an instance on each, and Spark uses all other CPUs.
 fn saved(is_marked: bool) -> Directory {
@@ -41,4 +44,45 @@ fn a_mark_is_suggested_and_can_be_tried() {
     directory.expect(&format!("{change} --preemptible batch"), 0, &parts);
     let parts = ["no framework has the role bacth"];
     directory.expect(&format!("{change} --preemptible bacth"), 3, &parts);
+}
+
+/// Agents with these CPUs. `/web` runs on the first, and preemptible tasks on `agents`.
+fn beside_spark(cpus: &[u32], agents: &[usize], edit: impl FnOnce(&mut Export)) -> Directory {
+    let mut cluster = Cluster::new(cpus);
+    cluster.start_on(&app("/web", 1, 1.0), &[0]);
+    let mut export = cluster.export();
+    add_batch(&mut export, agents);
+    export.operator.preemptible.insert(batch_role());
+    edit(&mut export);
+    Directory::with(|copy| *copy = tepui_export::file::write(&export))
+}
+
+#[test]
+fn an_app_takes_the_capacity_that_is_held_for_preemptible_work() {
+    let amounts = |text: &str| text.parse::<Resources>().unwrap().quantities();
+    let directory = beside_spark(&[1, 3], &[], |export| {
+        export.claims.push(Claim {
+            framework_id: export.frameworks[1].info.id.clone(),
+            name: "request".into(),
+            role: batch_role(),
+            amounts: amounts("cpus:3;mem:32"),
+            count: 2,
+            state: ClaimState::Holding,
+            held: [(agent_id(1), amounts("cpus:3;mem:32"))].into(),
+            reserved: [].into(),
+        });
+    });
+    let (code, out) = directory.run("--scale /web=3 --within 1min --runs 1");
+    assert!(code == 0 && !out.contains("stays held"), "{out}");
+}
+
+#[test]
+fn all_tasks_of_a_gang_are_named() {
+    let directory = beside_spark(&[1, 1, 1], &[1, 2], |export| {
+        for task in &mut export.frameworks[1].tasks {
+            task.group = Some(Group { id: 0, tasks: 2 });
+        }
+    });
+    let parts = ["Fits by stopping 2 preemptible tasks (2 of spark on 2 hosts)"];
+    directory.expect("--scale /web=2 --runs 1", 0, &parts);
 }
