@@ -65,7 +65,15 @@ fn effects_of_marking(role: &Role, cluster: &Cluster) -> Vec<String> {
         let guarantee = resources(&known.guarantee);
         effects.push(format!("The role keeps its guarantee of {guarantee}."));
     }
-    effects.extend(waiting_work(role, cluster));
+    let mut tasks = cluster.tasks().iter();
+    if tasks.any(|task| task.state.is_live() && !task.has_volume && is_within(role, &task.role)) {
+        effects.extend(waiting_work(role, cluster));
+    }
+    if !cluster.roles().keys().any(|name| is_within(role, name)) {
+        effects.push(String::from(
+            "Warning: the cluster has no such role yet. Check the name with `tepui roles`.",
+        ));
+    }
     let has_apps = cluster.frameworks().values().any(|framework| {
         framework.api == Some(Api::Marathon)
             && framework.state != FrameworkState::Ended

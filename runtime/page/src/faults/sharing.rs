@@ -35,7 +35,7 @@ pub fn notes(cluster: &Cluster, now: Moment) -> Vec<Fault> {
         notes.extend(claims.into_iter().take(LISTED).map(|claim| Fault {
             since: Some(claim.since),
             page: link::list("claims", link::term("name", &claim.name)).0,
-            ..Fault::warning(id, &describer.row(claim).text, &["offers", "--claims"])
+            ..Fault::warning(id, &describer.summary(claim), &["offers", "--claims"])
         }));
     }
     notes

@@ -1,6 +1,6 @@
 use super::{Amounts, Failures, Task, TaskState};
 use crate::time::Moment;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// Counts of tasks by state, and the resources that they use.
@@ -49,6 +49,8 @@ impl Tally {
 pub struct Tasks {
     by_framework: HashMap<Arc<str>, OfFramework>,
     by_agent: HashMap<Arc<str>, Tally>,
+    /// For each agent, how many tasks of each framework use resources there.
+    occupants: HashMap<Arc<str>, BTreeMap<Arc<str>, u32>>,
     all: Tally,
     count: usize,
     failures: Failures,
@@ -83,6 +85,12 @@ impl Tasks {
     /// The ids of all agents on which any of these tasks runs or ran.
     pub fn agent_ids(&self) -> impl Iterator<Item = &Arc<str>> {
         self.by_agent.keys()
+    }
+
+    /// The ids of the frameworks whose tasks use resources on an agent.
+    pub fn frameworks_on(&self, agent_id: &str) -> impl Iterator<Item = &Arc<str>> {
+        let counts = self.occupants.get(agent_id).into_iter();
+        counts.flat_map(BTreeMap::keys)
     }
 
     /// The ids of all frameworks that own any of these tasks.
@@ -158,6 +166,10 @@ impl Tasks {
         }
         self.all.add(&task);
         self.count += 1;
+        if task.occupies {
+            let counts = self.occupants.entry(task.agent_id.clone()).or_default();
+            *counts.entry(task.framework_id.clone()).or_default() += 1;
+        }
         self.by_agent
             .entry(task.agent_id.clone())
             .or_default()
@@ -179,6 +191,18 @@ impl Tasks {
         }
         self.all.remove(&task);
         self.count -= 1;
+        if task.occupies
+            && let Some(counts) = self.occupants.get_mut(&task.agent_id)
+            && let Some(count) = counts.get_mut(framework_id)
+        {
+            *count -= 1;
+            if *count == 0 {
+                counts.remove(framework_id);
+            }
+            if counts.is_empty() {
+                self.occupants.remove(&task.agent_id);
+            }
+        }
         if let Some(tally) = self.by_agent.get_mut(&task.agent_id) {
             tally.remove(&task);
             if *tally == Tally::default() {

@@ -1,14 +1,17 @@
 //! The claims of waiting work, with a sentence that says what each waits for.
 
-use super::{List, Remedy, list};
-use crate::model::{Amounts, Claim, Cluster};
+use super::{Cause, List, Remedy, Stops, list};
+use crate::model::{Amounts, Claim, Cluster, Role};
 use crate::query::{Field, Kind, ListRequest, Problem, Row, Value, start};
 use crate::text::{counted, resources};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::OnceCell;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use tepui_core::model::ClaimState;
+use tepui_core::placement::is_marked;
+use tepui_core::resources::Role as RoleName;
 
 /// The most agents, and the most victims, that a row lists.
 const LISTED_MAX: usize = 100;
@@ -45,7 +48,7 @@ pub struct ClaimRow {
     /// The first tasks that are being stopped.
     pub victims: Vec<VictimRow>,
     pub victim_count: u32,
-    /// A sentence that says what the work waits for.
+    /// Says what the work waits for, without a final full stop.
     pub text: String,
     pub remedies: Vec<Remedy>,
 }
@@ -57,36 +60,110 @@ pub struct VictimRow {
     pub task_id: Arc<str>,
 }
 
-/// Describes claims. For those that hold capacity, it finds the frameworks whose tasks are in the
-/// way, in one pass over all tasks.
+/// An agent with capacity that is held, and is not in an offer.
+struct HeldAgent<'a> {
+    held: Amounts,
+    /// All capacity that no task uses, including `held`.
+    unused: Amounts,
+    /// The claims with a hold here, as far as the caller may see them.
+    claims: Vec<&'a Claim>,
+}
+
+/// Describes claims, and the capacity that is held for them.
 pub struct ClaimDescriber<'a> {
     cluster: &'a Cluster,
     now: Moment,
-    /// The ids of the frameworks with tasks on each agent that has a hold.
-    occupants: BTreeMap<&'a str, BTreeSet<&'a Arc<str>>>,
+    held_agents: OnceCell<Vec<HeldAgent<'a>>>,
 }
 
 impl<'a> ClaimDescriber<'a> {
     #[must_use]
-    pub fn new(cluster: &'a Cluster, now: Moment) -> ClaimDescriber<'a> {
-        let mut occupants: BTreeMap<&str, BTreeSet<&Arc<str>>> = BTreeMap::new();
-        for claim in cluster.claims() {
-            if claim.state == ClaimState::Holding {
-                occupants.extend(claim.agents.iter().map(|id| (&**id, BTreeSet::new())));
-            }
-        }
-        if !occupants.is_empty() {
-            for task in cluster.tasks().iter().filter(|task| task.occupies) {
-                if let Some(frameworks) = occupants.get_mut(&*task.agent_id) {
-                    frameworks.insert(&task.framework_id);
-                }
-            }
-        }
+    pub const fn new(cluster: &'a Cluster, now: Moment) -> ClaimDescriber<'a> {
         ClaimDescriber {
             cluster,
             now,
-            occupants,
+            held_agents: OnceCell::new(),
         }
+    }
+
+    fn held_agents(&self) -> &[HeldAgent<'a>] {
+        let cluster = self.cluster;
+        self.held_agents.get_or_init(|| {
+            let mut claims: HashMap<&str, Vec<&'a Claim>> = HashMap::new();
+            for claim in cluster.claims() {
+                for id in &claim.agents {
+                    claims.entry(id).or_default().push(claim);
+                }
+            }
+            let all = cluster.holds().iter().map(|(id, held)| {
+                let mut unused = cluster.agent(id).map_or(Amounts::ZERO, |agent| agent.free);
+                unused += cluster.offered_on(id);
+                unused += *held;
+                HeldAgent {
+                    held: *held,
+                    unused,
+                    claims: claims.remove(&**id).unwrap_or_default(),
+                }
+            });
+            all.collect()
+        })
+    }
+
+    /// The cause for unused capacity that would suffice for `wanted`, but is held for claims that
+    /// `is_own` rejects. Its text has no full stop.
+    #[must_use]
+    pub fn held_for_others(
+        &self,
+        wanted: Option<Amounts>,
+        is_own: &dyn Fn(&Claim) -> bool,
+    ) -> Option<Cause> {
+        let mut sum = Amounts::ZERO;
+        let mut agents = 0;
+        let mut holder: Option<&Claim> = None;
+        for agent in self.held_agents() {
+            if wanted.is_some_and(|wanted| !wanted.without(&agent.unused).is_zero()) {
+                continue;
+            }
+            // Only the sum of a claim's holds is known, so this is a lower bound.
+            let own = agent.claims.iter().copied().filter(|claim| is_own(claim));
+            let held = own.fold(agent.held, |rest, claim| rest.without(&claim.held));
+            if held.is_zero() {
+                continue;
+            }
+            sum += held;
+            agents += 1;
+            let others = agent.claims.iter().copied().filter(|claim| !is_own(claim));
+            holder = others.chain(holder).min_by_key(|claim| claim.since);
+        }
+        if agents == 0 {
+            return None;
+        }
+        // A caller with limited permissions may not see the claim.
+        let name = holder.map(|claim| start(&claim.name, NAME_BYTES_MAX));
+        let example = name.map_or_else(String::new, |name| format!(", such as {name}"));
+        Some(Cause {
+            id: String::from("H2"),
+            stops: Stops::Some,
+            text: format!(
+                "Unused capacity ({}) is held for work that waits for more{example}",
+                resources(&sum)
+            ),
+            agents,
+            remedies: vec![Remedy {
+                text: String::from("Wait until that work has started, or its hold has ended."),
+                command: ["offers", "--claims"].map(str::to_owned).into(),
+            }],
+        })
+    }
+
+    /// The holds of other claims that keep this one waiting.
+    fn obstacle(&self, claim: &Claim) -> Option<Cause> {
+        if !matches!(claim.state, ClaimState::Waiting | ClaimState::Holding) {
+            return None;
+        }
+        let is_own =
+            |other: &Claim| other.name == claim.name && other.framework_id == claim.framework_id;
+        self.held_for_others(Some(claim.resources), &is_own)
     }
 
     #[must_use]
@@ -99,6 +176,13 @@ impl<'a> ClaimDescriber<'a> {
                 framework_id: victim.framework_id.clone(),
                 task_id: victim.task_id.clone(),
             });
+        let mut text = self.summary(claim);
+        text.extend(self.occupants(claim));
+        let mut remedies = self.remedies(claim);
+        if let Some(cause) = self.obstacle(claim) {
+            text = format!("{text}. {}", cause.text);
+            remedies.splice(..0, cause.remedies);
+        }
         ClaimRow {
             name: claim.name.clone(),
             framework_id: claim.framework_id.clone(),
@@ -114,13 +198,14 @@ impl<'a> ClaimDescriber<'a> {
             agents: claim.agents.iter().take(LISTED_MAX).cloned().collect(),
             victims: victims.collect(),
             victim_count: claim.victim_count,
-            text: self.text(claim),
-            remedies: self.remedies(claim),
+            text,
+            remedies,
         }
     }
 
-    /// A sentence without a full stop.
-    fn text(&self, claim: &Claim) -> String {
+    /// What the leader does for the claim, as one sentence without a full stop.
+    #[must_use]
+    pub fn summary(&self, claim: &Claim) -> String {
         let name = start(&claim.name, NAME_BYTES_MAX);
         let framework = start(
             self.cluster.framework_name(&claim.framework_id),
@@ -166,25 +251,41 @@ impl<'a> ClaimDescriber<'a> {
     }
 
     fn holding(&self, claim: &Claim, until: &str) -> String {
-        let mut text = format!(
-            "what becomes free on {} is held for it{until}",
-            self.hosts(claim)
-        );
+        let mut text = format!("capacity on {} is held for it{until}", self.hosts(claim));
         if !claim.held.is_zero() {
             text += &format!(", so far {}", resources(&claim.held));
         }
-        let on_agents = claim
-            .agents
-            .iter()
-            .filter_map(|id| self.occupants.get(&**id));
-        let frameworks: BTreeSet<&Arc<str>> = on_agents.flatten().copied().collect();
-        if !frameworks.is_empty() {
-            let names = frameworks
-                .iter()
-                .map(|id| &**self.cluster.framework_name(id));
-            text += &format!("; tasks of {} run there", named(names, frameworks.len()));
-        }
         text
+    }
+
+    /// A clause that names the frameworks whose tasks a hold waits for.
+    fn occupants(&self, claim: &Claim) -> Option<String> {
+        let tasks = self.cluster.tasks();
+        let all = claim.agents.iter().flat_map(|id| tasks.frameworks_on(id));
+        let frameworks: BTreeSet<&Arc<str>> = all.collect();
+        if claim.state != ClaimState::Holding || frameworks.is_empty() {
+            return None;
+        }
+        let names = frameworks
+            .iter()
+            .map(|id| &**self.cluster.framework_name(id));
+        let names = named(names, frameworks.len());
+        Some(format!("; tasks of {names} run there"))
+    }
+
+    /// A role whose tasks the claim could stop, but which would then fall below its guarantee.
+    fn guaranteed_role(&self, claim: &Claim) -> Option<&'a Role> {
+        let cluster = self.cluster;
+        let own = RoleName::new(&claim.role).ok()?;
+        if is_marked(&cluster.marked, &own) {
+            return None;
+        }
+        let marked = cluster.marked.iter();
+        let mut roles = marked.filter_map(|role| cluster.roles().get(role.top().as_str()));
+        roles.find(|role| {
+            let left = role.consumed.without(&claim.resources);
+            !role.consumed.is_zero() && !role.guarantee.without(&left).is_zero()
+        })
     }
 
     fn preempting(&self, claim: &Claim) -> String {
@@ -217,9 +318,18 @@ impl<'a> ClaimDescriber<'a> {
                 "Add an agent, or mark the role of less important work as preemptible.",
                 &["quota", "preemptible", "--help"],
             ),
-            ClaimState::Waiting | ClaimState::Holding => {
-                one("Add an agent, or stop other tasks.", &[])
-            }
+            ClaimState::Waiting | ClaimState::Holding => match self.guaranteed_role(claim) {
+                Some(role) => {
+                    let text = format!(
+                        "Role {} is preemptible, but keeps its guarantee of {}. Lower the \
+                         guarantee, or add an agent.",
+                        start(&role.name, NAME_BYTES_MAX),
+                        resources(&role.guarantee)
+                    );
+                    one(&text, &["quota"])
+                }
+                None => one("Add an agent, or stop other tasks.", &[]),
+            },
             ClaimState::OverQuota => one("Raise the role's limit.", &["quota"]),
             ClaimState::Impossible => one(
                 "Request less, relax the constraints, or add a suitable agent.",

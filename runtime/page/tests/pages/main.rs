@@ -5,6 +5,7 @@ mod claims;
 mod crawl;
 mod data;
 mod forms;
+mod holds;
 mod html;
 mod log;
 mod queue;

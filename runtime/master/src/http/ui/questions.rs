@@ -59,16 +59,14 @@ pub(crate) async fn why(
             .wanted
             .as_ref()
             .map(|wanted| of_quantities(&wanted.amounts)),
+        is_whole: question.app.is_empty() && question.shape.is_empty(),
     };
     let read = seen.read(|cluster| {
-        let own = claims::own(&subject, cluster, super::now());
-        (own, claims::held_for_others(&subject, cluster))
+        let now = super::now();
+        let own = claims::own(&subject, cluster, now);
+        (own, claims::held_for_others(&subject, cluster, now))
     });
-    let (mut first, held) = read.ok_or_else(lost)?;
-    // A framework's claims say nothing about one of its tasks, or about a hypothetical task.
-    if !question.app.is_empty() || !question.shape.is_empty() {
-        first.clear();
-    }
+    let (first, held) = read.ok_or_else(lost)?;
     let mut why = by_allocator(master, &seen, resolved, held).await?;
     why.causes.splice(..0, first);
     Ok(why)

@@ -66,6 +66,7 @@ pub(super) fn cancel(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {
     }
     if counts.unfinished() == 0 {
         plan.say("It has finished, so nothing changes.");
+        plan.call.done = Some(format!("Submission {id} had already finished."));
     }
     Ok(plan)
 }

@@ -1,11 +1,10 @@
 //! The causes that the allocator does not report, because it counts held capacity as allocated.
 
-use std::collections::BTreeSet;
 use tepui_core::model::ClaimState;
 use tepui_page::model::{Amounts, Claim, Cluster};
-use tepui_page::text::{ended, resources};
+use tepui_page::text::ended;
 use tepui_page::time::Moment;
-use tepui_page::view::{Cause, ClaimDescriber, Remedy, Stops};
+use tepui_page::view::{Cause, ClaimDescriber, Stops};
 
 /// The most claims that one answer describes.
 const CLAIMS_MAX: usize = 5;
@@ -16,11 +15,16 @@ pub struct Subject<'a> {
     pub role: &'a str,
     /// The resources of one task, if known.
     pub wanted: Option<Amounts>,
+    /// Whether the question is about the framework, and not about one more task. A task cannot use
+    /// what is held for the framework's other work.
+    pub is_whole: bool,
 }
 
 impl Subject<'_> {
     fn has(&self, claim: &Claim) -> bool {
-        *claim.role == *self.role && self.framework_id == Some(&*claim.framework_id)
+        self.is_whole
+            && *claim.role == *self.role
+            && self.framework_id == Some(&*claim.framework_id)
     }
 }
 
@@ -43,43 +47,11 @@ pub fn own(subject: &Subject<'_>, cluster: &Cluster, now: Moment) -> Vec<Cause> 
 }
 
 /// The cause for capacity that would suffice, but is held for the claims of others.
-pub fn held_for_others(subject: &Subject<'_>, cluster: &Cluster) -> Option<Cause> {
-    let mut held = Amounts::ZERO;
-    let mut agents = BTreeSet::new();
-    for (id, there) in cluster.holds() {
-        let mut claims = cluster.claims().iter();
-        if claims.any(|claim| subject.has(claim) && claim.agents.contains(id)) {
-            continue;
-        }
-        let mut unused = cluster.agent(id).map_or(Amounts::ZERO, |agent| agent.free);
-        unused += cluster.offered_on(id);
-        unused += *there;
-        if subject
-            .wanted
-            .is_none_or(|wanted| wanted.without(&unused).is_zero())
-        {
-            held += *there;
-            agents.insert(id);
-        }
-    }
-    if held.is_zero() {
-        return None;
-    }
-    let mut claims = cluster.claims().iter();
-    let holder = claims.find(|claim| claim.agents.iter().any(|id| agents.contains(id)));
-    // A caller with limited permissions may not see the claim.
-    let example = holder.map_or_else(String::new, |claim| format!(", such as {}", claim.name));
+pub fn held_for_others(subject: &Subject<'_>, cluster: &Cluster, now: Moment) -> Option<Cause> {
+    let describer = ClaimDescriber::new(cluster, now);
+    let cause = describer.held_for_others(subject.wanted, &|claim| subject.has(claim))?;
     Some(Cause {
-        id: String::from("H2"),
-        stops: Stops::Some,
-        text: format!(
-            "Unused capacity ({}) is held for work that waits for more{example}.",
-            resources(&held)
-        ),
-        agents: agents.len(),
-        remedies: vec![Remedy {
-            text: String::from("Wait until that work has started, or its hold has ended."),
-            command: ["offers", "--claims"].map(str::to_owned).into(),
-        }],
+        text: ended(&cause.text),
+        ..cause
     })
 }
