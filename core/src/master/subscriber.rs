@@ -59,15 +59,17 @@ impl Subscriber {
             .any(|prefix| self.principal.starts_with(prefix))
     }
 
+    /// Whether this is the elected instance of a scheduler of apps or jobs.
+    pub(super) fn is_built_in(&self) -> bool {
+        let mut built_in = INSTANCE_PREFIXES[..2].iter();
+        built_in.any(|prefix| self.principal.starts_with(prefix))
+    }
+
     /// Whether a framework of this subscriber may claim resources in `role`. The schedulers of apps
     /// and jobs always may.
     pub(super) fn may_claim(&self, role: &str) -> bool {
-        let mut built_in = INSTANCE_PREFIXES[..2].iter();
-        if built_in.any(|prefix| self.principal.starts_with(prefix)) {
-            return true;
-        }
         let action = Action::ClaimResources;
-        self.rights.allows(action, &Object::role(role))
+        self.is_built_in() || self.rights.allows(action, &Object::role(role))
     }
 
     /// Returns the app or job scheduler that a framework called `name` would impersonate without

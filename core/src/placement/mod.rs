@@ -28,8 +28,9 @@ pub use mix::Mix;
 pub use outlook::{Outlook, Room, SHAPES_MAX};
 pub use policy::{Policy, UnknownPolicy, best_devices};
 pub use preemption::{
-    Choice, Need, Placed, Site, Victim, amounts_of, choose, is_marked, is_protected, may_preempt,
-    parts_guaranteed, parts_in, parts_within, reduced, set_limit, slack,
+    Choice, GROUP_LABEL, Group, Need, PREEMPTION_GRACE_MAX, Placed, Site, Victim, amounts_of,
+    choose, group_of, is_marked, is_protected, may_preempt, parts_guaranteed, parts_in,
+    parts_within, reduced, set_limit, slack,
 };
 pub(crate) use preemption::{capped, shortfall};
 pub use rank::Rank;

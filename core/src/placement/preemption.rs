@@ -2,19 +2,26 @@
 //!
 //! Parts go first where they were promised, then where they fit, and then where the fewest and
 //! youngest victims make room for one more. Finding the smallest set is NP-hard, so the search is
-//! greedy. It guarantees that no single victim could be spared.
+//! greedy. It guarantees that no single victim could be spared. A [`Group`] counts as one victim.
 
-use crate::model::Limits;
+mod search;
+
+pub use search::choose;
+
+use crate::model::{Limits, TaskInfo};
 use crate::resources::{Quantities, Resources, Role, Scalar};
 use crate::time::Wall;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::cmp::Reverse;
+use core::time::Duration;
 
-/// How many more sites with suitable victims are compared than parts are missing. The sites that
-/// lack least are compared first, so a large cluster costs no look at each task.
-const SITES_COMPARED: usize = 256;
+/// Tasks of one framework that have the same value of this label end together, as those of a gang.
+pub const GROUP_LABEL: &str = "tepui.ends_together";
+
+/// The longest grace period of a preempted task. A task chooses its own, and must not be able to
+/// keep a service waiting for days.
+pub const PREEMPTION_GRACE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// The value of [`shortfall`] for one resource that is missing completely.
 const WHOLE: i128 = 1 << 20;
@@ -36,6 +43,8 @@ pub struct Need {
     pub free_max: Limits,
     /// For each top-level role with a guarantee, how much may be taken from it: see [`slack`].
     pub slack: BTreeMap<Role, Limits>,
+    /// No further site is examined once this many are in [`Choice::fruitless`].
+    pub fruitless_max: usize,
 }
 
 impl Need {
@@ -50,6 +59,7 @@ impl Need {
             preempt_max: u32::MAX,
             free_max: Limits::NONE,
             slack: BTreeMap::new(),
+            fruitless_max: usize::MAX,
         }
     }
 }
@@ -59,13 +69,13 @@ impl Need {
 pub struct Site {
     /// What is free, offered or about to be free, and not promised to other claims.
     pub available: Quantities,
-    /// At least the sum of the site's victims.
+    /// At least what victims can free on the site.
     pub preemptible: Quantities,
     /// The number of parts that an earlier choice has placed here.
     pub kept: u32,
 }
 
-/// A task that may be stopped, or tasks that can only be stopped together.
+/// A task that may be stopped, or all tasks of a pod.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Victim {
     /// The role in which the tasks run.
@@ -73,6 +83,29 @@ pub struct Victim {
     /// What becomes free.
     pub amounts: Quantities,
     /// The number of tasks that would be stopped. Zero if they are being stopped anyway.
+    pub tasks: u32,
+    /// When the oldest of the tasks started.
+    pub started_at: Wall,
+    /// The group that ends with this task. Its cost counts instead of the task's.
+    pub group: Option<Group>,
+}
+
+impl Victim {
+    /// What the victim's role loses on all agents.
+    fn loss(&self) -> &Quantities {
+        let group = self.group.as_ref();
+        group.map_or(&self.amounts, |group| &group.amounts)
+    }
+}
+
+/// Tasks of one role, on any agents, that all end if one of them is stopped.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Group {
+    /// Distinguishes the groups in one call of [`choose`].
+    pub id: usize,
+    /// What all of the tasks use.
+    pub amounts: Quantities,
+    /// The number of tasks that are not being stopped yet.
     pub tasks: u32,
     /// When the oldest of the tasks started.
     pub started_at: Wall,
@@ -85,7 +118,7 @@ pub struct Placed {
     pub site: usize,
     /// The number of parts, above zero.
     pub parts: u32,
-    /// Indices into the site's list of victims.
+    /// Indices into the site's list of victims. The caller also stops the rest of their groups.
     pub victims: Vec<usize>,
 }
 
@@ -94,6 +127,8 @@ pub struct Placed {
 pub struct Choice {
     /// The sites that get parts, by index.
     pub placed: Vec<Placed>,
+    /// The examined sites whose victims could not make room.
+    pub fruitless: Vec<usize>,
 }
 
 impl Choice {
@@ -126,6 +161,16 @@ pub fn may_preempt(marked: &BTreeSet<Role>, claimant: &Role, victim: &Role) -> b
 pub fn is_protected(resources: &Resources) -> bool {
     let mut kinds = resources.iter().map(|item| &item.kind);
     kinds.any(|kind| kind.disk.is_some() || !kind.reservations.is_empty())
+}
+
+/// The value of a task's [`GROUP_LABEL`]. The tasks of a pod are in no group.
+#[must_use]
+pub fn group_of(task: &TaskInfo) -> Option<&str> {
+    let label = task.labels.iter().find(|label| label.key == GROUP_LABEL)?;
+    let executor = task.executor.as_ref();
+    let is_in_pod = executor.is_some_and(|executor| executor.command.value.is_empty());
+    let value = label.value.as_deref();
+    value.filter(|value| !value.is_empty() && !is_in_pod)
 }
 
 /// For each guaranteed resource, how much more than its guarantee a role uses.
@@ -216,343 +261,6 @@ pub fn reduced(limits: &Limits, used: &Quantities) -> Limits {
 
 fn to_count(parts: i64) -> u32 {
     u32::try_from(parts).unwrap_or(u32::MAX)
-}
-
-/// Places as many parts of `need` as possible. `victims_of` lists the tasks that may be stopped on
-/// a site; it is called at most once for each site, and only if parts do not fit otherwise.
-#[must_use]
-pub fn choose(need: &Need, sites: &[Site], victims_of: impl FnMut(usize) -> Vec<Victim>) -> Choice {
-    let mut search = Search {
-        need,
-        sites,
-        slots: BTreeMap::new(),
-        parts: 0,
-        drawn: Quantities::ZERO,
-        slack: need.slack.clone(),
-    };
-    search.place_kept();
-    search.place_in_available();
-    search.place_on_victims(victims_of);
-    if need.together && search.parts < need.count {
-        return Choice::default();
-    }
-    search.spare_victims();
-    let used = search.slots.into_iter().filter(|(_, slot)| slot.parts > 0);
-    let placed = used.map(|(site, slot)| Placed {
-        site,
-        parts: slot.parts,
-        victims: slot.chosen,
-    });
-    Choice {
-        placed: placed.collect(),
-    }
-}
-
-/// The state of the search on one site.
-#[derive(Default)]
-struct Slot {
-    parts: u32,
-    /// How much of the site's available amounts the parts use.
-    drawn: Quantities,
-    victims: Vec<Victim>,
-    chosen: Vec<usize>,
-    /// The sum of the chosen victims' amounts.
-    freed: Quantities,
-}
-
-/// What one more part on a site costs. Less is better.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Cost {
-    tasks: u32,
-    oldest: Reverse<Wall>,
-}
-
-/// The order in which the victims of one site are tried.
-#[derive(Clone, Copy)]
-enum Order {
-    MostHelpful,
-    LeastHelpful,
-}
-
-struct Search<'a> {
-    need: &'a Need,
-    sites: &'a [Site],
-    slots: BTreeMap<usize, Slot>,
-    parts: u32,
-    /// The sum of [`Slot::drawn`].
-    drawn: Quantities,
-    /// What may still be taken from roles with a guarantee.
-    slack: BTreeMap<Role, Limits>,
-}
-
-impl Search<'_> {
-    fn parts_on(&self, site: usize) -> u32 {
-        self.slots.get(&site).map_or(0, |slot| slot.parts)
-    }
-
-    /// How many parts fit into `room` on one site.
-    fn fitting(&self, room: &Quantities) -> u32 {
-        let most = self.need.per_agent_max.unwrap_or(u32::MAX);
-        parts_in(room, &self.need.amounts).min(most)
-    }
-
-    /// What the parts on a site can use, with the victims that are chosen so far.
-    fn room(&self, site: usize) -> Quantities {
-        let available = &self.sites[site].available;
-        let budget = reduced(&self.need.free_max, &self.drawn);
-        let Some(slot) = self.slots.get(&site) else {
-            return capped(available, &budget);
-        };
-        let mut room = capped(&available.saturating_sub(&slot.drawn), &budget);
-        room.add(&slot.drawn);
-        room.add(&slot.freed);
-        room
-    }
-
-    fn set_parts(&mut self, site: usize, parts: u32) {
-        let slot = self.slots.entry(site).or_default();
-        self.parts = self.parts - slot.parts + parts;
-        self.drawn.sub(&slot.drawn);
-        slot.parts = parts;
-        slot.drawn = amounts_of(parts, &self.need.amounts).saturating_sub(&slot.freed);
-        self.drawn.add(&slot.drawn);
-    }
-
-    /// Adds up to `most` parts to a site, without further victims. Returns how many it added.
-    fn fill(&mut self, site: usize, most: u32) -> u32 {
-        let before = self.parts_on(site);
-        let added = self.fitting(&self.room(site)).saturating_sub(before);
-        let added = added.min(most);
-        if added > 0 {
-            self.set_parts(site, before + added);
-        }
-        added
-    }
-
-    fn place_kept(&mut self) {
-        for (index, site) in self.sites.iter().enumerate() {
-            if site.kept > 0 {
-                // `free_max` was checked when these parts were placed first.
-                let parts = self.fitting(&site.available).min(site.kept);
-                self.set_parts(index, parts.min(self.need.count - self.parts));
-            }
-        }
-    }
-
-    /// Uses the fullest sites first, so that large gaps remain.
-    fn place_in_available(&mut self) {
-        let mut fitting = Vec::new();
-        for (index, site) in self.sites.iter().enumerate() {
-            if site.available.contains(&self.need.amounts) {
-                fitting.push((parts_in(&site.available, &self.need.amounts), index));
-            }
-        }
-        fitting.sort_unstable();
-        for (_, site) in fitting {
-            if self.parts == self.need.count {
-                return;
-            }
-            self.fill(site, self.need.count - self.parts);
-        }
-    }
-
-    /// The sites on which victims might make room for another part, those that lack least first.
-    fn promising(&self, goal: u32) -> Vec<usize> {
-        let mut promising = Vec::new();
-        let mut reachable = self.parts;
-        for (index, site) in self.sites.iter().enumerate() {
-            if site.preemptible.is_zero() {
-                continue;
-            }
-            let mut most = site.available.clone();
-            most.add(&site.preemptible);
-            let parts = self.parts_on(index);
-            let more = self.fitting(&most).saturating_sub(parts);
-            if more > 0 {
-                reachable = reachable.saturating_add(more);
-                let wanted = amounts_of(parts + 1, &self.need.amounts);
-                promising.push((shortfall(&site.available, &wanted), index));
-            }
-        }
-        if self.need.together && reachable.min(goal) < self.need.count {
-            return Vec::new();
-        }
-        promising.sort_unstable();
-        promising.into_iter().map(|(_, site)| site).collect()
-    }
-
-    fn place_on_victims(&mut self, mut victims_of: impl FnMut(usize) -> Vec<Victim>) {
-        let goal = self.need.count.min(self.need.preempt_max);
-        if self.parts >= goal {
-            return;
-        }
-        let compared = (goal - self.parts) as usize + SITES_COMPARED;
-        let mut promising = self.promising(goal).into_iter();
-        let mut cheapest = BTreeSet::new();
-        while self.parts < goal {
-            while cheapest.len() < compared
-                && let Some(site) = promising.next()
-            {
-                self.slots.entry(site).or_default().victims = victims_of(site);
-                cheapest.extend(self.price(site).map(|(cost, _)| (cost, site)));
-            }
-            let Some((expected, site)) = cheapest.pop_first() else {
-                return;
-            };
-            // Choices on other sites may have used up a role's slack since the site was priced.
-            let Some((cost, victims)) = self.price(site) else {
-                continue;
-            };
-            if cost <= expected {
-                self.take(site, victims);
-            }
-            cheapest.extend(self.price(site).map(|(cost, _)| (cost, site)));
-        }
-    }
-
-    /// Chooses these victims, and places one more part.
-    fn take(&mut self, site: usize, victims: Vec<usize>) {
-        let slot = self.slots.get_mut(&site).expect("the site was priced");
-        for index in victims {
-            let victim = &slot.victims[index];
-            spend(&mut self.slack, victim);
-            slot.freed.add(&victim.amounts);
-            slot.chosen.push(index);
-        }
-        let parts = slot.parts + 1;
-        self.set_parts(site, parts);
-    }
-
-    /// The victims that make room for one more part on a site; `None` if there are not enough.
-    fn price(&self, site: usize) -> Option<(Cost, Vec<usize>)> {
-        let slot = &self.slots[&site];
-        if Some(slot.parts) == self.need.per_agent_max {
-            return None;
-        }
-        let wanted = amounts_of(slot.parts + 1, &self.need.amounts);
-        let missing = wanted.saturating_sub(&self.room(site));
-        // A large victim can leave too little slack for the rest, where small ones would do.
-        let mut victims = self
-            .cover(slot, &missing, Order::MostHelpful)
-            .or_else(|| self.cover(slot, &missing, Order::LeastHelpful))?;
-        victims.sort_by_key(|index| slot.victims[*index].started_at);
-        let mut freed = Quantities::ZERO;
-        for index in &victims {
-            freed.add(&slot.victims[*index].amounts);
-        }
-        victims.retain(|index| {
-            let without = freed.saturating_sub(&slot.victims[*index].amounts);
-            let is_needed = !without.contains(&missing);
-            if !is_needed {
-                freed = without;
-            }
-            is_needed
-        });
-        let chosen = victims.iter().map(|index| &slot.victims[*index]);
-        let oldest = chosen.clone().map(|victim| victim.started_at).min();
-        let cost = Cost {
-            tasks: chosen.map(|victim| victim.tasks).sum(),
-            oldest: Reverse(oldest.unwrap_or(Wall(i64::MAX))),
-        };
-        Some((cost, victims))
-    }
-
-    /// Picks victims, one at a time, until they free `missing`.
-    fn cover(&self, slot: &Slot, missing: &Quantities, order: Order) -> Option<Vec<usize>> {
-        let mut left: BTreeSet<usize> = (0..slot.victims.len()).collect();
-        for index in &slot.chosen {
-            left.remove(index);
-        }
-        let mut missing = missing.clone();
-        let mut slack = self.slack.clone();
-        let mut picked = Vec::new();
-        while !missing.is_zero() {
-            let all = shortfall(&Quantities::ZERO, &missing);
-            let ranked = left.iter().filter_map(|index| {
-                let victim = &slot.victims[*index];
-                let helps = missing
-                    .iter()
-                    .any(|(name, _)| victim.amounts.milli(name) > 0);
-                if !helps || !is_affordable(&slack, victim) {
-                    return None;
-                }
-                let help = all - shortfall(&victim.amounts, &missing);
-                let score = match order {
-                    Order::MostHelpful => help / i128::from(victim.tasks.max(1)),
-                    Order::LeastHelpful => -help,
-                };
-                Some((victim.tasks == 0, score, victim.started_at, *index))
-            });
-            let (.., index) = ranked.max()?;
-            let victim = &slot.victims[index];
-            spend(&mut slack, victim);
-            missing = missing.saturating_sub(&victim.amounts);
-            left.remove(&index);
-            picked.push(index);
-        }
-        Some(picked)
-    }
-
-    /// Drops each victim without which as many parts fit, oldest first. A large victim that was
-    /// chosen late can make room for parts that were placed before.
-    fn spare_victims(&mut self) {
-        let mut chosen = Vec::new();
-        for (site, slot) in &self.slots {
-            for index in &slot.chosen {
-                chosen.push((slot.victims[*index].started_at, *site, *index));
-            }
-        }
-        chosen.sort_unstable();
-        let mut roomy: BTreeSet<usize> = self.slots.keys().copied().collect();
-        for (_, site, index) in chosen {
-            roomy.retain(|other| self.spare_parts(*other) > 0);
-            let amounts = self.slots[&site].victims[index].amounts.clone();
-            let remaining = self.fitting(&self.room(site).saturating_sub(&amounts));
-            let before = self.parts_on(site);
-            let mut lost = before.saturating_sub(remaining);
-            let others = roomy.iter().copied().filter(|other| *other != site);
-            let spare = others.clone().map(|other| self.spare_parts(other));
-            if spare.fold(0, u32::saturating_add) < lost {
-                continue;
-            }
-            let slot = self.slots.get_mut(&site).expect("listed above");
-            slot.chosen.retain(|other| *other != index);
-            slot.freed.sub(&amounts);
-            self.set_parts(site, before - lost);
-            for other in others {
-                let moved = self.spare_parts(other).min(lost);
-                self.set_parts(other, self.parts_on(other) + moved);
-                lost -= moved;
-            }
-            assert_eq!(lost, 0, "the other sites had room for these parts");
-        }
-    }
-
-    /// How many more parts fit on a site without further victims, and without more of `free_max`.
-    fn spare_parts(&self, site: usize) -> u32 {
-        let slot = &self.slots[&site];
-        let mut drawn = Limits::NONE;
-        for (name, _) in self.need.free_max.iter() {
-            set_limit(&mut drawn, name, slot.drawn.milli(name));
-        }
-        let mut room = capped(&self.sites[site].available, &drawn);
-        room.add(&slot.freed);
-        self.fitting(&room).saturating_sub(slot.parts)
-    }
-}
-
-fn is_affordable(slack: &BTreeMap<Role, Limits>, victim: &Victim) -> bool {
-    if slack.is_empty() {
-        return true;
-    }
-    let left = slack.get(&victim.role.top());
-    left.is_none_or(|left| left.contains(&victim.amounts))
-}
-
-fn spend(slack: &mut BTreeMap<Role, Limits>, victim: &Victim) {
-    if let Some(left) = slack.get_mut(&victim.role.top()) {
-        *left = reduced(left, &victim.amounts);
-    }
 }
 
 #[cfg(test)]

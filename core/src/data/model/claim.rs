@@ -245,4 +245,9 @@ pub struct ClaimStatus {
     pub victims: u32,
     /// When the hold or the rest ends.
     pub until: Option<Wall>,
+    /// The agents on which no claim can be served now, because they are deactivated, disconnected
+    /// or close to maintenance. At most [`CLAIM_AGENTS_MAX`]. Only a framework's first claim with
+    /// [`Claim::hold_for`] lists them: its scheduler plans with agents that send no offers.
+    #[serde(default)]
+    pub closed: Vec<AgentId>,
 }

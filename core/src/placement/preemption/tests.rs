@@ -1,3 +1,4 @@
+use super::search::SITES_COMPARED;
 use super::*;
 use crate::resources::{Disk, Reservation, Resource, ResourceKind, Value, Volume};
 use proptest::prelude::*;
@@ -16,7 +17,26 @@ fn victim(amounts: Quantities, started_at: i64) -> Victim {
         amounts,
         tasks: 1,
         started_at: Wall(started_at),
+        group: None,
     }
+}
+
+/// A member of a group of `tasks` such tasks.
+fn member(id: usize, tasks: u32, one: Victim) -> Victim {
+    let group = Some(Group {
+        id,
+        amounts: amounts_of(tasks, &one.amounts),
+        tasks,
+        started_at: one.started_at,
+    });
+    Victim { group, ..one }
+}
+
+/// Chooses on full sites that have one victim each. Returns the chosen sites.
+fn chosen_sites(need: &Need, victims: &[Victim]) -> Vec<usize> {
+    let sites = Vec::from_iter(victims.chunks(1).map(|it| site(Quantities::ZERO, it)));
+    let choice = choose(need, &sites, |site| Vec::from([victims[site].clone()]));
+    choice.placed.iter().map(|placed| placed.site).collect()
 }
 
 fn site(available: Quantities, victims: &[Victim]) -> Site {
@@ -71,6 +91,30 @@ fn small_victims_are_chosen_if_a_large_one_exceeds_the_slack() {
 }
 
 #[test]
+fn a_group_costs_all_of_its_tasks_but_only_once() {
+    let one = |start| victim(amounts(1, 0), start);
+    let need = |count| Need::new(amounts(1, 0), count);
+    assert_eq!(chosen_sites(&need(1), &[member(0, 9, one(9)), one(1)]), [1]);
+    let pairs = [0, 1, 0, 1].map(|id| member(id, 2, one(5)));
+    assert_eq!(chosen_sites(&need(2), &pairs), [0, 2]);
+    // The single task is chosen first, and spared once the group has to stop as well.
+    let mixed = [one(9), member(0, 2, one(1)), member(0, 2, one(1))];
+    assert_eq!(chosen_sites(&need(2), &mixed), [1, 2]);
+}
+
+#[test]
+fn a_whole_group_must_be_within_the_slack() {
+    let gang = [0; 8].map(|id| member(id, 8, victim(amounts(4, 0), 1)));
+    let mut need = Need::new(amounts(4, 0), 2);
+    let left = slack(&amounts(28, 0), &amounts(32, 0));
+    need.slack.insert(batch(), left);
+    assert!(chosen_sites(&need, &gang).is_empty());
+    let left = slack(&amounts(28, 0), &amounts(60, 0));
+    need.slack.insert(batch(), left);
+    assert_eq!(chosen_sites(&need, &gang), [0, 1]);
+}
+
+#[test]
 fn tasks_with_volumes_or_reservations_are_protected() {
     let is = |text: &str| is_protected(&text.parse().unwrap());
     assert!(!is("cpus:1;disk:10"));
@@ -99,13 +143,58 @@ fn a_large_cluster_costs_a_look_at_few_tasks() {
     assert!(looks <= SITES_COMPARED + 20, "{looks}");
 }
 
+#[test]
+fn a_fruitless_search_is_bounded_too() {
+    let promising = site(Quantities::ZERO, &[victim(amounts(1, 0), 1)]);
+    let mut need = Need::new(amounts(1, 0), 1);
+    need.fruitless_max = 3;
+    let mut looks = 0;
+    let choice = choose(&need, &alloc::vec![promising; 100], |_| {
+        looks += 1;
+        Vec::new()
+    });
+    assert_eq!(choice.fruitless, [0, 1, 2]);
+    assert_eq!(looks, 3);
+}
+
 fn sizes() -> impl Strategy<Value = Quantities> {
     (0..5_i64, 0..5_i64).prop_map(|(cpus, mem)| amounts(cpus, mem))
 }
 
+/// Sites with their available amounts and victims. Some victims are in one of two groups.
 fn sites() -> impl Strategy<Value = Vec<(Quantities, Vec<Victim>)>> {
-    let one = (sizes(), 0..20_i64).prop_map(|(amounts, start)| victim(amounts, start));
-    prop::collection::vec((sizes(), prop::collection::vec(one, 0..5)), 0..5)
+    let id = prop::option::weighted(0.3, 0..2_usize);
+    let one = (sizes(), 0..20_i64, id).prop_map(|(amounts, start, id)| match id {
+        Some(id) => member(id, 1, victim(amounts, start)),
+        None => victim(amounts, start),
+    });
+    let sites = prop::collection::vec((sizes(), prop::collection::vec(one, 0..5)), 0..5);
+    sites.prop_map(with_whole_groups)
+}
+
+/// Gives each member the sums of its group.
+fn with_whole_groups(mut sites: Vec<(Quantities, Vec<Victim>)>) -> Vec<(Quantities, Vec<Victim>)> {
+    let mut groups: BTreeMap<usize, Group> = BTreeMap::new();
+    let victims = sites.iter().flat_map(|(_, victims)| victims);
+    for part in victims.filter_map(|victim| victim.group.as_ref()) {
+        let group = groups.entry(part.id).and_modify(|group| {
+            group.amounts.add(&part.amounts);
+            group.tasks += 1;
+        });
+        group.or_insert_with(|| part.clone());
+    }
+    let victims = sites.iter_mut().flat_map(|(_, victims)| victims);
+    for group in victims.filter_map(|victim| victim.group.as_mut()) {
+        *group = groups[&group.id].clone();
+    }
+    sites
+}
+
+/// What ends when a victim is stopped.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Unit {
+    Single(usize, usize),
+    Group(usize),
 }
 
 prop_compose! {
@@ -154,6 +243,11 @@ proptest! {
     fn what_is_placed_fits_and_no_victim_could_be_spared(need in needs(), given in sites()) {
         let sites = Vec::from_iter(given.iter().map(|(free, it)| site(free.clone(), it)));
         let choice = choose(&need, &sites, |site| given[site].1.clone());
+        let unit = |site: usize, index: usize| match &given[site].1[index].group {
+            Some(group) => Unit::Group(group.id),
+            None => Unit::Single(site, index),
+        };
+        let mut listed = BTreeSet::new();
         let mut chosen = BTreeSet::new();
         let mut taken = Quantities::ZERO;
         let mut drawn = Quantities::ZERO;
@@ -161,13 +255,15 @@ proptest! {
             let (available, victims) = &given[placed.site];
             let mut freed = Quantities::ZERO;
             for index in &placed.victims {
-                prop_assert!(chosen.insert((placed.site, *index)));
+                prop_assert!(listed.insert((placed.site, *index)));
+                if chosen.insert(unit(placed.site, *index)) {
+                    taken.add(victims[*index].loss());
+                }
                 freed.add(&victims[*index].amounts);
             }
             let from_free = amounts_of(placed.parts, &need.amounts).saturating_sub(&freed);
             prop_assert!(available.contains(&from_free));
             prop_assert!(need.per_agent_max.is_none_or(|most| placed.parts <= most));
-            taken.add(&freed);
             drawn.add(&from_free);
         }
         prop_assert!(need.slack.values().all(|slack| slack.contains(&taken)));
@@ -178,7 +274,9 @@ proptest! {
             return Ok(());
         }
         for spared in &chosen {
-            let others = |site, index| (site, index) != *spared && chosen.contains(&(site, index));
+            let others = |site, index| {
+                unit(site, index) != *spared && chosen.contains(&unit(site, index))
+            };
             prop_assert!(fitting(&need, &given, others) < choice.parts());
         }
         let possible = fitting(&need, &given, |_, _| true);

@@ -101,7 +101,8 @@ impl Cluster {
             (EventKind::Operator, ..) => event.by.as_ref().is_some_and(|by| visible.is_own(by)),
             _ => false,
         };
-        own.timeline = self.timeline.iter().filter(is_event).cloned().collect();
+        let events = self.timeline.iter().filter(is_event);
+        own.timeline = events.map(|event| redacted(event, visible)).collect();
         let roles = self.roles.values().filter(|role| visible.role(&role.name));
         own.set_roles(roles.map(|role| Role {
             frameworks: kept(&role.frameworks, |id| frameworks.contains_key(id)),
@@ -130,6 +131,27 @@ fn is_claim_visible(framework: &Framework, name: &str, visible: &dyn Visible) ->
             .strip_prefix("job ")
             .is_some_and(|job| visible.job(job)),
         None => framework.roles.iter().all(|role| visible.role(role)),
+    }
+}
+
+/// The event about a preempted task names the claim, which may be another team's.
+fn redacted(event: &Event, visible: &dyn Visible) -> Event {
+    let (Some(task_id), Some(name)) = (&event.task_id, &event.claim) else {
+        return event.clone();
+    };
+    let is_visible = match name.strip_prefix("job ") {
+        Some(job) => visible.job(job),
+        None => name.starts_with('/') && visible.app(name),
+    };
+    if is_visible {
+        return event.clone();
+    }
+    Event {
+        text: Arc::from(format!(
+            "{task_id} is preempted: other work needs its capacity"
+        )),
+        claim: None,
+        ..event.clone()
     }
 }
 

@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tepui_core::model::ClaimState;
 use tepui_page::faults::sharing;
-use tepui_page::model::{Amounts, Claim, Cluster, Framework, Offer, Task, Victim, Visible};
+use tepui_page::model::{
+    Amounts, Claim, Cluster, Event, EventKind, Framework, Offer, Task, Victim, Visible,
+};
 use tepui_page::sample::{self, NOW, Size};
 use tepui_page::schedulers::Api;
 use tepui_page::time::{Moment, SECOND};
@@ -60,7 +62,7 @@ fn held_capacity_is_neither_used_nor_idle() {
     assert!(page(&cluster, &format!("/ui/agents/{}", agent.id)).contains("Held for"));
 }
 
-/// Allows viewing all frameworks and the apps in `/shop`, but no task.
+/// Allows viewing all frameworks and the apps in `/shop`, and of all tasks only `own`.
 struct Shop;
 
 impl Visible for Shop {
@@ -80,8 +82,8 @@ impl Visible for Shop {
         true
     }
 
-    fn task(&self, _: &Framework, _: &str, _: Option<&Task>) -> bool {
-        false
+    fn task(&self, _: &Framework, id: &str, _: Option<&Task>) -> bool {
+        id == "own"
     }
 
     fn is_own(&self, _: &str) -> bool {
@@ -111,6 +113,25 @@ fn a_team_sees_its_own_claims_but_not_the_victims_of_other_teams() {
             "{shown}"
         );
     }
+}
+
+#[test]
+fn a_team_does_not_learn_for_which_app_of_another_team_its_task_was_preempted() {
+    let mut cluster = sample::cluster(Size::Well);
+    let framework_id = cluster.frameworks().keys().next().cloned();
+    for name in ["/shop/web", "/bank/web"] {
+        let text = format!("own is preempted: {name} needs its capacity");
+        cluster.happened(Event {
+            framework_id: framework_id.clone(),
+            task_id: Some("own".into()),
+            claim: Some(name.into()),
+            ..Event::new(NOW, EventKind::Task, text)
+        });
+    }
+    let shown = format!("{:?}", cluster.filtered(&Shop).timeline());
+    assert!(shown.contains("/shop/web needs"), "{shown}");
+    assert!(shown.contains("other work needs"), "{shown}");
+    assert!(!shown.contains("/bank/web"), "{shown}");
 }
 
 #[test]

@@ -59,6 +59,9 @@ fn an_app_preempts_a_job_under_a_new_leader_and_the_job_runs_again() {
     shows(&cluster, 0, &of_apps, "Warning: apps use this role");
     cluster.says(0, &[&mark[..], &["--yes"]].concat());
     assert!(cluster.says(0, &["quota"]).contains("yes"));
+    let child = cluster.run(0, &["quota", "preemptible", "batch/x", "--off", "--yes"]);
+    let refusal = String::from_utf8_lossy(&child.stderr);
+    assert!(refusal.contains("its parent role 'batch'"), "{child:?}");
 
     let leader = cluster.leader();
     let other = (leader + 1) % 3;

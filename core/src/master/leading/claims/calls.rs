@@ -9,12 +9,19 @@ use crate::message::scheduler::ToScheduler;
 use crate::model::{CLAIMS_MAX, Claim, ResourceRequest};
 use crate::placement::{amounts_of, parts_in};
 use crate::resources::{Quantities, Role};
+use crate::time::Time;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
-/// The maximum number of claims of all frameworks together.
+/// The maximum number of claims of all frameworks together. The schedulers of apps and jobs of a
+/// secure cluster may exceed it.
 const ALL_CLAIMS_MAX: usize = 16 * CLAIMS_MAX;
+
+/// Claims without the permission are kept only so that people can see them: this many for each
+/// framework, and only while the leader has fewer than [`DENIED_BELOW`] claims.
+const DENIED_MAX: usize = 16;
+const DENIED_BELOW: usize = ALL_CLAIMS_MAX / 4;
 
 impl Leading {
     /// Replaces a framework's claims.
@@ -25,6 +32,7 @@ impl Leading {
         out: &mut Out<'_>,
     ) -> Result<(), Reject> {
         self.check_claims(framework, &claims)?;
+        let claims = self.admitted(framework, claims, out);
         if claims.is_empty()
             && self.claims.claimant(framework).is_some()
             && let Some(peer) = self.frameworks[framework].peer
@@ -49,20 +57,33 @@ impl Leading {
         let mut counts = BTreeMap::new();
         for request in requests {
             let role = request.role.or_else(|| info.roles.first().cloned());
-            let shape = (role.unwrap_or_default(), request.amounts, request.agent_id);
+            let only = Vec::from_iter(request.agent_id);
+            let shape = (role.unwrap_or_default(), request.amounts, only);
             let count: &mut u32 = counts.entry(shape).or_default();
             *count = count.saturating_add(1);
         }
+        // A repeated request keeps its name, and so its holds.
+        let mut names = BTreeMap::new();
+        let mut taken = BTreeSet::new();
+        for key in self.claims.keys_of(framework) {
+            let standing = &self.claims[*key];
+            names.insert(standing.shape(), standing.claim.name.clone());
+            taken.insert(standing.claim.name.clone());
+        }
+        let numbered = (1..=usize::MAX).map(|number| format!("request {number}"));
+        let mut unused = numbered.filter(|name| !taken.contains(name));
         let mut claims = Vec::new();
-        for ((role, amounts, agent_id), count) in counts {
-            let name = format!("request {}", claims.len() + 1);
+        for (shape, count) in counts {
+            let name = names.remove(&shape).or_else(|| unused.next());
+            let (role, amounts, only) = shape;
             claims.push(Claim {
                 count,
-                only: Vec::from_iter(agent_id),
-                ..Claim::new(name, role, amounts)
+                only,
+                ..Claim::new(name.expect("there are enough numbers"), role, amounts)
             });
         }
         self.check_claims(framework, &claims)?;
+        let claims = self.admitted(framework, claims, out);
         self.replace_claims(framework, claims, true, out);
         Ok(())
     }
@@ -72,10 +93,6 @@ impl Leading {
         if count > CLAIMS_MAX {
             let why = format!("{count} claims are too many: send at most {CLAIMS_MAX}");
             return Err(Reject::Invalid(why));
-        }
-        if self.claims.len() - self.claims.keys_of(framework).len() + count > ALL_CLAIMS_MAX {
-            let why = format!("the master keeps at most {ALL_CLAIMS_MAX} claims: try again later");
-            return Err(Reject::Busy(why));
         }
         let roles = &self.frameworks[framework].info.roles;
         let mut names = BTreeSet::new();
@@ -94,6 +111,47 @@ impl Leading {
             return Err(Reject::Invalid(format!("Invalid claim '{name}': {why}")));
         }
         Ok(())
+    }
+
+    pub(super) fn is_denied(&self, framework: FrameworkIndex, role: &Role) -> bool {
+        let subscriber = self.frameworks[framework].restricted();
+        subscriber.is_some_and(|it| !it.may_claim(role.as_str()))
+    }
+
+    /// Drops the claims that exceed the leader's limits. Rejecting the call instead would leave
+    /// the framework's earlier claims standing.
+    fn admitted(
+        &self,
+        framework: FrameworkIndex,
+        claims: Vec<Claim>,
+        out: &mut Out<'_>,
+    ) -> Vec<Claim> {
+        let subscriber = self.frameworks[framework].subscriber.as_ref();
+        if subscriber.is_some_and(|it| it.is_built_in()) {
+            return claims;
+        }
+        let count = claims.len();
+        let others = self.claims.len() - self.claims.keys_of(framework).len();
+        let mut admitted = Vec::new();
+        let mut denied = 0;
+        for claim in claims {
+            let all = others + admitted.len();
+            let has_room = if self.is_denied(framework, &claim.role) {
+                denied += 1;
+                denied <= DENIED_MAX && all < DENIED_BELOW
+            } else {
+                all < ALL_CLAIMS_MAX
+            };
+            if has_room {
+                admitted.push(claim);
+            }
+        }
+        let dropped = count - admitted.len();
+        if dropped > 0 {
+            let id = &self.frameworks[framework].id;
+            out.ignored(format!("{dropped} claims of {id} beyond the limit"));
+        }
+        admitted
     }
 
     fn replace_claims(
@@ -116,14 +174,30 @@ impl Leading {
             match same {
                 Some(key) if self.claims[key].claim == claim => keys.push(key),
                 Some(key) => {
-                    self.claims.standing_mut(key).revise(claim, out.now.mono);
+                    let standing = self.claims.standing_mut(key);
+                    if uses_requests {
+                        // The leader counts such launches itself. A lower count is no progress.
+                        standing.claim = claim;
+                    } else {
+                        standing.revise(claim, out.now.mono);
+                    }
                     keys.push(key);
                 }
-                None => keys.push(self.claims.insert(Standing::new(framework, claim, out.now))),
+                None => {
+                    let mut standing = Standing::new(framework, claim, out.now);
+                    if let Some(ended) = self.claims.backoffs.get_mut(&framework)
+                        && let Some(backoff) = ended.remove(&standing.shape())
+                    {
+                        standing.inherit(backoff);
+                    }
+                    keys.push(self.claims.insert(standing));
+                }
             }
         }
-        for key in old {
-            if !keys.contains(&key) {
+        for key in old.into_iter().filter(|key| !keys.contains(key)) {
+            if uses_requests {
+                self.end_request(key, out.now.mono);
+            } else {
                 self.end_claim(key);
             }
         }
@@ -136,13 +210,33 @@ impl Leading {
     }
 
     /// Releases a claim's holds, and removes the claim.
-    pub(super) fn end_claim(&mut self, key: Key) {
+    fn end_claim(&mut self, key: Key) {
         self.end_holds(key, |_| true);
         self.claims.remove(key);
     }
 
+    /// Ends a request that has not led to a launch. Repeating it does not reset its rest, or its
+    /// count of preemptions.
+    pub(super) fn end_request(&mut self, key: Key, now: Time) {
+        let standing = self.claims.standing_mut(key);
+        if standing.has_preempted {
+            standing.on_failure(now);
+        }
+        if let Some(backoff) = standing.backoff(now) {
+            let framework = standing.framework;
+            let shape = standing.shape();
+            let ended = self.claims.backoffs.entry(framework).or_default();
+            if ended.len() >= CLAIMS_MAX {
+                ended.pop_first();
+            }
+            ended.insert(shape, backoff);
+        }
+        self.end_claim(key);
+    }
+
     /// Ends all claims of a framework whose subscription ends.
     pub(in super::super) fn end_claims(&mut self, framework: FrameworkIndex) {
+        self.claims.backoffs.remove(&framework);
         for key in self.claims.keys_of(framework).to_vec() {
             self.end_claim(key);
         }

@@ -19,7 +19,7 @@ impl Leading {
     pub(super) fn top_up_holds(&mut self, out: &mut Out<'_>) {
         let mut order = Vec::new();
         for (agent, key, held) in self.claims.holds() {
-            if !held.is_complete() {
+            if self.may_grow(agent, held) {
                 order.push((!held.is_firm, self.claims[key].rank, key, agent));
             }
         }
@@ -32,6 +32,17 @@ impl Leading {
         for key in Vec::from_iter(gathering.map(|(key, _)| key)) {
             self.confirm_gathered(key, out);
         }
+    }
+
+    /// Whether a hold lacks something, and its agent may have it. Most holds of a large gang wait
+    /// for running tasks, and this is all that they cost in a cycle.
+    fn may_grow(&self, agent: AgentIndex, held: &Held) -> bool {
+        let missing = held.missing();
+        let mut free = self.allocation.free(agent).into_iter().flatten();
+        !missing.is_zero()
+            && (free.any(|item| missing.milli(item.name()) > 0)
+                || !self.offers.of_agent(agent).is_empty()
+                || self.claims.holds_on(agent).nth(1).is_some())
     }
 
     /// Makes the complete holds of a ready claim firm, so that no other claim takes from them.

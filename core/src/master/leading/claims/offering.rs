@@ -7,11 +7,12 @@ use super::super::out::Out;
 use super::planning::FIRM_TIMEOUT;
 use super::standing::{Answer, Key};
 use crate::allocator::Allocation;
+use crate::ids::AgentId;
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::message::scheduler::ToScheduler;
-use crate::model::{ClaimState, ClaimStatus, Hold};
+use crate::model::{CLAIM_AGENTS_MAX, ClaimState, ClaimStatus, Hold};
 use crate::resources::{Quantities, Resource, Resources, Value};
-use crate::time::Time;
+use crate::time::{Time, Wall};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
@@ -19,6 +20,10 @@ use core::time::Duration;
 
 /// How long after a decline the scheduler may still report that the work has started elsewhere.
 const DECLINE_WAIT: Duration = Duration::from_millis(500);
+
+/// All holds of a framework are offered at once. After that, their growth is not offered for this
+/// long for each full hundred of them, so that a large gang does not cost quadratic work.
+const PAUSE_PER_HUNDRED_HOLDS: Duration = Duration::from_millis(100);
 
 const fn is_scalar(item: &Resource) -> bool {
     matches!(item.value, Value::Scalar(_))
@@ -29,13 +34,14 @@ impl Leading {
     pub(super) fn claimants_to_offer(&self) -> Vec<FrameworkIndex> {
         let mut due = Vec::new();
         for (framework, claimant) in self.claims.claimants() {
+            let is_paused = self.allocation.now() < claimant.offer_after;
             let has_news = |key: &Key| {
                 let is_unasked = self.claims[*key].answer == Answer::NotAsked;
                 let mut holds = self.claims.holds_of(*key);
                 (is_unasked && self.claims.is_ready(*key))
                     || holds.any(|(_, held)| {
                         let is_wanted = claimant.has_revived && !held.resources.is_empty();
-                        is_wanted || !held.shown.contains(&held.amounts())
+                        is_wanted || (!is_paused && !held.shown.contains(&held.amounts()))
                     })
             };
             if !self.claims.has_offers(framework) && claimant.keys.iter().any(has_news) {
@@ -107,9 +113,7 @@ impl Leading {
 
     /// Moves all that is held for a framework into `grants`.
     fn draw_holds(&mut self, framework: FrameworkIndex, grants: &mut Vec<Allocation>) {
-        if let Some(claimant) = self.claims.claimant_mut(framework) {
-            claimant.has_revived = false;
-        }
+        let before = grants.len();
         for key in self.claims.keys_of(framework).to_vec() {
             let is_ready = self.claims.is_ready(key);
             let standing = self.claims.standing_mut(key);
@@ -135,6 +139,12 @@ impl Leading {
                     resources: sum.expect("both are parts of one agent"),
                 });
             }
+        }
+        let hundreds = u32::try_from((grants.len() - before) / 100).unwrap_or(u32::MAX);
+        let offer_after = self.allocation.now() + PAUSE_PER_HUNDRED_HOLDS * hundreds;
+        if let Some(claimant) = self.claims.claimant_mut(framework) {
+            claimant.has_revived = false;
+            claimant.offer_after = offer_after;
         }
     }
 
@@ -270,16 +280,34 @@ impl Leading {
             holds: holds.collect(),
             victims: u32::try_from(victims).unwrap_or(u32::MAX),
             until: until.map(|at| standing.since.wall_at(at)),
+            closed: Vec::new(),
         }
+    }
+
+    /// The agents on which no claim can be served.
+    fn closed_agents(&self, now: Wall) -> Vec<AgentId> {
+        let allocator = self.allocation.allocator();
+        let closed = self.agents.iter().filter(|(index, _)| {
+            let window = self.inverse.unavailability(*index);
+            !allocator.is_agent_active(*index) || window.is_some_and(|it| it.excludes_claims(now))
+        });
+        let ids = closed.map(|(_, agent)| agent.id.clone());
+        ids.take(CLAIM_AGENTS_MAX).collect()
     }
 
     /// Sends their claims' states to the frameworks for which one has changed.
     pub(super) fn report_claims(&mut self, out: &mut Out<'_>) {
         let victims = self.victims_by_claim(out.now.mono);
+        let mut closed = None;
         for framework in Vec::from_iter(self.claims.claimants().map(|(index, _)| index)) {
             let mut statuses = Vec::new();
+            let mut lists_closed = true;
             for key in self.claims.keys_of(framework).to_vec() {
-                let status = self.claim_status(key, victims.get(&key).map_or(0, Vec::len));
+                let mut status = self.claim_status(key, victims.get(&key).map_or(0, Vec::len));
+                if self.claims[key].claim.hold_for.is_some() && mem::take(&mut lists_closed) {
+                    let all = closed.get_or_insert_with(|| self.closed_agents(out.now.wall));
+                    status.closed.clone_from(all);
+                }
                 let noticed = &mut self.claims.standing_mut(key).noticed;
                 if mem::replace(noticed, status.state) != status.state {
                     out.notice(Notice::Claim {

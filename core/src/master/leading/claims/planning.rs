@@ -4,6 +4,7 @@ use super::super::out::Out;
 use super::super::{Leading, Timer};
 use super::standing::{Answer, Key, REST_MAX};
 use super::survey::Survey;
+use super::victims::Groups;
 use crate::master::arena::AgentIndex;
 use crate::model::{ClaimState, HOLD_FOR_MAX};
 use crate::placement::{self, Need, parts_guaranteed, parts_within, reduced, slack};
@@ -37,8 +38,12 @@ const POLL: Duration = Duration::from_secs(1);
 const PARTS_MAX: u32 = 1000;
 const GATHERING_PARTS_MAX: u32 = 4;
 
-/// A review plans no further claim once it has visited this many agents and tasks. For each one
-/// that it visited, the next review waits for [`PAUSE_PER_VISIT`].
+/// A plan examines no further agent once the tasks of this many could not make room. The claim's
+/// next plan continues with the others.
+const FRUITLESS_MAX: usize = 1024;
+
+/// A review interrupts a round once that has visited this many agents and tasks. For each one that
+/// it visited, the next review waits for [`PAUSE_PER_VISIT`].
 const VISITS_MAX: usize = 20_000;
 const PAUSE_PER_VISIT: Duration = Duration::from_micros(4);
 
@@ -107,18 +112,11 @@ impl Leading {
         let changes = self.allocation.changes();
         let state = self.operator.state();
         (self.claims).begin_review(changes, |role| state.is_preemptible(role));
-        let due = self.claims.iter().filter(|(_, it)| it.is_due(changes, now));
-        // If one review cannot plan all claims, the next one continues with the others.
-        let due = due.map(|(key, it)| (it.planned_at, it.rank, key));
-        let mut due: Vec<_> = due.collect();
-        due.sort_unstable();
-        let mut visits = self.claims.len();
-        for (.., key) in due {
-            if visits > VISITS_MAX {
-                self.claims.is_woken = true;
+        let mut visits = self.claims.len() + self.claims.held_agents();
+        for is_preemptible in [false, true] {
+            if !self.continue_round(is_preemptible, changes, &mut visits, out) {
                 break;
             }
-            visits += self.plan_claim(key, changes, out);
         }
         let visits = u32::try_from(visits).unwrap_or(u32::MAX);
         self.claims.review_after = now + PAUSE_PER_VISIT * visits;
@@ -126,9 +124,47 @@ impl Leading {
         self.report_claims(out);
         self.timers.cancel(&Timer::Claims);
         let deadlines = self.claims.iter().filter_map(|(_, it)| it.deadline());
-        if let Some(at) = deadlines.min() {
+        let pauses = self.claims.claimants().map(|(_, it)| it.offer_after);
+        if let Some(at) = deadlines.chain(pauses.filter(|at| now < *at)).min() {
             self.review_at(at, now);
         }
+    }
+
+    /// Plans the due claims of marked or of unmarked roles, by rank. On a large cluster such a
+    /// round takes several reviews; new claims then go first, and none is planned twice. Returns
+    /// whether the round is finished.
+    fn continue_round(
+        &mut self,
+        is_preemptible: bool,
+        changes: u64,
+        visits: &mut usize,
+        out: &mut Out<'_>,
+    ) -> bool {
+        let now = out.now.mono;
+        let round = usize::from(is_preemptible);
+        let begun = self.claims.rounds[round].take();
+        let mut due = Vec::new();
+        for (key, it) in self.claims.iter() {
+            let has_had_turn = begun.is_some() && it.surveyed_at >= begun;
+            if it.rank.is_preemptible == is_preemptible && it.is_due(changes, now) && !has_had_turn
+            {
+                let is_old = begun.is_some() && it.surveyed_at.is_some();
+                due.push((is_old, it.rank, key));
+            }
+        }
+        due.sort_unstable();
+        // The claims that have had their turn may be due again.
+        self.claims.is_woken |= begun.is_some();
+        let most = *visits + VISITS_MAX;
+        for (.., key) in due {
+            if *visits > most {
+                self.claims.rounds[round] = begun.or(Some(now));
+                self.claims.is_woken = true;
+                return false;
+            }
+            *visits += self.plan_claim(key, changes, out);
+        }
+        true
     }
 
     fn end_overdue_holds(&mut self, now: Time) {
@@ -143,9 +179,8 @@ impl Leading {
                 continue;
             }
             let claimant = self.claims.claimant(standing.framework);
-            if claimant.is_some_and(|claimant| claimant.uses_requests) {
-                self.end_claim(key);
-            } else if has_failed {
+            let is_request = claimant.is_some_and(|claimant| claimant.uses_requests);
+            if has_failed {
                 self.end_holds(key, |_| true);
                 self.claims.standing_mut(key).on_failure(now);
             } else {
@@ -153,6 +188,9 @@ impl Leading {
                 let rest = now.since(standing.gather_since).min(REST_MAX);
                 self.end_holds(key, |held| !held.is_firm);
                 self.claims.standing_mut(key).gather_after = now + rest;
+            }
+            if is_request {
+                self.end_request(key, now);
             }
         }
     }
@@ -162,7 +200,6 @@ impl Leading {
         let now = out.now.mono;
         let standing = self.claims.standing_mut(key);
         standing.planned_for = Some(changes);
-        standing.planned_at = now;
         standing.recheck_at = None;
         if standing.answer != Answer::NotAsked {
             return 0;
@@ -180,6 +217,9 @@ impl Leading {
         } else {
             Plan::nothing(ClaimState::Impossible, None)
         };
+        if visits > 0 {
+            self.claims.standing_mut(key).surveyed_at = Some(now);
+        }
         self.follow_plan(key, &plan, now);
         visits
     }
@@ -187,8 +227,7 @@ impl Leading {
     /// Why the claim may hold nothing now, whatever the agents have.
     fn obstacle(&self, key: Key, now: Time) -> Option<Plan> {
         let standing = &self.claims[key];
-        let subscriber = self.frameworks[standing.framework].restricted();
-        if subscriber.is_some_and(|it| !it.may_claim(standing.claim.role.as_str())) {
+        if self.is_denied(standing.framework, &standing.claim.role) {
             return Some(Plan::nothing(ClaimState::Denied, None));
         }
         let start = standing.since.mono + CLAIM_DELAY;
@@ -226,7 +265,7 @@ impl Leading {
             return Plan::nothing(ClaimState::Waiting, None);
         }
         let usage = self.guaranteed_usage();
-        *visits += self.offers.len();
+        *visits += self.offers.len() + self.claims.held_agents();
         let Some(mut need) = self.need_of(key, &usage) else {
             // Declined offers lower a role's consumption, but are not counted as changes.
             return Plan::nothing(ClaimState::OverQuota, Some(now + POLL));
@@ -237,17 +276,26 @@ impl Leading {
         }
         let mut survey = Survey::new(self, key, &usage, now);
         need.free_max = survey.free_max.clone();
+        need.fruitless_max = FRUITLESS_MAX;
         let mut candidates = BTreeMap::new();
+        let mut groups = Groups::new();
         let choice = placement::choose(&need, &survey.sites, |site| {
             let agent = survey.agents[site];
             *visits += self.tasks.on_agent(agent).len();
-            let found = self.candidates_on(agent, &self.claims[key].claim.role);
+            let found = self.candidates_on(agent, &self.claims[key].claim.role, &mut groups);
             let victims = found.iter().map(|it| it.victim.clone()).collect();
             candidates.insert(site, found);
             victims
         });
         *visits += self.agents.len();
         let mut plan = Plan::nothing(ClaimState::Waiting, None);
+        let fruitless = &mut self.claims.standing_mut(key).fruitless;
+        if choice.fruitless.len() >= FRUITLESS_MAX && choice.parts() < need.count {
+            fruitless.extend(choice.fruitless.iter().map(|site| survey.agents[*site]));
+            plan.recheck_at = Some(now);
+        } else {
+            fruitless.clear();
+        }
         for placed in &choice.placed {
             let parts = placed.parts;
             let agent = survey.agents[placed.site];
@@ -272,7 +320,7 @@ impl Leading {
         }
         let start = self.claims[key].gather_after.max(fair_at.unwrap_or(now));
         if can_gather && rest > 0 && now < start {
-            plan.recheck_at = Some(start);
+            plan.recheck_at.get_or_insert(start);
         } else if can_gather && rest > 0 {
             for (agent, parts) in survey.gather(self, rest, visits) {
                 plan.holds.insert(

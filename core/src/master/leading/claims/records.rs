@@ -1,6 +1,6 @@
 //! The leader's records of all claims, holds and victims.
 
-use super::standing::{Held, Key, Rank, Standing};
+use super::standing::{Backoff, Held, Key, Rank, Shape, Standing};
 use crate::ids::ExecutorId;
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::model::ClaimStatus;
@@ -28,6 +28,8 @@ pub struct Claimant {
     pub launches: Option<(Time, Time)>,
     /// Whether the scheduler has asked for offers since its holds were last offered.
     pub has_revived: bool,
+    /// Before this time, the growth of an incomplete claim's holds is no reason to offer them.
+    pub offer_after: Time,
     /// The states that were last sent.
     pub sent: Vec<ClaimStatus>,
 }
@@ -55,6 +57,10 @@ pub struct Claims {
     /// The executors of preempted pods, each with the time until which it is expected to exit.
     pub(super) executors: BTreeMap<ExecutorKey, Time>,
     pub(super) preemptions: u64,
+    /// The requests that have ended without a launch, by subscribed framework.
+    pub(super) backoffs: BTreeMap<FrameworkIndex, BTreeMap<Shape, Backoff>>,
+    /// For the claims of unmarked and of marked roles: when their unfinished round has begun.
+    pub(super) rounds: [Option<Time>; 2],
     /// Whether something has changed that the allocation's count of changes does not show.
     pub(super) is_woken: bool,
     /// Whether the next review must plan all claims.
@@ -74,6 +80,11 @@ impl Claims {
 
     pub fn len(&self) -> usize {
         self.by_key.len()
+    }
+
+    /// The number of agents with holds.
+    pub fn held_agents(&self) -> usize {
+        self.holds.len()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (Key, &Standing)> {

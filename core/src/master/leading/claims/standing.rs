@@ -1,11 +1,13 @@
 //! The leader's records of one claim and of one hold.
 
+use crate::ids::AgentId;
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::model::{Claim, ClaimState};
 use crate::placement::amounts_of;
-use crate::resources::{Quantities, ReservationType, Resource, Resources, Value};
+use crate::resources::{Quantities, ReservationType, Resource, Resources, Role, Value};
 use crate::time::{Now, Time, doubled};
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +20,18 @@ const WASTED_MAX: u32 = 3;
 
 /// Identifies a claim within one leader.
 pub type Key = u64;
+
+/// Identifies the equal entries of Mesos' `REQUEST` call: their role, amounts and agent.
+pub type Shape = (Role, Quantities, Vec<AgentId>);
+
+/// What a request's earlier holds without a launch mean for its next one.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Backoff {
+    failures: u32,
+    wasted: u32,
+    rest_until: Time,
+    gather_after: Time,
+}
 
 /// The order in which claims are served. Less is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,7 +68,10 @@ pub struct Standing {
     pub idle: ClaimState,
     /// The allocation's count of changes when the claim was planned; `None` if it must be planned.
     pub planned_for: Option<u64>,
-    pub planned_at: Time,
+    /// When a plan last looked at the agents.
+    pub surveyed_at: Option<Time>,
+    /// The agents on which the last plans, which could not examine all, have found no victims.
+    pub fruitless: BTreeSet<AgentIndex>,
     /// When to plan again even if nothing changes.
     pub recheck_at: Option<Time>,
     /// When the firm holds end, if there are any.
@@ -92,7 +109,8 @@ impl Standing {
             agents: BTreeSet::new(),
             idle: ClaimState::Pending,
             planned_for: None,
-            planned_at: Time::ZERO,
+            surveyed_at: None,
+            fruitless: BTreeSet::new(),
             recheck_at: None,
             firm_until: None,
             gather_until: None,
@@ -140,6 +158,29 @@ impl Standing {
             self.wasted += 1;
         }
         self.planned_for = None;
+    }
+
+    pub fn shape(&self) -> Shape {
+        let claim = &self.claim;
+        let amounts = claim.amounts.clone();
+        (claim.role.clone(), amounts, claim.only.clone())
+    }
+
+    /// `None` if a new claim would be treated like this one.
+    pub fn backoff(&self, now: Time) -> Option<Backoff> {
+        (self.failures > 0 || now < self.gather_after).then_some(Backoff {
+            failures: self.failures,
+            wasted: self.wasted,
+            rest_until: self.rest_until,
+            gather_after: self.gather_after,
+        })
+    }
+
+    pub const fn inherit(&mut self, backoff: Backoff) {
+        self.failures = backoff.failures;
+        self.wasted = backoff.wasted;
+        self.rest_until = backoff.rest_until;
+        self.gather_after = backoff.gather_after;
     }
 
     pub const fn has_wasted_too_much(&self) -> bool {

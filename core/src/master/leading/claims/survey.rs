@@ -5,7 +5,9 @@ use super::standing::{Key, Standing};
 use crate::ids::AgentId;
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::model::Limits;
-use crate::placement::{Site, amounts_of, may_preempt, parts_in, set_limit, shortfall};
+use crate::placement::{
+    Site, amounts_of, capped, may_preempt, parts_in, set_limit, shortfall, slack,
+};
 use crate::resources::{Quantities, Resources, Role, Value};
 use crate::time::Time;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -50,6 +52,29 @@ impl<'a> Conditions<'a> {
     }
 }
 
+/// At most how much all victims of a claim in `claimant` can free, because their roles keep their
+/// guarantees. `usage` is what the roles with a guarantee use.
+fn all_slack(leading: &Leading, claimant: &Role, usage: &BTreeMap<Role, Quantities>) -> Limits {
+    let state = leading.operator.state();
+    let marked = state.preemptible.iter();
+    let marked = marked.filter(|role| may_preempt(&state.preemptible, claimant, role));
+    let mut slacks = Vec::new();
+    for top in BTreeSet::from_iter(marked.map(Role::top)) {
+        let Some(used) = usage.get(&top) else {
+            return Limits::NONE;
+        };
+        slacks.push(slack(&state.quotas[&top].guarantees, used));
+    }
+    let mut all = Limits::NONE;
+    for (name, _) in slacks.first().into_iter().flat_map(Limits::iter) {
+        let mut limits = slacks.iter().map(|one| one.milli(name));
+        if let Some(sum) = limits.try_fold(0_i64, |sum, milli| Some(sum.saturating_add(milli?))) {
+            set_limit(&mut all, name, sum);
+        }
+    }
+    all
+}
+
 impl Survey {
     /// `usage` is what the roles with a guarantee use.
     pub fn new(
@@ -65,6 +90,8 @@ impl Survey {
         let avoided: BTreeSet<&AgentId> = claim.avoid.iter().collect();
         let stopping = leading.stopping_by_agent(now);
         let wall = leading.claims[key].since.wall_at(now);
+        let fruitless = &leading.claims[key].fruitless;
+        let takeable = all_slack(leading, &claim.role, usage);
         let mut survey = Survey {
             key,
             agents: Vec::new(),
@@ -97,9 +124,10 @@ impl Survey {
                 site.kept = held.parts;
             }
             // A kill that does not arrive frees nothing.
-            if !state.preemptible.is_empty() && agent.is_answering() {
+            if !state.preemptible.is_empty() && agent.is_answering() && !fruitless.contains(&index)
+            {
                 let counts = |_, role: &Role| may_preempt(&state.preemptible, &claim.role, role);
-                site.preemptible = allocator.allocated_on(index, counts);
+                site.preemptible = capped(&allocator.allocated_on(index, counts), &takeable);
             }
             survey.agents.push(index);
             survey.sites.push(site);

@@ -11,8 +11,7 @@ use crate::ids::ExecutorId;
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::message::agent::ToAgent;
 use crate::message::operator::Refusal;
-use crate::model::HOLD_FOR_MAX;
-use crate::placement::{Victim, is_protected, may_preempt};
+use crate::placement::{Group, PREEMPTION_GRACE_MAX, Victim, is_protected, may_preempt};
 use crate::registry::Operation;
 use crate::resources::{Quantities, Resources, Role};
 use crate::time::Time;
@@ -20,6 +19,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 /// The maximum number of roles that are marked as preemptible.
 const MARKED_ROLES_MAX: usize = 256;
@@ -31,6 +31,9 @@ pub(super) struct Candidate {
     /// A pod's executor, which exits with its last task.
     executor: Option<(FrameworkIndex, ExecutorId)>,
 }
+
+/// The groups that one plan has met, each by its first task. `None` if it may not be stopped.
+pub(super) type Groups = BTreeMap<TaskIndex, Option<Group>>;
 
 /// What a claim gains when these resources become free.
 fn gain(resources: &Resources) -> Quantities {
@@ -67,7 +70,12 @@ impl Leading {
     }
 
     /// The tasks on an agent that a claim in `claimant` may stop, apart from guarantees.
-    pub(super) fn candidates_on(&self, agent: AgentIndex, claimant: &Role) -> Vec<Candidate> {
+    pub(super) fn candidates_on(
+        &self,
+        agent: AgentIndex,
+        claimant: &Role,
+        groups: &mut Groups,
+    ) -> Vec<Candidate> {
         let mut singles = Vec::new();
         let mut pods: BTreeMap<_, Vec<TaskIndex>> = BTreeMap::new();
         for index in self.tasks.on_agent(agent) {
@@ -85,7 +93,7 @@ impl Leading {
         }
         let pods = pods.into_iter().map(|(key, tasks)| (Some(key), tasks));
         let all = singles.into_iter().chain(pods);
-        all.filter_map(|(executor, tasks)| self.candidate(agent, claimant, tasks, executor))
+        all.filter_map(|(executor, tasks)| self.candidate(agent, claimant, tasks, executor, groups))
             .collect()
     }
 
@@ -95,31 +103,21 @@ impl Leading {
         claimant: &Role,
         tasks: Vec<TaskIndex>,
         executor: Option<(FrameworkIndex, ExecutorId)>,
+        groups: &mut Groups,
     ) -> Option<Candidate> {
-        let first = &self.tasks[*tasks.first()?];
-        let mut victim = Victim {
-            role: self.role_of_task(tasks[0]),
-            amounts: Quantities::ZERO,
-            tasks: 0,
-            started_at: first.started_at(),
-        };
-        if !may_preempt(&self.operator.state().preemptible, claimant, &victim.role) {
-            return None;
-        }
-        for index in &tasks {
-            let task = &self.tasks[*index];
-            let its_executor = task.info.executor.as_ref();
-            if is_protected(&task.info.resources)
-                || its_executor.is_some_and(|it| is_protected(&it.resources))
-                || self.claims.victims.contains_key(index)
-            {
-                return None;
-            }
-            victim.amounts.add(&gain(&task.info.resources));
-            victim.started_at = victim.started_at.min(task.started_at());
-            if !task.is_stopping() {
-                victim.tasks += 1;
-            }
+        let mut victim = self.victim_of(&tasks, claimant)?;
+        if let Some(first) = self.tasks.group(tasks[0]).and_then(|all| all.first()) {
+            let id = groups.len();
+            let group = groups.entry(*first).or_insert_with(|| {
+                let whole = self.victim_of(&self.rest_of_group(*first), claimant)?;
+                Some(Group {
+                    id,
+                    amounts: whole.amounts,
+                    tasks: whole.tasks,
+                    started_at: whole.started_at,
+                })
+            });
+            victim.group = Some(group.clone()?);
         }
         let executors = &self.agents[agent].executors;
         if let Some(record) = executor.as_ref().and_then(|key| executors.get(key))
@@ -134,12 +132,64 @@ impl Leading {
         })
     }
 
+    /// These tasks as one victim. `None` unless they have one role, and all of them may be stopped.
+    fn victim_of(&self, tasks: &[TaskIndex], claimant: &Role) -> Option<Victim> {
+        let first = *tasks.first()?;
+        let mut victim = Victim {
+            role: self.role_of_task(first),
+            amounts: Quantities::ZERO,
+            tasks: 0,
+            started_at: self.tasks[first].started_at(),
+            group: None,
+        };
+        if !may_preempt(&self.operator.state().preemptible, claimant, &victim.role) {
+            return None;
+        }
+        for index in tasks {
+            let task = &self.tasks[*index];
+            let its_executor = task.info.executor.as_ref();
+            if is_protected(&task.info.resources)
+                || its_executor.is_some_and(|it| is_protected(&it.resources))
+                || self.claims.victims.contains_key(index)
+                || (*index != first && self.role_of_task(*index) != victim.role)
+            {
+                return None;
+            }
+            victim.amounts.add(&gain(&task.info.resources));
+            victim.started_at = victim.started_at.min(task.started_at());
+            if !self.ends_soon(*index) {
+                victim.tasks += 1;
+            }
+        }
+        Some(victim)
+    }
+
+    /// The tasks of this task's group that use resources, and are no victims yet.
+    fn rest_of_group(&self, index: TaskIndex) -> Vec<TaskIndex> {
+        let members = self.tasks.group(index).into_iter().flatten().copied();
+        members
+            .filter(|task| self.tasks[*task].charged && !self.claims.victims.contains_key(task))
+            .collect()
+    }
+
+    /// The grace period that a task has asked for, or that its scheduler has given it with a kill.
+    fn grace_of(&self, index: TaskIndex) -> Duration {
+        let task = &self.tasks[index];
+        let given = task.kill.and_then(|kill| kill.grace);
+        given.or(task.info.kill_grace).unwrap_or_default()
+    }
+
+    /// Whether a task is being killed, and a preemption would not shorten its grace period.
+    fn ends_soon(&self, index: TaskIndex) -> bool {
+        self.tasks[index].is_stopping() && self.grace_of(index) <= PREEMPTION_GRACE_MAX
+    }
+
     fn role_of_task(&self, index: TaskIndex) -> Role {
         let task = &self.tasks[index];
         role_of(&task.info.resources, &self.frameworks[task.framework].info)
     }
 
-    /// Stops the tasks of `candidate` for a claim, each with its own grace period.
+    /// Stops the tasks of `candidate` for a claim, and the rest of its group.
     pub(super) fn preempt(
         &mut self,
         key: Key,
@@ -147,43 +197,57 @@ impl Leading {
         candidate: &Candidate,
         out: &mut Out<'_>,
     ) {
-        let tasks = candidate.tasks.iter();
-        let graces = tasks.filter_map(|task| self.tasks[*task].info.kill_grace);
-        let grace = graces.max().unwrap_or_default().min(HOLD_FOR_MAX);
-        let until = out.now.mono + grace + FIRM_TIMEOUT;
+        let until = self.expected_until(&candidate.tasks, out.now.mono);
         if let Some((framework, id)) = candidate.executor.clone() {
             self.claims.executors.insert((agent, framework, id), until);
         }
-        for task in &candidate.tasks {
-            let mut stopping = Stopping {
-                claim: key,
-                message: None,
-                until,
-            };
-            if !self.tasks[*task].is_stopping() {
-                stopping.message = Some(self.stop_for(key, agent, *task, out));
+        let first = candidate.tasks[0];
+        // An earlier candidate may have been in the same group.
+        if !self.claims.victims.contains_key(&first) {
+            match candidate.victim.group {
+                Some(_) => self.stop_all(key, &self.rest_of_group(first), out),
+                None => self.stop_all(key, &candidate.tasks, out),
             }
-            self.claims.victims.insert(*task, stopping);
         }
         let standing = self.claims.standing_mut(key);
         standing.firm_until = standing.firm_until.max(Some(until));
     }
 
+    /// Until when claims wait for these tasks, if they are stopped now.
+    fn expected_until(&self, tasks: &[TaskIndex], now: Time) -> Time {
+        let grace = tasks.iter().map(|task| self.grace_of(*task)).max();
+        now + grace.unwrap_or_default().min(PREEMPTION_GRACE_MAX) + FIRM_TIMEOUT
+    }
+
+    fn stop_all(&mut self, key: Key, tasks: &[TaskIndex], out: &mut Out<'_>) {
+        let until = self.expected_until(tasks, out.now.mono);
+        for task in tasks {
+            let mut stopping = Stopping {
+                claim: key,
+                message: None,
+                until,
+            };
+            if !self.ends_soon(*task) {
+                stopping.message = Some(self.stop_for(key, *task, out));
+            }
+            self.claims.victims.insert(*task, stopping);
+        }
+    }
+
     /// Kills one task. Returns the message for its statuses.
-    fn stop_for(
-        &mut self,
-        key: Key,
-        agent: AgentIndex,
-        index: TaskIndex,
-        out: &mut Out<'_>,
-    ) -> String {
+    fn stop_for(&mut self, key: Key, index: TaskIndex, out: &mut Out<'_>) -> String {
         let standing = &self.claims[key];
         let claim = &standing.claim;
         let task = &self.tasks[index];
+        let agent = task.agent.expect("a charged task is on an agent");
         let owner = task.framework;
         let framework_id = self.frameworks[owner].id.clone();
         let task_id = task.info.task_id.clone();
-        let message = format!("Preempted for '{}' of role '{}'", claim.name, claim.role);
+        // In a secure cluster, those who see the task may lack the permission to see the claim.
+        let message = match self.frameworks[standing.framework].subscriber {
+            Some(_) => String::from("Preempted for other work"),
+            None => format!("Preempted for '{}' of role '{}'", claim.name, claim.role),
+        };
         out.notice(Notice::Preempted {
             framework_id: framework_id.clone(),
             task_id: task_id.clone(),
@@ -201,7 +265,9 @@ impl Leading {
             message: message.clone(),
         };
         self.send_to_agent(agent, announcement, out);
-        self.kill(owner, &task_id, None, None, out);
+        let is_slow = self.grace_of(index) > PREEMPTION_GRACE_MAX;
+        let grace = is_slow.then_some(PREEMPTION_GRACE_MAX);
+        self.kill(owner, &task_id, None, grace, out);
         self.claims.preemptions += 1;
         self.claims.standing_mut(key).has_preempted = true;
         message

@@ -123,6 +123,7 @@ impl Leading {
 
     /// Applies a changed schedule to all agents.
     pub(in super::super) fn on_schedule_updated(&mut self, out: &mut Out<'_>) {
+        self.claims.replan_all();
         let agents: Vec<_> = self.agents.iter().map(|(index, _)| index).collect();
         for index in agents {
             self.reschedule(index, out);

@@ -10,8 +10,10 @@ use crate::ids::{AgentId, FrameworkId, TaskId};
 use crate::master::arena::{AgentIndex, Arena, FrameworkIndex, Table, TaskIndex};
 use crate::message::agent::TaskReport;
 use crate::model::{ExecutorInfo, TaskState, TaskStatus};
+use crate::placement::group_of;
 use crate::time::Wall;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
 use alloc::sync::Arc;
 use core::ops;
 use serde::{Deserialize, Serialize};
@@ -34,6 +36,9 @@ struct Own {
     out_of_sight: BTreeMap<u64, TaskIndex>,
     ended: VecDeque<Arc<Ended>>,
     refused: VecDeque<Refused>,
+    /// The tasks that end together, by the value of their label.
+    #[serde(default)]
+    groups: BTreeMap<String, BTreeSet<TaskIndex>>,
 }
 
 /// The leader's records of all tasks, indexed by framework and by agent.
@@ -97,6 +102,13 @@ impl Tasks {
         self.of_framework[framework].by_id.values().copied()
     }
 
+    /// All tasks of the group that this task is in, if any.
+    pub fn group(&self, index: TaskIndex) -> Option<&BTreeSet<TaskIndex>> {
+        let task = &self.arena[index];
+        let groups = &self.of_framework[task.framework].groups;
+        groups.get(group_of(&task.info)?)
+    }
+
     /// The tasks on an agent that is registered.
     pub fn on_agent(&self, agent: AgentIndex) -> &BTreeSet<TaskIndex> {
         &self.on_agent[agent]
@@ -146,6 +158,10 @@ impl Tasks {
         let own = &mut self.of_framework.row(framework).by_id;
         let before = own.insert(task_id, index);
         assert!(before.is_none(), "a framework's task ids are unique");
+        if let Some(name) = group_of(&self.arena[index].info) {
+            let groups = &mut self.of_framework.row(framework).groups;
+            groups.entry(String::from(name)).or_default().insert(index);
+        }
         self.on_agent.row(agent).insert(index);
         index
     }
@@ -376,6 +392,14 @@ impl Tasks {
         self.tally[task.state as usize] -= 1;
         let own = self.of_framework.row(task.framework);
         own.by_id.remove(&task.info.task_id);
+        if let Some(name) = group_of(&task.info)
+            && let Some(group) = own.groups.get_mut(name)
+        {
+            group.remove(&index);
+            if group.is_empty() {
+                own.groups.remove(name);
+            }
+        }
         own.ended.push_back(Arc::new(Ended {
             info: task.info,
             state: task.state,

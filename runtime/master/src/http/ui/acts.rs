@@ -10,6 +10,7 @@ use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::Input;
 use tepui_core::message::operator::{Amount, QuotaConfig, Request, WeightConfig};
 use tepui_core::model::{DrainConfig, MachineId, Unavailability, Window};
+use tepui_core::placement::is_marked;
 use tepui_core::resources::Role;
 use tepui_page::act::{Act, MachineName, Planned};
 use tepui_page::model::{Amounts, Limit};
@@ -67,7 +68,7 @@ pub(crate) async fn perform(
     Ok(outcome)
 }
 
-/// Whether marking or unmarking a role changes anything. The first mark is refused until all nodes
+/// Whether the role is not in the requested state yet. The first mark is refused until all nodes
 /// are upgraded, because release 0.2.0 cannot read it.
 async fn changes_mark(master: &MasterHttp, role: &str, preemptible: bool) -> Result<bool, String> {
     let marked = master
@@ -76,7 +77,13 @@ async fn changes_mark(master: &MasterHttp, role: &str, preemptible: bool) -> Res
     let marked = marked
         .await
         .ok_or("This master is shutting down. Try again.")?;
-    if marked.iter().any(|one| one.as_str() == role) == preemptible {
+    let is_done = if preemptible {
+        marked.iter().any(|one| one.as_str() == role)
+    } else {
+        // The leader refuses to unmark the child of a marked role, and says why.
+        Role::new(role).is_ok_and(|role| !is_marked(&marked, &role))
+    };
+    if is_done {
         return Ok(false);
     }
     if marked.is_empty() {

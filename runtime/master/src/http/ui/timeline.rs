@@ -72,7 +72,8 @@ impl Events {
 
     fn repeats_claim(&self, event: &Event) -> bool {
         let mut newest = self.kept.iter().rev().take(CLAIM_LOOK_BACK);
-        event.claim.is_some()
+        event.kind == EventKind::Framework
+            && event.claim.is_some()
             && newest.any(|old| {
                 event.at.since(old.at) < CLAIM_REPEAT_AFTER
                     && old.framework_id == event.framework_id
@@ -382,6 +383,7 @@ fn of_claim(notice: &Of) -> Option<Event> {
                 framework_id: Some(Arc::from(framework_id.as_str())),
                 task_id: Some(Arc::from(task_id.as_str())),
                 agent_id: Some(Arc::from(agent_id.as_str())),
+                claim: Some(Arc::from(claim.as_str())),
                 ..Event::new(Moment(0), EventKind::Task, text)
             })
         }

@@ -324,6 +324,7 @@ impl Replay<'_> {
             amounts: quantities(amounts_of(*index)),
             tasks: 1,
             started_at: Wall(self.states[*index].since_s.saturating_mul(1000)),
+            group: None,
         };
         let victims_of = |site: usize| candidates[site].1.iter().map(victim).collect();
         let choice = choose(&Need::new(quantities(needed), 1), &sites, victims_of);

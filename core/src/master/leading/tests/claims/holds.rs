@@ -1,6 +1,6 @@
 //! Capacity that is held without victims, and offers that frameworks keep.
 
-use super::super::operator::{quota, update};
+use super::super::operator::{drain, quota, update};
 use super::*;
 use crate::message::Reject;
 use crate::model::CLAIMS_MAX;
@@ -163,6 +163,28 @@ fn an_offer_timeout_gives_others_a_turn() {
     assert_eq!(cluster.offered_cpus(&cluster.web), [2]);
     cluster.wait(11);
     assert_eq!(cluster.offered_cpus(&cluster.batch), [2]);
+}
+
+#[test]
+fn a_reservation_learns_which_agents_are_closed() {
+    let mut cluster = Cluster::new(&config(None), &[&[4], &[4]]);
+    let reservation = Claim {
+        hold_for: Some(Duration::from_secs(3600)),
+        ..claim("queued", "cpus:4")
+    };
+    cluster.claim(WEB, &[reservation]);
+    let request = drain(&cluster.agents[1], false);
+    assert_eq!(cluster.harness.operator(request), DONE);
+    cluster.wait(1);
+    let said = cluster.harness.take();
+    let last = said.iter().rev().find_map(|effect| match effect {
+        Effect::ToScheduler {
+            message: ToScheduler::Claims(statuses),
+            ..
+        } => statuses.first(),
+        _ => None,
+    });
+    assert_eq!(last.unwrap().closed, cluster.agents[1..]);
 }
 
 #[test]

@@ -1,15 +1,19 @@
 //! Claims, on a cluster with a framework in the role `batch` and one in the role `web`.
 
+mod groups;
 mod holds;
+mod limits;
 mod preemption;
 mod speed;
 
 use super::harness::*;
 use super::operator::DONE;
+use crate::access::{Rights, Verb};
 use crate::ids::{AgentId, FrameworkId};
-use crate::master::leading::{Config, Effect, Notice};
+use crate::master::Subscriber;
+use crate::master::leading::{Config, Effect, Input, Notice};
 use crate::message::operator::Request;
-use crate::message::scheduler::{Call, Event, ToScheduler};
+use crate::message::scheduler::{self, Call, CallId, Event, ToScheduler};
 use crate::model::{Claim, ClaimState, Filters, FrameworkInfo, Offer, TaskInfo, TaskState};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -54,10 +58,28 @@ fn sized(id: &str, agent: &AgentId, amounts: &str) -> TaskInfo {
     }
 }
 
+fn subscriber(principal: &str, may: &[Verb]) -> Arc<Subscriber> {
+    let rights = Rights {
+        may: may.into(),
+        roles: [String::from("web")].into(),
+        ..Rights::default()
+    };
+    Arc::new(Subscriber {
+        principal: String::from(principal),
+        rights: Arc::new(rights),
+        scheduler: None,
+    })
+}
+
 impl Cluster {
     /// Agents of 4 CPUs. `batch` runs tasks of the given CPUs on each, named `a0`, `a1`, `b0` and
     /// so on, later ones younger. It has suppressed offers, and so has `web`.
     fn new(config: &Config, cpus: &[&[u32]]) -> Cluster {
+        Cluster::with(config, cpus, |task| task)
+    }
+
+    /// Like `new`, but `change` edits each task before its launch.
+    fn with(config: &Config, cpus: &[&[u32]], change: impl Fn(TaskInfo) -> TaskInfo) -> Cluster {
         let mut harness = Harness::new(config);
         let agents = Vec::from_iter((0..cpus.len()).map(|at| harness.register(at as u64)));
         let batch = harness.subscribe(BATCH, in_role("batch"));
@@ -67,7 +89,7 @@ impl Cluster {
             let offer = offers.iter().find(|offer| offer.agent_id == *agent);
             let tasks = cpus[at].iter().enumerate().map(|(number, cpus)| {
                 let id = alloc::format!("{}{number}", char::from(b'a' + at as u8));
-                sized(&id, agent, &alloc::format!("cpus:{cpus};mem:128"))
+                change(sized(&id, agent, &alloc::format!("cpus:{cpus};mem:128")))
             });
             let tasks = Vec::from_iter(tasks);
             harness.accept(BATCH, &offer.unwrap().id, &tasks);
@@ -101,6 +123,23 @@ impl Cluster {
         let role = role.to_string();
         let request = Request::SetPreemptible { role, preemptible };
         assert_eq!(self.harness.operator(request), DONE);
+    }
+
+    /// Subscribes a framework in the role `web`, whose principal has these permissions there.
+    fn subscribe_as(&mut self, from: u64, principal: &str, may: &[Verb]) {
+        let call = Call::Subscribe {
+            framework: Arc::new(in_role("web")),
+            suppressed_roles: [role("web")].into(),
+        };
+        self.harness.handle(Input::FromPrincipal {
+            peer: peer(from),
+            subscriber: subscriber(principal, may),
+            message: scheduler::ToMaster {
+                id: CallId(0),
+                framework_id: None,
+                call,
+            },
+        });
     }
 
     fn wait(&mut self, seconds: u64) {

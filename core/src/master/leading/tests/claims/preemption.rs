@@ -2,13 +2,10 @@
 
 use super::super::operator::{drain, quota, update};
 use super::*;
-use crate::access::{Rights, Verb};
 use crate::ids::ExecutorId;
-use crate::master::Subscriber;
-use crate::master::leading::Input;
 use crate::message::agent::{ToAgent, ToMaster};
-use crate::message::scheduler::{self, CallId};
 use crate::model::{CommandInfo, ExecutorInfo, OfferOperation, Reason, ResourceRequest};
+use crate::placement::PREEMPTION_GRACE_MAX;
 
 const NONE: [&str; 0] = [];
 
@@ -224,6 +221,31 @@ fn a_task_that_is_being_killed_anyway_spares_the_others() {
 }
 
 #[test]
+fn a_long_grace_period_is_shortened_even_if_it_has_begun() {
+    let mut cluster = Cluster::with(&config(None), &[&[2, 2]], |task| TaskInfo {
+        kill_grace: Some(Duration::from_secs(86_400)),
+        ..task
+    });
+    cluster.mark("batch", true);
+    let kill = Call::Kill {
+        task_id: task_id("a0"),
+        agent_id: None,
+        grace: None,
+    };
+    cluster.harness.call(BATCH, kill);
+    cluster.claim(WEB, &[claim("/shop", "cpus:4")]);
+    let said = cluster.harness.take();
+    for task in ["a0", "a1"] {
+        let kill = ToAgent::Kill {
+            framework_id: cluster.batch.clone(),
+            task_id: task_id(task),
+            grace: Some(PREEMPTION_GRACE_MAX),
+        };
+        assert!(said.contains(&to_agent(0, kill)), "{task}");
+    }
+}
+
+#[test]
 fn a_claim_leaves_an_agent_that_is_drained() {
     let mut cluster = Cluster::marked(&[&[4], &[4]]);
     cluster.claim(WEB, &[claim("/shop", "cpus:2")]);
@@ -261,40 +283,21 @@ fn a_new_leader_keeps_the_mark_and_waits_for_its_agents() {
 #[test]
 fn a_claim_needs_the_permission() {
     let mut cluster = Cluster::marked(&[&[4]]);
-    let with = |may: &[Verb]| {
-        let rights = Rights {
-            may: may.into(),
-            roles: [String::from("web")].into(),
-            ..Rights::default()
-        };
-        Arc::new(Subscriber {
-            principal: String::from("team"),
-            rights: Arc::new(rights),
-            scheduler: None,
-        })
-    };
-    let call = Call::Subscribe {
-        framework: Arc::new(in_role("web")),
-        suppressed_roles: [role("web")].into(),
-    };
-    cluster.harness.handle(Input::FromPrincipal {
-        peer: peer(13),
-        subscriber: with(&[Verb::Run]),
-        message: scheduler::ToMaster {
-            id: CallId(0),
-            framework_id: None,
-            call,
-        },
-    });
+    cluster.subscribe_as(13, "team", &[Verb::Run]);
     cluster.claim(13, &[claim("/shop", "cpus:2")]);
     assert_eq!(cluster.state("/shop"), ClaimState::Denied);
     assert_eq!(cluster.preempted(), NONE);
     cluster.harness.handle(Input::RightsChanged {
         peer: peer(13),
-        subscriber: with(&[Verb::Run, Verb::Operate]),
+        subscriber: subscriber("team", &[Verb::Run, Verb::Operate]),
     });
     cluster.wait(1);
     assert_eq!(cluster.preempted(), ["a0"]);
+    // The victim's team may lack the permission to see the claim.
+    cluster.harness.take();
+    cluster.end("a0", TaskState::Killed);
+    let killed = told(&cluster.harness.take()).remove(0);
+    assert_eq!(killed.message, "Preempted for other work");
 }
 
 #[test]
@@ -323,6 +326,64 @@ fn a_request_is_a_claim_only_after_opting_in_and_ends_with_its_launch() {
     cluster.wait(10);
     assert_eq!(cluster.harness.leading.claims(cluster.harness.at()), []);
     assert_eq!(cluster.preempted(), NONE);
+}
+
+/// Makes the `REQUEST` calls of `web` count as claims.
+fn opt_in(cluster: &mut Cluster) {
+    let mut info = in_role("web");
+    info.id = Some(cluster.web.clone());
+    info.capabilities.requests_are_claims = true;
+    let call = Call::UpdateFramework {
+        framework: Arc::new(info),
+        suppressed_roles: [role("web")].into(),
+    };
+    assert_eq!(cluster.harness.ask(WEB, call), Ok(()));
+}
+
+fn request(cluster: &mut Cluster, all: &[&str]) {
+    let requests = all.iter().map(|amounts| ResourceRequest {
+        agent_id: None,
+        role: None,
+        amounts: resources(amounts).quantities(),
+    });
+    (cluster.harness).call(WEB, Call::RequestResources(requests.collect()));
+    cluster.wait(1);
+}
+
+#[test]
+fn a_repeated_request_rests_and_preempts_only_three_times() {
+    let mut cluster = Cluster::marked(&[&[4]]);
+    opt_in(&mut cluster);
+    request(&mut cluster, &["cpus:4"]);
+    let agent = cluster.agents[0].clone();
+    let mut victims = 0;
+    while let Some(victim) = cluster.preempted().pop() {
+        victims += 1;
+        assert!(victims <= 3);
+        cluster.end(&victim, TaskState::Killed);
+        cluster.decline(WEB);
+        assert_eq!(cluster.harness.leading.claims(cluster.harness.at()), []);
+        request(&mut cluster, &["cpus:4"]);
+        assert_eq!(cluster.state("request 1"), ClaimState::Resting);
+        (cluster.harness).call(BATCH, Call::Revive { roles: Vec::new() });
+        cluster.wait(1);
+        let offer = cluster.offers(&cluster.batch).remove(0);
+        let next = sized(&alloc::format!("a{victims}"), &agent, "cpus:4;mem:128");
+        cluster.harness.accept(BATCH, &offer.id, &[next]);
+        (cluster.harness).call(BATCH, Call::Suppress { roles: Vec::new() });
+        cluster.wait(25);
+    }
+    assert_eq!(victims, 3);
+}
+
+#[test]
+fn a_request_keeps_its_name_and_its_hold_when_another_is_added() {
+    let mut cluster = Cluster::marked(&[&[4]]);
+    opt_in(&mut cluster);
+    request(&mut cluster, &["cpus:4"]);
+    request(&mut cluster, &["cpus:1", "cpus:4"]);
+    assert_eq!(cluster.state("request 1"), ClaimState::Preempting);
+    assert_eq!(cluster.state("request 2"), ClaimState::Waiting);
 }
 
 #[test]

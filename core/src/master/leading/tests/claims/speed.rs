@@ -2,9 +2,7 @@
 
 use super::*;
 use crate::machine::Machine;
-use crate::master::leading::Input;
 use crate::message::agent::{AgentRun, ToMaster};
-use crate::message::scheduler::{self, CallId};
 use crate::model::OfferOperation;
 use crate::outbox::Outbox;
 use crate::resources::Resources;
@@ -14,7 +12,7 @@ const AGENTS: u64 = 50_000;
 const TASKS_PER_AGENT: usize = 20;
 
 /// Passes an input to the leader without the harness' checks, which visit every task.
-fn handle(harness: &mut Harness, input: Input) {
+pub(super) fn handle(harness: &mut Harness, input: Input) {
     let mut fx = Outbox::new(1 << 20);
     harness.leading.handle(harness.at(), input, &mut fx);
     for effect in fx.drain() {
@@ -25,7 +23,7 @@ fn handle(harness: &mut Harness, input: Input) {
     }
 }
 
-fn call(harness: &mut Harness, from: u64, call: Call) {
+pub(super) fn call(harness: &mut Harness, from: u64, call: Call) {
     let message = scheduler::ToMaster {
         id: CallId(0),
         framework_id: None,
@@ -35,10 +33,10 @@ fn call(harness: &mut Harness, from: u64, call: Call) {
     handle(harness, Input::FromScheduler { peer, message });
 }
 
-/// Runs the leader for a second. Returns how long its longest tick took.
+/// Runs the leader for `millis`. Returns how long its longest tick took.
 #[allow(clippy::disallowed_types, reason = "this test measures time")]
-fn longest_tick(harness: &mut Harness) -> Duration {
-    let until = harness.at().mono + Duration::from_secs(1);
+pub(super) fn run(harness: &mut Harness, millis: u64) -> Duration {
+    let until = harness.at().mono + Duration::from_millis(millis);
     let mut longest = Duration::ZERO;
     while let Some(due) = harness.leading.deadline().filter(|due| *due <= until) {
         harness.now = harness.now.max(due.since(Time::ZERO));
@@ -46,15 +44,16 @@ fn longest_tick(harness: &mut Harness) -> Duration {
         handle(harness, Input::Tick);
         longest = longest.max(start.elapsed());
     }
+    harness.now = until.since(Time::ZERO);
     longest
 }
 
-#[test]
-#[ignore = "measures time: run it alone"]
-fn a_claim_among_a_million_tasks() {
+/// A cluster on whose agents the marked role `batch` runs the tasks that `tasks_on` returns. It
+/// receives the position of the agent's offer, and the agent's id.
+pub(super) fn large(agents: u64, tasks_on: impl Fn(usize, &AgentId) -> Vec<TaskInfo>) -> Harness {
     let mut harness = Cluster::marked(&[]).harness;
     let info = Arc::new(agent_info(None));
-    for number in 100..100 + AGENTS {
+    for number in 100..100 + agents {
         let message = ToMaster::Register {
             info: info.clone(),
             run: AgentRun(1),
@@ -66,18 +65,12 @@ fn a_claim_among_a_million_tasks() {
         handle(&mut harness, Input::FromAgent { peer, message });
     }
     call(&mut harness, BATCH, Call::Revive { roles: Vec::new() });
-    longest_tick(&mut harness);
+    run(&mut harness, 1000);
     call(&mut harness, BATCH, Call::Suppress { roles: Vec::new() });
     let offers = harness.leading.offers_with_times();
     let offers = Vec::from_iter(offers.map(|(offer, _)| offer.clone()));
     for (at, offer) in offers.iter().enumerate() {
-        let template = sized("t", &offer.agent_id, "cpus:0.2;mem:128");
-        let tasks = (0..TASKS_PER_AGENT).map(|number| {
-            Arc::new(TaskInfo {
-                task_id: task_id(&alloc::format!("t{at}-{number}")),
-                ..template.clone()
-            })
-        });
+        let tasks = tasks_on(at, &offer.agent_id).into_iter().map(Arc::new);
         let accept = Call::Accept {
             offer_ids: [offer.id.clone()].into(),
             operations: [OfferOperation::Launch(tasks.collect())].into(),
@@ -85,12 +78,26 @@ fn a_claim_among_a_million_tasks() {
         };
         call(&mut harness, BATCH, accept);
     }
-    longest_tick(&mut harness);
+    run(&mut harness, 1000);
+    harness
+}
+
+#[test]
+#[ignore = "measures time: run it alone"]
+fn a_claim_among_a_million_tasks() {
+    let mut harness = large(AGENTS, |at, agent| {
+        let template = sized("t", agent, "cpus:0.2;mem:128");
+        let tasks = (0..TASKS_PER_AGENT).map(|number| TaskInfo {
+            task_id: task_id(&alloc::format!("t{at}-{number}")),
+            ..template.clone()
+        });
+        tasks.collect()
+    });
     let wanted = Claim {
         count: 100,
         ..claim("/shop", "cpus:1;mem:128")
     };
     call(&mut harness, WEB, Call::Claims([wanted].into()));
-    std::println!("longest tick: {:?}", longest_tick(&mut harness));
+    std::println!("longest tick: {:?}", run(&mut harness, 1000));
     assert_eq!(harness.leading.preemptions(), 500);
 }
