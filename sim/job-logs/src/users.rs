@@ -114,6 +114,7 @@ impl Users for LoggedUsers {
         config.queue.history = 0;
         config.queue.submissions_max = usize::MAX;
         config.queue.submissions_per_user_max = usize::MAX;
+        config.queue.bytes_max = u64::MAX;
         config
     }
 
