@@ -10,7 +10,7 @@ workload:
       { logic: sharing, name: services, instances: 1, framework: { role: services }, settings: { absent: 0, every: 2s } }
   - replicated:
       { logic: queue, name: cron, instances: 1, framework: { role: batch }, settings: { every: 500ms, shares: 0 } }
-operations:
+faults:
   - { when: task-preempted, after: 100ms, crash: leader of cron, for: 3500ms, optional: true }
   - { when: task-preempted, nth: 3, after: 100ms, crash: leader of cron, for: 3500ms, optional: true }
 random:

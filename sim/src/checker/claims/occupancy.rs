@@ -114,7 +114,8 @@ impl Occupant {
     }
 
     /// Whether `other` is this task, or belongs to the same gang.
-    pub(super) fn ends_with(&self, other: &Occupant) -> bool {
+    #[must_use]
+    pub fn ends_with(&self, other: &Occupant) -> bool {
         let is_gang = self.attempt().is_some() && self.attempt() == other.attempt();
         std::ptr::eq(self, other) || is_gang && self.framework_id == other.framework_id
     }

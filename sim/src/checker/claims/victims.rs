@@ -113,18 +113,20 @@ impl Check<'_> {
         if claim.together && claim.count > 1 {
             self.probes.push("claims.preempted-for-a-gang");
         }
-        for other in self.occupancy.hosts.values() {
-            if !is_among(other, hosts) && !claim.together {
-                continue;
-            }
-            let needed = times(&claim.amounts, parts_on(view, other));
-            let left = other.left(|one| !self.is_leaving(one)).all;
-            Broken::unless(left.contains(&needed), invariant, || {
-                let name = &other.agent.info.hostname;
-                format!("{what}, which needs {needed} on {name}, where only '{left}' becomes free")
-            })?;
-        }
-        Ok(())
+        let fits = |host: &Occupied| {
+            let needed = times(&claim.amounts, parts_on(view, host));
+            host.left(|one| !self.is_leaving(one)).all.contains(&needed)
+        };
+        let is_enough = if claim.together {
+            self.occupancy.hosts.values().all(fits)
+        } else {
+            // On the other agents of a preempted gang, further parts may only gather capacity.
+            let mut planned = hosts.iter().copied().filter(|it| parts_on(view, it) > 0);
+            planned.any(fits)
+        };
+        Broken::unless(is_enough, invariant, || {
+            format!("{what}, but too little becomes free for {}", claim.amounts)
+        })
     }
 
     /// Checks that the claim would not fit without this victim, on its agents or on another one.

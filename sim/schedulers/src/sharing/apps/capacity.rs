@@ -51,8 +51,8 @@ impl Cluster<'_> {
 
     /// What the instance can have on this agent.
     fn capacity(&self, instance: &Instance<'_>, host: &Occupied) -> Quantities {
-        let is_elsewhere =
-            |one: &Occupant| host.occupants.iter().all(|own| !std::ptr::eq(own, one));
+        // A gang with a task on this agent would end on the others too.
+        let is_elsewhere = |one: &Occupant| host.occupants.iter().all(|own| !own.ends_with(one));
         let quotas = &self.leading.operator_state().quotas;
         let mut protected = Vec::new();
         let mut kept = Quantities::ZERO;
