@@ -217,6 +217,7 @@ fn apps_and_batch_work_share_a_cluster() {
         "sharing.app-needs-preemption",
         "claims.guarantee-compared",
         "claims.victim-is-needed",
+        "claims.gang-preempted",
         "claims.launched-after-preemption",
         "sharing.preemptions-stopped",
         "claims.impossible",
@@ -240,7 +241,7 @@ fn apps_and_batch_work_share_a_cluster() {
 
 #[test]
 fn the_rare_cases_of_sharing_have_scenarios_of_their_own() {
-    reach("sharing/contention", 10, &["claims.gang-preempted"]);
+    reach("sharing/contention", 10, &["claims.hold-near-its-timeout"]);
     let probes = ["queue.start-compared-with-limits"];
     reach("sharing/queue_alone", 4, &probes);
     reach("sharing/restarts", 5, &["queue.preempted", "queue.lost"]);
