@@ -16,8 +16,7 @@ fn waits(lines: &[String], hosts: u32, order: Order) -> Vec<u64> {
         order,
     };
     let waits = replay(&log.jobs, cluster, |_| ()).unwrap();
-    // A gang sometimes starts a second late, which delays the jobs behind it too.
-    waits.into_iter().map(|wait| wait as u64 / 5 * 5).collect()
+    waits.into_iter().map(|wait| wait as u64).collect()
 }
 
 #[test]
