@@ -93,6 +93,8 @@ pub(super) struct Plan {
     /// From when the master should be asked again about work that is set aside.
     doubt_at: Option<Time>,
     wants_revive: bool,
+    /// When a gang's survey repeats its request for offers.
+    revive_at: Option<Time>,
     /// Whether the queue wanted offers at the end of the last step.
     was_active: bool,
 }
@@ -127,7 +129,8 @@ impl Plan {
 
     pub(super) fn deadline(&self) -> Option<Time> {
         let survey = self.survey.map(Survey::deadline);
-        survey.into_iter().chain(self.review_at).min()
+        let deadlines = [survey, self.review_at, self.revive_at];
+        deadlines.into_iter().flatten().min()
     }
 }
 
@@ -203,6 +206,9 @@ impl Queue {
     /// Handles the timers of the plan.
     pub(super) fn review(&mut self, pool: &mut Pool) {
         let now = self.now.mono;
+        if self.plan.revive_at.take_if(|at| *at <= now).is_some() {
+            self.plan.wants_revive = true;
+        }
         if let Some(survey) = self.plan.survey.take_if(|survey| survey.deadline() <= now) {
             if !survey.has_failed {
                 self.cluster.forget_until(survey.started);
@@ -235,6 +241,7 @@ impl Queue {
             self.plan.request_offers(self.now.mono);
         } else if !pass.has_missed {
             self.plan.survey = None;
+            self.plan.revive_at = None;
         }
         self.claim(pass.pool);
     }
@@ -337,9 +344,15 @@ impl Queue {
         pass.has_missed = true;
         // The master offers capacity that has just become free by itself. But a gang needs that
         // capacity in the same step as the offers that are declined now.
-        let needs_revive = was_declined || need.hosts > 1;
+        let is_gang = need.hosts > 1;
+        let needs_revive = was_declined || is_gang;
         if needs_revive && (self.plan.survey.is_none() || pass.has_grown) {
             pass.pool.wake();
+            if is_gang {
+                // The master cannot repeat offers that are still on their way here, so the answer
+                // may lack them. Ask once more when all have been declined.
+                self.plan.revive_at = Some(self.now.mono + REVIEW_DELAY);
+            }
         }
         let survey = self.plan.survey.get_or_insert(Survey {
             started: self.now.mono,

@@ -86,3 +86,17 @@ fn only_the_tasks_of_one_gang_share_a_group() {
     let [one, two] = ["ct:q1:1:work:1", "ct:q1:1:work:2"];
     assert_eq!((world.tasks.len(), groups), (5, vec![one, one, two, two]));
 }
+
+#[test]
+fn a_gang_asks_again_soon_if_its_offers_arrive_separately() {
+    let mut world = World::new(&[1, 1]);
+    let running = world.submit(work("ann", 1, Some(100)));
+    let first = world.submit(gang("ann", 2, Some(100)));
+    world.wait(seconds(10));
+    world.splits_offers = true;
+    world.finish(running);
+    assert!(world.running().is_empty());
+    world.splits_offers = false;
+    world.wait(Duration::from_millis(200));
+    assert_eq!(world.running(), [first]);
+}

@@ -44,6 +44,8 @@ pub(super) struct World {
     pub(super) checks_invariants: bool,
     /// Whether launched tasks are reported as running.
     pub(super) starts_tasks: bool,
+    /// Whether the offers of different agents arrive in different messages.
+    pub(super) splits_offers: bool,
     /// The id with which the next leader subscribes.
     pub(super) framework: &'static str,
     /// The agents that the master reports as closed.
@@ -82,6 +84,7 @@ impl World {
             steps: 0,
             checks_invariants: true,
             starts_tasks: true,
+            splits_offers: false,
             framework: "F",
             closed: Vec::new(),
             verdict: None,
@@ -230,6 +233,9 @@ impl World {
                 executor_ids: vec![],
                 unavailability: None,
             }));
+            if self.splits_offers {
+                break;
+            }
         }
         offers
     }
