@@ -118,6 +118,14 @@ impl Users for LoggedUsers {
         config
     }
 
+    fn config_for(&self, info: &FrameworkInfo) -> Config {
+        // The scheduler takes the role for its claims from the framework.
+        Config {
+            framework: Some(info.clone()),
+            ..self.config()
+        }
+    }
+
     fn describe(&self, info: &mut FrameworkInfo) {
         info.capabilities.multi_role = true;
         info.capabilities.reservation_refinement = true;
