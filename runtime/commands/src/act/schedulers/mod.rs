@@ -173,7 +173,8 @@ pub fn restart(session: &mut Session<'_, '_>, flags: &OfApp) -> Result<(), Failu
 
 pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), Failure> {
     let app = flags.of.app.clone();
-    let view: AppDetail = session.view(&flags.of.common.of.path("apps", &app))?;
+    let path = flags.of.common.of.path("apps", &app);
+    let view: AppDetail = session.view(&path)?;
     if let Some(version) = flags.earlier.clone() {
         return of_app(session, &flags.of, &Change::Revert { app, version });
     }
@@ -207,7 +208,17 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
             "Skipping version {version}, which never became ready."
         ));
     }
-    deploy(session, &change, &flags.of.common, deploying).map(drop)
+    let Err(failure) = deploy(session, &change, &flags.of.common, deploying) else {
+        return Ok(());
+    };
+    if failure.code == code::MISSING && matches!(change, Change::Rollback { .. }) {
+        // If the deployment has finished since it was read, the app is reverted instead.
+        let latest: AppDetail = session.view(&path)?;
+        if latest.deployment.is_none() && latest.app.version == view.app.version {
+            return rollback(session, flags);
+        }
+    }
+    Err(failure)
 }
 
 pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Failure> {
