@@ -16,7 +16,7 @@ use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 use tepui_formats::chronos::read;
-use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, Trigger, format_utc};
+use tepui_jobs::{Done, Job, JobName, OnPreempted, Orphans, Post, Request, Trigger, format_utc};
 
 /// The maximum number of jobs in one request. It is limited because the scheduler is blocked while
 /// it stores them.
@@ -110,6 +110,23 @@ pub fn has_nodes_before_0_3(api: &Api) -> bool {
     oldest.is_some_and(|version| version < WIRE_VERSION_OF_0_3)
 }
 
+/// Names a setting of the job that release 0.2.0 would ignore, and would drop with the next change.
+fn newest_setting(job: &Job) -> Option<&'static str> {
+    // `tepui run -- COMMAND` posts such a job, and must keep working during an upgrade.
+    let is_one_off = job.trigger == Trigger::Manual && job.retries == 0;
+    if job.network_group.is_some() {
+        Some("a networkGroup")
+    } else if !job.secrets.file_access.is_empty() {
+        Some("an owner or a mode of a secret file")
+    } else if job.revocable {
+        Some("revocable resources")
+    } else if job.on_preempted != OnPreempted::default() && !is_one_off {
+        Some("onPreempted")
+    } else {
+        None
+    }
+}
+
 /// Refuses the settings that release 0.2.0 would ignore, while a master or scheduler instance runs
 /// that release or an earlier one.
 fn check_newest_settings(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
@@ -117,13 +134,7 @@ fn check_newest_settings(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
         return Ok(());
     }
     for Post { job, .. } in posts {
-        let setting = if job.network_group.is_some() {
-            "a networkGroup"
-        } else if !job.secrets.file_access.is_empty() {
-            "an owner or a mode of a secret file"
-        } else if job.revocable {
-            "revocable resources"
-        } else {
+        let Some(setting) = newest_setting(job) else {
             continue;
         };
         return Err(Refusal::from(format!(
@@ -246,4 +257,20 @@ async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refu
         Ok(Request::Post(posts?))
     })
     .await
+}
+
+#[test]
+fn only_a_one_off_command_may_have_on_preempted_during_an_upgrade() {
+    let setting = |mut posted: Value| {
+        posted["name"] = json!("a");
+        posted["command"] = json!("true");
+        posted["retries"] = json!(0);
+        let (job, _) = tepui_formats::job(&posted, Wall(0)).unwrap();
+        newest_setting(&job)
+    };
+    let child = json!({ "parents": ["b"], "onPreempted": "fail" });
+    assert_eq!(setting(child), Some("onPreempted"));
+    let one_off = json!({ "manual": true, "onPreempted": "fail" });
+    assert_eq!(setting(one_off), None);
+    assert_eq!(setting(json!({ "parents": ["b"] })), None);
 }
