@@ -12,10 +12,12 @@
 //! - `calls`: how claims begin, change and end.
 //! - `planning`: when a claim is planned, and what it may do. `survey` reads the agents for it.
 //! - `victims`: which tasks may be stopped, and how they are stopped.
+//! - `draft`: how a review confirms its victims before it stops them.
 //! - `holding`: how holds take and release resources.
 //! - `offering`: how held resources are offered, and how the states are reported.
 
 mod calls;
+mod draft;
 mod holding;
 mod invariants;
 mod offering;

@@ -2,6 +2,7 @@
 
 use super::super::out::Out;
 use super::super::{Leading, Timer};
+use super::draft::Draft;
 use super::standing::{Answer, Key, REST_MAX};
 use super::survey::Survey;
 use super::victims::Groups;
@@ -49,9 +50,9 @@ const PAUSE_PER_VISIT: Duration = Duration::from_micros(4);
 
 /// The parts of a claim on one agent.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Planned {
-    parts: u32,
-    is_firm: bool,
+pub(super) struct Planned {
+    pub parts: u32,
+    pub is_firm: bool,
 }
 
 /// The result of planning one claim.
@@ -113,11 +114,13 @@ impl Leading {
         let state = self.operator.state();
         (self.claims).begin_review(changes, |role| state.is_preemptible(role));
         let mut visits = self.claims.len() + self.claims.held_agents();
+        let mut draft = Draft::default();
         for is_preemptible in [false, true] {
-            if !self.continue_round(is_preemptible, changes, &mut visits, out) {
+            if !self.continue_round(is_preemptible, changes, &mut visits, &mut draft, now) {
                 break;
             }
         }
+        visits += self.carry_out(draft, changes, out);
         let visits = u32::try_from(visits).unwrap_or(u32::MAX);
         self.claims.review_after = now + PAUSE_PER_VISIT * visits;
         self.top_up_holds(out);
@@ -138,9 +141,9 @@ impl Leading {
         is_preemptible: bool,
         changes: u64,
         visits: &mut usize,
-        out: &mut Out<'_>,
+        draft: &mut Draft,
+        now: Time,
     ) -> bool {
-        let now = out.now.mono;
         let round = usize::from(is_preemptible);
         let begun = self.claims.rounds[round].take();
         let mut due = Vec::new();
@@ -162,7 +165,7 @@ impl Leading {
                 self.claims.is_woken = true;
                 return false;
             }
-            *visits += self.plan_claim(key, changes, out);
+            *visits += self.plan_claim(key, changes, draft, now);
         }
         true
     }
@@ -195,9 +198,14 @@ impl Leading {
         }
     }
 
-    /// Plans one claim, and stops its victims. Returns how many agents and tasks it has visited.
-    fn plan_claim(&mut self, key: Key, changes: u64, out: &mut Out<'_>) -> usize {
-        let now = out.now.mono;
+    /// Plans one claim, and chooses its victims. Returns how many agents and tasks it has visited.
+    pub(super) fn plan_claim(
+        &mut self,
+        key: Key,
+        changes: u64,
+        draft: &mut Draft,
+        now: Time,
+    ) -> usize {
         let standing = self.claims.standing_mut(key);
         standing.planned_for = Some(changes);
         standing.recheck_at = None;
@@ -211,7 +219,7 @@ impl Leading {
             self.claims.standing_mut(key).recheck_at = Some(until);
             return 0;
         } else if self.can_ever_fit(key, &mut visits) {
-            self.make_plan(key, &mut visits, out)
+            self.make_plan(key, &mut visits, draft, now)
         } else if self.agents.len() == 0 || !self.agents.recovered().is_empty() {
             Plan::nothing(ClaimState::Waiting, None)
         } else {
@@ -220,6 +228,7 @@ impl Leading {
         if visits > 0 {
             self.claims.standing_mut(key).surveyed_at = Some(now);
         }
+        self.record_plan(key, &plan.holds, draft);
         self.follow_plan(key, &plan, now);
         visits
     }
@@ -258,8 +267,7 @@ impl Leading {
         Some(until)
     }
 
-    fn make_plan(&mut self, key: Key, visits: &mut usize, out: &mut Out<'_>) -> Plan {
-        let now = out.now.mono;
+    fn make_plan(&mut self, key: Key, visits: &mut usize, draft: &mut Draft, now: Time) -> Plan {
         let can_gather = self.gather_limit(key).is_some();
         if !can_gather && self.operator.state().preemptible.is_empty() {
             return Plan::nothing(ClaimState::Waiting, None);
@@ -308,7 +316,9 @@ impl Leading {
             );
             survey.exclude(placed.site);
             for victim in &placed.victims {
-                self.preempt(key, agent, &candidates[&placed.site][*victim], out);
+                let candidate = &candidates[&placed.site][*victim];
+                let chosen = self.choose_victim(key, agent, candidate, now);
+                draft.victims.push(chosen);
             }
         }
         if choice.placed.iter().any(|it| !it.victims.is_empty()) {

@@ -253,10 +253,17 @@ impl Leading {
             if held.is_firm {
                 taken.add(&held.needed);
             } else {
-                taken.add(&held.amounts());
+                // An open offer may still contain parts that the claim has given up since.
+                taken.add(&held.needed.saturating_sub(&held.missing()));
             }
         }
-        sum.saturating_sub(&taken)
+        let mut available = sum.saturating_sub(&taken);
+        // A firm hold keeps what it has, even if the others need more than is left.
+        if let Some(own) = self.claims.hold(key, agent).filter(|own| own.is_firm) {
+            let disputed = own.amounts().saturating_sub(&available);
+            available.add(&disputed);
+        }
+        available
     }
 
     /// An agent's free resources, and those in each of its offers.
@@ -289,8 +296,10 @@ impl Leading {
         let agent = &self.agents[index];
         let mut taken = Quantities::ZERO;
         for task in self.tasks.on_agent(index) {
+            let is_victim = self.claims.victims.contains_key(task);
             let task = &self.tasks[*task];
-            if task.charged && !task.is_stopping() && self.is_long_running(task.framework) {
+            let is_leaving = is_victim || task.is_stopping();
+            if task.charged && !is_leaving && self.is_long_running(task.framework) {
                 standing.add_usable(&mut taken, &task.info.resources);
             }
         }

@@ -5,7 +5,7 @@ use super::super::notice::Notice;
 use super::super::out::Out;
 use super::super::tasks::role_of;
 use super::planning::FIRM_TIMEOUT;
-use super::records::Stopping;
+use super::records::{ExecutorKey, Stopping};
 use super::standing::Key;
 use crate::ids::ExecutorId;
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
@@ -30,6 +30,15 @@ pub(super) struct Candidate {
     tasks: Vec<TaskIndex>,
     /// A pod's executor, which exits with its last task.
     executor: Option<(FrameworkIndex, ExecutorId)>,
+}
+
+/// A victim that is not being stopped yet.
+pub(super) struct Chosen {
+    claim: Key,
+    tasks: Vec<TaskIndex>,
+    executor: Option<ExecutorKey>,
+    /// Until when the claim waits for the resources.
+    until: Time,
 }
 
 /// The groups that one plan has met, each by its first task. `None` if it may not be stopped.
@@ -189,49 +198,69 @@ impl Leading {
         role_of(&task.info.resources, &self.frameworks[task.framework].info)
     }
 
-    /// Stops the tasks of `candidate` for a claim, and the rest of its group.
-    pub(super) fn preempt(
+    /// Makes the tasks of `candidate` and the rest of its group victims of a claim. Later plans
+    /// expect their resources, but nothing is stopped yet.
+    pub(super) fn choose_victim(
         &mut self,
         key: Key,
         agent: AgentIndex,
         candidate: &Candidate,
-        out: &mut Out<'_>,
-    ) {
-        let until = self.expected_until(&candidate.tasks, out.now.mono);
-        if let Some((framework, id)) = candidate.executor.clone() {
-            self.claims.executors.insert((agent, framework, id), until);
+        now: Time,
+    ) -> Chosen {
+        let until = self.expected_until(&candidate.tasks, now);
+        let executor = candidate.executor.clone();
+        let executor = executor.map(|(framework, id)| (agent, framework, id));
+        if let Some(executor) = &executor {
+            self.claims.executors.insert(executor.clone(), until);
         }
-        let first = candidate.tasks[0];
-        // An earlier candidate may have been in the same group.
-        if !self.claims.victims.contains_key(&first) {
-            match candidate.victim.group {
-                Some(_) => self.stop_all(key, &self.rest_of_group(first), out),
-                None => self.stop_all(key, &candidate.tasks, out),
+        // An earlier candidate may have been in the same group, which leaves no task.
+        let tasks = match candidate.victim.group {
+            Some(_) => self.rest_of_group(candidate.tasks[0]),
+            None => candidate.tasks.clone(),
+        };
+        let stopping = Stopping {
+            claim: key,
+            message: None,
+            until: self.expected_until(&tasks, now),
+        };
+        for task in &tasks {
+            self.claims.victims.insert(*task, stopping.clone());
+        }
+        Chosen {
+            claim: key,
+            tasks,
+            executor,
+            until,
+        }
+    }
+
+    /// Undoes [`Leading::choose_victim`].
+    pub(super) fn spare_victim(&mut self, chosen: &Chosen) {
+        for task in &chosen.tasks {
+            self.claims.forget_task(*task);
+        }
+        if let Some(executor) = &chosen.executor {
+            self.claims.executors.remove(executor);
+        }
+    }
+
+    /// Stops the chosen tasks.
+    pub(super) fn preempt(&mut self, chosen: &Chosen, out: &mut Out<'_>) {
+        for task in &chosen.tasks {
+            if !self.ends_soon(*task) {
+                let message = self.stop_for(chosen.claim, *task, out);
+                let stopping = self.claims.victims.get_mut(task);
+                stopping.expect("the task was chosen").message = Some(message);
             }
         }
-        let standing = self.claims.standing_mut(key);
-        standing.firm_until = standing.firm_until.max(Some(until));
+        let standing = self.claims.standing_mut(chosen.claim);
+        standing.firm_until = standing.firm_until.max(Some(chosen.until));
     }
 
     /// Until when claims wait for these tasks, if they are stopped now.
     fn expected_until(&self, tasks: &[TaskIndex], now: Time) -> Time {
         let grace = tasks.iter().map(|task| self.grace_of(*task)).max();
         now + grace.unwrap_or_default().min(PREEMPTION_GRACE_MAX) + FIRM_TIMEOUT
-    }
-
-    fn stop_all(&mut self, key: Key, tasks: &[TaskIndex], out: &mut Out<'_>) {
-        let until = self.expected_until(tasks, out.now.mono);
-        for task in tasks {
-            let mut stopping = Stopping {
-                claim: key,
-                message: None,
-                until,
-            };
-            if !self.ends_soon(*task) {
-                stopping.message = Some(self.stop_for(key, *task, out));
-            }
-            self.claims.victims.insert(*task, stopping);
-        }
     }
 
     /// Kills one task. Returns the message for its statuses.

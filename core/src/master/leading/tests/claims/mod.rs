@@ -3,6 +3,7 @@
 mod groups;
 mod holds;
 mod limits;
+mod needs;
 mod preemption;
 mod speed;
 
