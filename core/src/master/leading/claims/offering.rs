@@ -219,7 +219,11 @@ impl Leading {
                     // The remaining parts get the full time again.
                     standing.gather_since = now;
                     standing.firm_until = standing.firm_until.max(Some(now + FIRM_TIMEOUT));
-                    self.time_holds(key, now);
+                    // Nothing changes while only firm holds remain. A large gang's launch must not
+                    // visit them for each offer.
+                    if standing.agents.is_empty() || standing.gather_until.is_some() {
+                        self.time_holds(key, now);
+                    }
                 }
                 OfferOutcome::Declined { .. } | OfferOutcome::Expired => {
                     let is_final = held.is_final;

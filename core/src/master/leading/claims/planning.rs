@@ -114,6 +114,14 @@ impl Leading {
         let state = self.operator.state();
         (self.claims).begin_review(changes, |role| state.is_preemptible(role));
         let mut visits = self.claims.len() + self.claims.held_agents();
+        if self
+            .claims
+            .iter()
+            .any(|(_, it)| it.claim.hold_for.is_some())
+        {
+            // The report lists the closed agents. That costs a fraction of a plan's visit.
+            visits += self.agents.len() / 8;
+        }
         let mut draft = Draft::default();
         for is_preemptible in [false, true] {
             if !self.continue_round(is_preemptible, changes, &mut visits, &mut draft, now) {
