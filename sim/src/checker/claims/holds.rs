@@ -68,6 +68,11 @@ pub(super) fn check_size(view: &ClaimView) -> Result<(), Broken> {
 /// Checks that the free, held, offered and used resources of each agent add up to its total.
 pub(super) fn check_sums(claims: &[ClaimView], occupancy: &Occupancy) -> Result<(), Broken> {
     for (agent_id, host) in &occupancy.hosts {
+        // The sums cannot agree until the agent answers that it does not have the surplus tasks.
+        // The leader must not hand out any of its resources before that.
+        if host.is_overbooked() && host.offers.is_empty() && host.agent.held.is_empty() {
+            continue;
+        }
         let mut unused = Amounts::of(&host.agent.free).all;
         for (_, offered) in &host.offers {
             unused.add(&offered.all);

@@ -23,6 +23,9 @@ pub struct Occupied {
     pub occupants: Vec<Occupant>,
     /// Its offers, each with the role to which it was made.
     pub offers: Vec<(Role, Amounts)>,
+    /// What its tasks and executors leave of each reservation and volume, and of the rest. `None`
+    /// if they do not fit, because they were launched on the result of a lost operation.
+    unused: Option<Resources>,
 }
 
 /// A task, or an executor with resources of its own.
@@ -122,6 +125,18 @@ impl Occupant {
 }
 
 impl Occupied {
+    fn subtract(&mut self, used: &Resources) {
+        let used = used.filter(|item| !item.kind.revocable && !item.kind.shared);
+        if let Some(unused) = &self.unused {
+            self.unused = unused.checked_sub(&used.unallocated()).ok();
+        }
+    }
+
+    /// Whether the leader has tasks or executors on the agent that cannot all exist.
+    pub(super) const fn is_overbooked(&self) -> bool {
+        self.unused.is_none()
+    }
+
     /// The agent's resources, whether they are used or not.
     #[must_use]
     pub fn total(&self) -> Amounts {
@@ -146,6 +161,7 @@ impl Occupied {
         let settings = leading.operator_state();
         agent.connected
             && agent.missed_pings == 0
+            && !self.is_overbooked()
             && !agent.full
             && !agent.unlisted
             && agent.info.domain.is_none()
@@ -165,22 +181,28 @@ impl Occupancy {
                 executor_id: Some(executor.executor_id.clone()),
                 ..Occupant::new(&executor.framework_id, &executor.resources)
             });
-            let host = Occupied {
+            let mut host = Occupied {
                 occupants: executors.collect(),
                 offers: Vec::new(),
+                unused: Some(agent.total.clone()),
                 agent,
             };
+            for executor in host.agent.executors.clone() {
+                host.subtract(&executor.resources);
+            }
             hosts.insert(host.agent.id.clone(), host);
         }
         for framework in &snapshot.frameworks {
             let id = framework.info.id.as_ref().expect("it has subscribed once");
             for task in framework.tasks.iter().filter(|task| task.occupies) {
                 let info = &task.info;
+                let Some(host) = hosts.get_mut(&info.agent_id) else {
+                    continue;
+                };
+                host.subtract(&info.resources);
                 // A task cannot start if its agent has dropped the creation of its reservation.
                 let kept = info.resources.kept().unallocated();
-                if let Some(host) = hosts.get_mut(&info.agent_id)
-                    && host.agent.total.contains_single(&kept)
-                {
+                if host.agent.total.contains_single(&kept) {
                     host.occupants.push(Occupant {
                         task_id: Some(info.task_id.clone()),
                         executor_id: info.executor.as_ref().map(|one| one.executor_id.clone()),

@@ -81,6 +81,7 @@ impl Leading {
             self.allocation
                 .recover(framework, agent, &role, resources, None);
         }
+        self.resume_offers(agent);
         true
     }
 

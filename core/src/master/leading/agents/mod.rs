@@ -7,6 +7,7 @@ mod executors;
 mod hosts;
 mod loss;
 mod messages;
+mod overbooking;
 mod oversubscription;
 mod pending;
 mod reachability;

@@ -353,7 +353,7 @@ impl Leading {
         let remote = self.is_remote(&self.agents[index].info);
         self.allocation.set_agent_remote(index, remote);
         self.apply_offer_constraints(index);
-        let active = !self.is_set_aside(index);
+        let active = self.may_offer(index);
         self.allocation.set_agent_active(index, active);
         self.reschedule(index, out);
     }

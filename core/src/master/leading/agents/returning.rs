@@ -65,6 +65,9 @@ impl Leading {
         self.on_revocable(index, &lent(report), out);
         let mut outcome = self.merge(index, report, was_marked, out);
         self.on_revocable(index, &Resources::EMPTY, out);
+        if self.is_overbooked(index) {
+            self.allocation.set_agent_active(index, false);
+        }
         out.notice(Notice::AgentReregistered {
             agent_id: agent_id.clone(),
             tasks: report.tasks.len(),
@@ -376,6 +379,8 @@ impl Leading {
             out.probe(Probe::UpdateNotLegal);
             return;
         }
+        // An outdated report may have lacked the task's volume.
+        self.update_charge(known, out);
         self.tasks.take_report(known, report);
         self.repeat_kill(known, report, outcome);
         let was_unreachable = before == TaskState::Unreachable;
@@ -468,7 +473,10 @@ impl Leading {
                 continue;
             };
             let key = (framework, info.executor_id.clone());
-            if !self.agents[agent].executors.contains_key(&key) {
+            let known = self.agents[agent].executors.get(&key);
+            if known.is_none_or(|executor| !executor.charged) {
+                // An outdated report may have lacked the volume of a known executor.
+                self.remove_executor(agent, framework, &info.executor_id);
                 self.add_executor(agent, framework, info.clone(), false, out);
             }
             seen.insert(key);

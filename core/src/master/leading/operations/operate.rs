@@ -72,6 +72,13 @@ impl Leading {
             let why = alloc::format!("agent {agent_id} is not connected");
             return Err(OperateError::Conflict(why));
         }
+        if self.is_overbooked(agent) {
+            let why = alloc::format!(
+                "agent {agent_id} has reconnected without resources that its tasks use: try again \
+                 when it has reported these tasks"
+            );
+            return Err(OperateError::Conflict(why));
+        }
         let invalid = |why: String| OperateError::Invalid {
             name: operation.name(),
             agent_id: agent_id.clone(),

@@ -135,8 +135,7 @@ impl Leading {
                 Operation::DeactivateAgent { .. } => self.set_aside(index, out),
                 Operation::ReactivateAgent { .. } => {
                     self.agents.set_drain_start(index, None);
-                    let connected = self.agents[index].peer.is_some();
-                    let active = connected && !self.is_set_aside(index);
+                    let active = self.may_offer(index);
                     self.allocation.set_agent_active(index, active);
                 }
                 Operation::MarkDrained { .. } => {}
@@ -161,7 +160,7 @@ impl Leading {
         let agent_id = self.agents[index].id.clone();
         out.notice(Notice::AgentRoom { agent_id, left });
         if left {
-            let active = !self.is_set_aside(index);
+            let active = self.may_offer(index);
             self.allocation.set_agent_active(index, active);
         } else {
             self.set_aside(index, out);

@@ -32,7 +32,7 @@ impl Leading {
             .collect();
         self.whitelist = Some(hosts);
         for (index, listed) in changed {
-            let active = self.agents[index].peer.is_some() && !self.is_set_aside(index);
+            let active = self.may_offer(index);
             self.allocation.set_agent_active(index, active);
             if !listed {
                 // Inverse offers are kept, because maintenance still affects the tasks on this

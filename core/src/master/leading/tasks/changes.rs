@@ -71,6 +71,9 @@ impl Leading {
             reason,
         });
         self.update_charge(index, out);
+        if let Some(agent) = self.tasks[index].agent {
+            self.resume_offers(agent);
+        }
     }
 
     /// Stops counting the resources of tasks that were launched on a volume which their agent does
@@ -102,7 +105,7 @@ impl Leading {
     }
 
     /// Makes the allocator count a task's resources as used or as free, depending on its state.
-    fn update_charge(&mut self, index: TaskIndex, out: &mut Out<'_>) {
+    pub(in super::super) fn update_charge(&mut self, index: TaskIndex, out: &mut Out<'_>) {
         let task = &self.tasks[index];
         if task.occupies() == task.charged {
             return;

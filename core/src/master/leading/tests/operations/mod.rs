@@ -1,6 +1,7 @@
 //! Tests how reservations and volumes are created, offered, lost and reported.
 
 mod asked;
+mod lost;
 mod volumes;
 
 use super::harness::*;

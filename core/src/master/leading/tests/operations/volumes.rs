@@ -163,7 +163,7 @@ fn a_resized_volume_is_offered_again() {
 
 #[test]
 fn a_volume_whose_growth_was_lost_with_its_task_is_offered_in_its_old_size() {
-    let (mut harness, agent, _, offer) = begun();
+    let (mut harness, agent, framework, offer) = begun();
     let own = volume(40, "v", false);
     let grow = ResourceOperation::Grow {
         volume: own.clone(),
@@ -179,6 +179,7 @@ fn a_volume_whose_growth_was_lost_with_its_task_is_offered_in_its_old_size() {
     harness.take();
     let back = returned(&agent, &own, 1);
     harness.agent(4, ToMaster::Reregister(Arc::new(back)));
+    harness.update(4, &framework, status("t", &agent, TaskState::Dropped, None));
     assert!(harness.offers()[0].resources.contains(&own));
 }
 
