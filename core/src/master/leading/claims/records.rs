@@ -136,15 +136,15 @@ impl Claims {
 
     /// Whether a claim has all that it can expect, so that its scheduler should launch.
     pub fn is_ready(&self, key: Key) -> bool {
+        let claim = &self[key].claim;
         let mut complete = 0;
         for (_, held) in self.holds_of(key) {
             if held.is_complete() {
                 complete += held.parts;
-            } else if held.is_firm {
+            } else if held.is_firm || claim.together {
                 return false;
             }
         }
-        let claim = &self[key].claim;
         if claim.together {
             complete >= claim.count
         } else {

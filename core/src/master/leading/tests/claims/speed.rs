@@ -1,9 +1,9 @@
-//! How long the leader takes to plan a claim on a large cluster.
+//! How long the leader takes to serve claims on a large cluster.
 
 use super::*;
 use crate::machine::Machine;
 use crate::message::agent::{AgentRun, ToMaster};
-use crate::model::OfferOperation;
+use crate::model::{OfferOperation, StatusUpdate};
 use crate::outbox::Outbox;
 use crate::resources::Resources;
 use crate::time::Time;
@@ -100,4 +100,56 @@ fn a_claim_among_a_million_tasks() {
     call(&mut harness, WEB, Call::Claims([wanted].into()));
     std::println!("longest tick: {:?}", run(&mut harness, 1000));
     assert_eq!(harness.leading.preemptions(), 500);
+}
+
+/// Declines all open offers, which are those of `batch`.
+fn decline_all(harness: &mut Harness) {
+    let offers = harness.leading.offers_with_times();
+    let decline = Call::Decline {
+        offer_ids: offers.map(|(offer, _)| offer.id.clone()).collect(),
+        filters: Filters::DEFAULT,
+    };
+    call(harness, BATCH, decline);
+}
+
+#[test]
+#[ignore = "measures time: run it alone"]
+#[allow(clippy::disallowed_types, reason = "this test measures time")]
+fn a_gang_and_many_claims_wait_while_tasks_end() {
+    let mut harness = large(AGENTS, |_, agent| {
+        [sized(agent.as_str(), agent, "cpus:4;mem:128")].into()
+    });
+    let waiting = |number: u32| Claim {
+        role: role("batch"),
+        hold_for: Some(Duration::from_secs(3600)),
+        ..claim(&alloc::format!("job {number}"), "cpus:4;mem:128")
+    };
+    let mut claims = Vec::from_iter((0..256).map(waiting));
+    claims[0].count = 10_000;
+    claims[0].together = true;
+    call(&mut harness, BATCH, Call::Claims(claims));
+    run(&mut harness, 1000);
+    let gang = harness.leading.claims(harness.at()).remove(0);
+    assert_eq!(gang.status.holds.len(), 10_000);
+    let start = std::time::Instant::now();
+    let mut longest = Duration::ZERO;
+    for hold in gang.status.holds.iter().step_by(10) {
+        let agent = &hold.agent_id;
+        let (_, number) = agent.as_str().rsplit_once('S').unwrap();
+        let peer = peer(100 + number.parse::<u64>().unwrap());
+        let message = ToMaster::Update(StatusUpdate {
+            framework_id: gang.framework_id.clone(),
+            status: Arc::new(status(agent.as_str(), agent, TaskState::Finished, Some(1))),
+            latest_state: TaskState::Finished,
+        });
+        handle(&mut harness, Input::FromAgent { peer, message });
+        longest = longest.max(run(&mut harness, 10));
+        decline_all(&mut harness);
+    }
+    let busy = start.elapsed();
+    std::println!("busy for {busy:?} of 10 s, longest tick: {longest:?}");
+    run(&mut harness, 1000);
+    let gang = harness.leading.claims(harness.at()).remove(0);
+    let complete = gang.status.holds.iter().filter(|hold| hold.is_complete);
+    assert_eq!(complete.count(), 1000);
 }
