@@ -26,7 +26,7 @@ mod take;
 mod waiting;
 
 pub use gap::Gap;
-pub use preemption::{Claim, Group, plain};
+pub use preemption::{Claim, Claimant, Group, plain};
 pub use take::{APPS_PREFIX, Everything, JOBS_PREFIX, Recorded, Source, Viewer, without_program};
 
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -11,7 +11,9 @@ use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::master::leading::{ClaimView, Leading, Snapshot, TaskPart};
 use tepui_core::model::{ClaimState, Hold, TaskInfo};
 use tepui_core::placement::{group_of, is_protected};
-use tepui_core::resources::{Quantities, Resource, ResourceKind, Resources, Role, Scalar, Value};
+use tepui_core::resources::{
+    Quantities, ReservationType, Resource, ResourceKind, Resources, Role, Scalar, Value,
+};
 use tepui_core::time::{Now, Time, Wall};
 
 /// Work that fits nowhere, and for which its scheduler has asked the master for capacity.
@@ -32,7 +34,7 @@ pub struct Claim {
     /// The unreserved resources that the master holds for the claim on each agent, whether or not
     /// they are in an offer.
     pub held: BTreeMap<AgentId, Quantities>,
-    /// The statically reserved resources that it holds too, as far as they are in no offer.
+    /// The statically reserved resources that it holds too.
     #[serde(default)]
     pub reserved: BTreeMap<AgentId, Resources>,
 }
@@ -81,14 +83,45 @@ fn is_plain(item: &Resource) -> bool {
         && !kind.revocable
 }
 
-/// The unreserved part of a hold. `unoffered` is the part that is in no offer, and `offers` is the
-/// unreserved part of the claimant's offers on that agent.
-fn plain_part(hold: &Hold, unoffered: &Resources, offers: &Quantities) -> Quantities {
-    let offered = hold.held.saturating_sub(&unoffered.quantities());
-    let reserved = offered.saturating_sub(offers);
-    let mut amounts = offered.saturating_sub(&reserved);
-    amounts.add(&unoffered.filter(is_plain).quantities());
-    amounts
+/// Whether a hold can contain this resource of an offer to its own role.
+fn may_be_held(item: &Resource) -> bool {
+    let kind = &item.kind;
+    let mut levels = kind.reservations.iter();
+    item.value.scalar().is_some()
+        && kind.disk.is_none()
+        && !kind.revocable
+        && levels.all(|level| level.kind == ReservationType::Static)
+}
+
+/// All resources of a hold. `unoffered` is the part that is in no offer. The master knows only the
+/// amounts of the rest, which is moved out of `offers`: what the claimant is offered on that agent.
+fn whole_hold(
+    hold: &Hold,
+    unoffered: Resources,
+    offers: &mut Resources,
+    unreserved_only: bool,
+) -> Resources {
+    let mut missing = hold.held.saturating_sub(&unoffered.quantities());
+    let mut whole = unoffered;
+    let mut items = Vec::from_iter(offers.iter().cloned());
+    items.retain(|item| is_plain(item) || !unreserved_only);
+    // When the offer ends, the hold takes reserved resources first.
+    items.sort_by_key(is_plain);
+    for item in items {
+        let offered = item.value.scalar().map_or(0, Scalar::milli);
+        let milli = offered.min(missing.milli(item.name()));
+        if milli == 0 {
+            continue;
+        }
+        let mut taken = Quantities::ZERO;
+        taken.add_milli(&item.kind.name, milli);
+        missing.sub(&taken);
+        let amount = Scalar::from_milli(milli).expect("at most a valid amount");
+        let part = Resource::new(item.kind, Value::Scalar(amount));
+        offers.exclude(&part).expect("a part of the offers");
+        whole.include(&part).expect("both are parts of one agent");
+    }
+    whole
 }
 
 /// Converts amounts to unreserved resources.
@@ -139,11 +172,17 @@ impl Export {
             && !is_protected(&task.resources)
     }
 
+    /// Whether the quota that applies to a role guarantees anything.
+    #[must_use]
+    pub fn has_guarantee(&self, role: &Role) -> bool {
+        let quota = self.operator.quotas.get(&role.top());
+        quota.is_some_and(|one| !one.guarantees.is_zero())
+    }
+
     /// Whether all tasks that start in a role can be preempted, because it has no guarantee.
     #[must_use]
     pub fn always_yields(&self, role: &Role) -> bool {
-        let quota = self.operator.quotas.get(&role.top());
-        self.operator.is_preemptible(role) && quota.is_none_or(|one| one.guarantees.is_zero())
+        self.operator.is_preemptible(role) && !self.has_guarantee(role)
     }
 
     /// Names the work of a claim for a sentence.
@@ -191,36 +230,41 @@ impl Export {
         snapshot: &Snapshot,
         viewer: &dyn Viewer,
     ) {
-        let mut offers: BTreeMap<(&FrameworkId, &AgentId), Quantities> = BTreeMap::new();
+        let mut offers: BTreeMap<(&FrameworkId, &Role, &AgentId), Resources> = BTreeMap::new();
         for offer in snapshot.frameworks.iter().flat_map(|one| &one.offers) {
-            let sum = offers.entry((&offer.framework_id, &offer.agent_id));
-            let amounts = offer.resources.filter(is_plain).quantities();
-            sum.or_default().add(&amounts);
+            let key = (&offer.framework_id, &offer.role, &offer.agent_id);
+            let sum = offers.entry(key).or_default();
+            for item in &offer.resources.filter(may_be_held).unallocated() {
+                sum.include(item).expect("both are parts of one agent");
+            }
         }
-        let (no_resources, no_amounts) = (Resources::EMPTY, Quantities::ZERO);
         for view in views {
             let name = &view.claim.name;
             let mut all = self.frameworks.iter();
             let framework = all.find(|one| one.info.id.as_ref() == Some(&view.framework_id));
-            let is_visible = framework.is_some_and(|one| is_visible(one, name, viewer));
-            let unoffered: BTreeMap<&AgentId, &Resources> =
-                view.held.iter().map(|(id, held)| (id, held)).collect();
+            let may = |action: Action, object: &Object<'_>| viewer.may(action, object);
+            let is_visible = framework.is_some_and(|one| Claimant::of(one).is_visible(name, &may));
+            let mut unoffered: BTreeMap<AgentId, Resources> = view.held.iter().cloned().collect();
             let mut held = BTreeMap::new();
+            let mut reserved = BTreeMap::new();
             for hold in &view.status.holds {
                 let id = &hold.agent_id;
-                let amounts = plain_part(
+                if !self.agents.contains_key(id) {
+                    continue;
+                }
+                let key = (&view.framework_id, &view.claim.role, id);
+                let whole = whole_hold(
                     hold,
-                    unoffered.get(id).copied().unwrap_or(&no_resources),
-                    offers.get(&(&view.framework_id, id)).unwrap_or(&no_amounts),
+                    unoffered.remove(id).unwrap_or_default(),
+                    offers.entry(key).or_default(),
+                    view.claim.unreserved_only,
                 );
-                if !amounts.is_zero() && self.agents.contains_key(id) {
+                let amounts = whole.filter(is_plain).quantities();
+                if !amounts.is_zero() {
                     held.insert(id.clone(), amounts);
                 }
-            }
-            let mut reserved = BTreeMap::new();
-            for (id, resources) in &view.held {
-                let items = resources.filter(|item| !is_plain(item));
-                if !items.is_empty() && self.agents.contains_key(id) {
+                let items = whole.filter(|item| !is_plain(item));
+                if !items.is_empty() {
                     reserved.insert(id.clone(), items);
                 }
             }
@@ -266,17 +310,40 @@ impl Export {
     }
 }
 
-/// Whether the reader may see the work that a claim is for. The web UI has the same rule.
-fn is_visible(framework: &Framework, claim: &str, viewer: &dyn Viewer) -> bool {
-    match &framework.scheduler {
-        Some(Scheduler::Apps(_)) => viewer.may(Action::ViewApps, &Object::app(claim)),
-        Some(Scheduler::Jobs(_)) => match claim.strip_prefix("job ") {
-            Some(job) => viewer.may(Action::ViewJobs, &Object::job(job)),
-            None => viewer.may(Action::ViewJobs, &Object::CLUSTER),
-        },
-        None => {
-            let mut roles = framework.info.roles.iter();
-            roles.all(|role| viewer.may(Action::ViewRoles, &Object::role(role.as_str())))
+/// The framework that has made a claim, as far as it decides who may see the claim.
+#[derive(Clone, Debug)]
+pub enum Claimant<'a> {
+    /// The scheduler of apps. It serves all teams, and names each claim after its app.
+    Apps,
+    /// The scheduler of jobs. It names each claim after its job, or a submission to the queue.
+    Jobs,
+    /// Another framework, with its roles.
+    Other(Vec<&'a str>),
+}
+
+impl<'a> Claimant<'a> {
+    fn of(framework: &'a Framework) -> Claimant<'a> {
+        match &framework.scheduler {
+            Some(Scheduler::Apps(_)) => Claimant::Apps,
+            Some(Scheduler::Jobs(_)) => Claimant::Jobs,
+            None => Claimant::Other(framework.info.roles.iter().map(Role::as_str).collect()),
+        }
+    }
+
+    /// Whether a reader with the permissions `may` can see the claim with this name. The reader
+    /// must also be allowed to see the framework.
+    #[must_use]
+    pub fn is_visible(&self, claim: &str, may: &dyn Fn(Action, &Object<'_>) -> bool) -> bool {
+        match self {
+            Claimant::Apps => may(Action::ViewApps, &Object::app(claim)),
+            Claimant::Jobs => match claim.strip_prefix("job ") {
+                Some(job) => may(Action::ViewJobs, &Object::job(job)),
+                None => may(Action::ViewJobs, &Object::CLUSTER),
+            },
+            Claimant::Other(roles) => {
+                let mut roles = roles.iter();
+                roles.all(|role| may(Action::ViewRoles, &Object::role(role)))
+            }
         }
     }
 }
@@ -284,76 +351,42 @@ fn is_visible(framework: &Framework, claim: &str, viewer: &dyn Viewer) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::sync::Arc;
-    use core::time::Duration;
-    use tepui_core::model::{Capabilities, FrameworkInfo};
 
-    /// Sees the role `shop`, and the job `shop-report`.
-    struct Shop;
-
-    impl Viewer for Shop {
-        fn may(&self, _: Action, object: &Object<'_>) -> bool {
-            [Object::role("shop"), Object::job("shop-report")].contains(object)
-        }
-
-        fn sees_framework(&self, _: &FrameworkInfo) -> bool {
-            true
-        }
-
-        fn sees_task(&self, _: &FrameworkInfo, _: &TaskInfo) -> bool {
-            false
-        }
-    }
-
-    fn framework(roles: &[&str], scheduler: Option<Scheduler>) -> Framework {
-        let roles = roles.iter().map(|role| Role::new(role).expect("valid"));
-        Framework {
-            info: Arc::new(FrameworkInfo {
-                id: None,
-                name: "any".into(),
-                roles: roles.collect(),
-                user: "root".into(),
-                failover_timeout: Duration::ZERO,
-                checkpoint: true,
-                capabilities: Capabilities::default(),
-                principal: None,
-                hostname: String::new(),
-                webui_url: None,
-                wants: BTreeMap::new(),
-                verbatim: Arc::default(),
-            }),
-            is_connected: true,
-            tasks: Vec::new(),
-            executors: Vec::new(),
-            scheduler,
-        }
+    /// Allows viewing the role `shop`, and the job `shop-report`.
+    fn shop(_: Action, object: &Object<'_>) -> bool {
+        [Object::role("shop"), Object::job("shop-report")].contains(object)
     }
 
     #[test]
     fn a_team_sees_no_claim_of_the_queue_or_of_a_shared_framework() {
-        let cron = framework(&["shop"], Some(Scheduler::Jobs(crate::Jobs::default())));
-        assert!(is_visible(&cron, "job shop-report", &Shop));
-        assert!(!is_visible(&cron, "job payroll", &Shop));
-        assert!(!is_visible(&cron, "submission 7", &Shop));
-        assert!(is_visible(&cron, "submission 7", &crate::Everything));
-        assert!(is_visible(&framework(&["shop"], None), "request", &Shop));
-        let shared = framework(&["shop", "bank"], None);
-        assert!(!is_visible(&shared, "request", &Shop));
+        assert!(Claimant::Jobs.is_visible("job shop-report", &shop));
+        assert!(!Claimant::Jobs.is_visible("job payroll", &shop));
+        assert!(!Claimant::Jobs.is_visible("submission 7", &shop));
+        assert!(Claimant::Jobs.is_visible("submission 7", &|_, _| true));
+        let own = Claimant::Other(Vec::from(["shop"]));
+        assert!(own.is_visible("request", &shop));
+        let shared = Claimant::Other(Vec::from(["shop", "bank"]));
+        assert!(!shared.is_visible("request", &shop));
     }
 
     #[test]
     fn held_capacity_counts_while_it_is_in_an_offer() {
-        let resources = |text: &str| text.parse::<Resources>().expect("valid");
-        let cpus = |count: u32| resources(&format!("cpus:{count}")).quantities();
+        let resources = |text: &str| Resources::parse(text, &Role::any()).expect("valid");
         let hold = Hold {
             agent_id: AgentId::new("a").expect("valid"),
             parts: 1,
-            held: cpus(3),
+            held: resources("cpus:4").quantities(),
             is_complete: false,
         };
-        let unoffered = resources("cpus:1");
-        assert_eq!(plain_part(&hold, &unoffered, &cpus(5)), cpus(3));
-        // The offer has only one unreserved CPU, so the other one is reserved.
-        assert_eq!(plain_part(&hold, &unoffered, &cpus(1)), cpus(2));
+        let offered = resources("cpus:5;cpus(shop):2;mem:64");
+        let mut offers = offered.clone();
+        let first = whole_hold(&hold, resources("cpus:1"), &mut offers, false);
+        assert_eq!(first, resources("cpus:2;cpus(shop):2"));
+        // Two holds in one offer do not get the same resources.
+        let second = whole_hold(&hold, Resources::EMPTY, &mut offers, false);
+        assert_eq!(second, resources("cpus:4"));
+        offers = offered;
+        let unreserved = whole_hold(&hold, Resources::EMPTY, &mut offers, true);
+        assert_eq!(unreserved, resources("cpus:4"));
     }
 }

@@ -4,15 +4,22 @@
 use super::{Agent, Claim, Cluster, Event, EventKind, Framework, Role, Task};
 use crate::schedulers::Api;
 use std::sync::Arc;
+use tepui_core::access::{Action, Object};
+use tepui_export::Claimant;
 
 /// What one caller may see. Agents, masters and the sums of their resources are always visible.
 pub trait Visible {
-    fn role(&self, name: &str) -> bool;
+    /// Whether the caller has a permission.
+    fn may(&self, action: Action, object: &Object<'_>) -> bool;
+
+    fn role(&self, name: &str) -> bool {
+        self.may(Action::ViewRoles, &Object::role(name))
+    }
 
     /// Whether the app is visible. `id` includes the leading slash.
-    fn app(&self, id: &str) -> bool;
-
-    fn job(&self, name: &str) -> bool;
+    fn app(&self, id: &str) -> bool {
+        self.may(Action::ViewApps, &Object::app(id))
+    }
 
     /// Whether the framework is visible. If not, its tasks and offers are hidden without further
     /// checks.
@@ -76,7 +83,7 @@ impl Cluster {
         *own.tasks.failures_mut() = self.tasks.failures().filtered(&is_task);
         let is_claim = |framework_id: &str, name: &str| {
             let framework = frameworks.get(framework_id);
-            framework.is_some_and(|framework| is_claim_visible(framework, name, visible))
+            framework.is_some_and(|framework| is_claim_visible(&claimant(framework), name, visible))
         };
         let claims = self.claims.iter();
         for claim in claims.filter(|claim| is_claim(&claim.framework_id, &claim.name)) {
@@ -122,16 +129,16 @@ impl Cluster {
     }
 }
 
-/// Whether the caller may see the work that a claim of this framework is for. The schedulers of
-/// apps and jobs serve all teams, and name each claim after its app or job.
-fn is_claim_visible(framework: &Framework, name: &str, visible: &dyn Visible) -> bool {
+fn claimant(framework: &Framework) -> Claimant<'_> {
     match framework.api {
-        Some(Api::Marathon) => visible.app(name),
-        Some(Api::Chronos) => name
-            .strip_prefix("job ")
-            .is_some_and(|job| visible.job(job)),
-        None => framework.roles.iter().all(|role| visible.role(role)),
+        Some(Api::Marathon) => Claimant::Apps,
+        Some(Api::Chronos) => Claimant::Jobs,
+        None => Claimant::Other(framework.roles.iter().map(|role| &**role).collect()),
     }
+}
+
+fn is_claim_visible(claimant: &Claimant<'_>, name: &str, visible: &dyn Visible) -> bool {
+    claimant.is_visible(name, &|action, object| visible.may(action, object))
 }
 
 /// The event about a preempted task names the claim, which may be another team's.
@@ -139,9 +146,11 @@ fn redacted(event: &Event, visible: &dyn Visible) -> Event {
     let (Some(task_id), Some(name)) = (&event.task_id, &event.claim) else {
         return event.clone();
     };
-    let is_visible = match name.strip_prefix("job ") {
-        Some(job) => visible.job(job),
-        None => name.starts_with('/') && visible.app(name),
+    // The event does not name the claim's framework, so only apps and jobs can be recognised.
+    let is_visible = if name.starts_with('/') {
+        is_claim_visible(&Claimant::Apps, name, visible)
+    } else {
+        name.starts_with("job ") && is_claim_visible(&Claimant::Jobs, name, visible)
     };
     if is_visible {
         return event.clone();

@@ -3,6 +3,7 @@
 use crate::{TestRequest, text};
 use std::collections::HashMap;
 use std::sync::Arc;
+use tepui_core::access::{Action, Object};
 use tepui_core::model::ClaimState;
 use tepui_page::faults::sharing;
 use tepui_page::model::{
@@ -62,20 +63,12 @@ fn held_capacity_is_neither_used_nor_idle() {
     assert!(page(&cluster, &format!("/ui/agents/{}", agent.id)).contains("Held for"));
 }
 
-/// Allows viewing all frameworks and the apps in `/shop`, and of all tasks only `own`.
+/// Allows viewing all frameworks, roles and jobs, the apps in `/shop`, and the task `own`.
 struct Shop;
 
 impl Visible for Shop {
-    fn role(&self, _: &str) -> bool {
-        true
-    }
-
-    fn app(&self, id: &str) -> bool {
-        id.starts_with("/shop/")
-    }
-
-    fn job(&self, _: &str) -> bool {
-        false
+    fn may(&self, _: Action, object: &Object<'_>) -> bool {
+        object.app.is_none_or(|id| id.starts_with("/shop/"))
     }
 
     fn framework(&self, _: &Framework) -> bool {
@@ -113,6 +106,17 @@ fn a_team_sees_its_own_claims_but_not_the_victims_of_other_teams() {
             "{shown}"
         );
     }
+}
+
+#[test]
+fn the_claim_of_the_queue_is_shown_to_those_who_may_see_all_jobs() {
+    let mut cluster = sample::cluster(Size::Well);
+    let first = claim(&cluster, "submission 7", ClaimState::Holding);
+    let mut cron = cluster.frameworks()[&first.framework_id].clone();
+    cron.api = Some(Api::Chronos);
+    cluster.put_framework(cron);
+    cluster.set_claims(vec![first], HashMap::new());
+    assert_eq!(cluster.filtered(&Shop).claims().len(), 1);
 }
 
 #[test]

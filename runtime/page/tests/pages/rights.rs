@@ -2,6 +2,7 @@
 
 use crate::{TestRequest, text};
 use std::sync::Mutex;
+use tepui_core::access;
 use tepui_page::act::Act;
 use tepui_page::model::{Framework, Task, Visible};
 use tepui_page::rights::{AllowAll, Caller, DenyAll, Object, Policy, Verb};
@@ -101,15 +102,7 @@ fn buttons_that_would_be_refused_are_hidden() {
 struct OneFramework<'a>(&'a str);
 
 impl Visible for OneFramework<'_> {
-    fn app(&self, _: &str) -> bool {
-        false
-    }
-
-    fn job(&self, _: &str) -> bool {
-        false
-    }
-
-    fn role(&self, _: &str) -> bool {
+    fn may(&self, _: access::Action, _: &access::Object<'_>) -> bool {
         false
     }
 

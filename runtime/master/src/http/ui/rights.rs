@@ -12,16 +12,8 @@ use tepui_page::rights::{self, Object as Named, Policy, Verb};
 pub struct Limits<'a>(pub &'a Caller);
 
 impl Visible for Limits<'_> {
-    fn role(&self, name: &str) -> bool {
-        self.0.may(Action::ViewRoles, &Object::role(name))
-    }
-
-    fn app(&self, id: &str) -> bool {
-        self.0.may(Action::ViewApps, &Object::app(id))
-    }
-
-    fn job(&self, name: &str) -> bool {
-        self.0.may(Action::ViewJobs, &Object::job(name))
+    fn may(&self, action: Action, object: &Object<'_>) -> bool {
+        self.0.may(action, object)
     }
 
     fn framework(&self, framework: &Framework) -> bool {
