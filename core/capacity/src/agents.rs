@@ -34,6 +34,9 @@ pub struct Agents<'a> {
     /// The members of each group of stoppable tasks: the index of an agent, and an index into its
     /// [`Host::stoppable`].
     pub groups: BTreeMap<usize, Vec<(usize, usize)>>,
+    /// The tasks of each group, stoppable or not, with the indices of their agents. The key is the
+    /// index of the framework, and the id of the group.
+    pub gangs: BTreeMap<(usize, u32), Vec<(usize, &'a tepui_export::Task)>>,
     /// The resources of the tasks that the master is stopping for claims, each with its agent.
     pub stopping: Vec<(usize, &'a Resources)>,
     /// How many agents are not marked unreachable. `unresponsive` counts how many of these agents
@@ -108,6 +111,7 @@ impl<'a> Agents<'a> {
             yielding: Quantities::ZERO,
             has_stoppable: false,
             groups: BTreeMap::new(),
+            gangs: BTreeMap::new(),
             stopping: Vec::new(),
             admitted: admitted.count(),
             unresponsive: unresponsive.count(),
@@ -141,6 +145,10 @@ impl<'a> Agents<'a> {
                 self.stopping.push((agent, &task.resources));
             }
             if framework.apps().is_none() {
+                if let Some(group) = task.group {
+                    let members = self.gangs.entry((index, group.id)).or_default();
+                    members.push((agent, task));
+                }
                 self.all[agent].foreign.push((index, task));
                 self.all[agent].used.push(task.resources.clone());
                 continue;

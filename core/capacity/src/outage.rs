@@ -5,8 +5,9 @@ use crate::agents::add;
 use crate::available::Available;
 use crate::orders::Question;
 use crate::progress::{Progress, waits_for};
+use crate::quota::bounded;
 use crate::work::{Work, needs_of};
-use crate::{Capacity, Cause, Shortfall, Uncertainty, Verdict, job_agents};
+use crate::{Capacity, Cause, Preempted, Shortfall, Uncertainty, Verdict, job_agents};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
@@ -43,6 +44,9 @@ enum Scope {
     Apps,
     AllTasks,
 }
+
+/// A task that is not an app's, with the index of its framework.
+type ForeignTask<'a> = (usize, &'a tepui_export::Task);
 
 impl Capacity<'_> {
     /// Predicts the effect of an outage of `agents`: whether each app can run as many instances as
@@ -115,14 +119,11 @@ impl Capacity<'_> {
                 None => question.subjects.push(replaced(work, lost, outage)),
             }
         }
+        let mut foreign: Vec<ForeignTask<'_>> = Vec::new();
         if outage != Outage::StartFirst {
-            for mut progress in self.foreign(&agents) {
-                let may_wait = self.agents.export.always_yields(&progress.work.role);
-                if scope == Scope::AllTasks && !may_wait {
-                    progress.goal = Some(progress.work.wanted);
-                }
-                question.subjects.push(progress);
-            }
+            let tasks = agents.iter().flat_map(|one| &self.agents.all[*one].foreign);
+            foreign.extend(tasks.copied());
+            question.subjects.extend(self.foreign(&foreign, scope));
             // Tasks that are already waiting cannot start now, but they can use the quota that the
             // outage frees.
             let mut subjects = question.subjects.iter();
@@ -141,7 +142,7 @@ impl Capacity<'_> {
                 stranded.extend(self.foreign_with_volumes(&agents));
             }
         }
-        let mut verdict = self.decide(question);
+        let mut verdict = self.decide_with_gangs(question, &agents, &foreign, scope);
         if verdict.fits()
             && let Some(work) = self.app_that_loses_a_canary(&by_app)
         {
@@ -150,6 +151,64 @@ impl Capacity<'_> {
             verdict = Verdict::CannotTell(Uncertainty::OpenDeployment(work.name.clone()));
         }
         self.with_stranded(verdict, stranded)
+    }
+
+    /// Decides an outage of `agents`, which ends the `foreign` tasks. The queue then stops the
+    /// rest of their gangs, but another framework may not. So the verdict must hold in both cases.
+    fn decide_with_gangs(
+        &self,
+        question: Question<'_>,
+        agents: &BTreeSet<usize>,
+        foreign: &[ForeignTask<'_>],
+        scope: Scope,
+    ) -> Verdict {
+        let gangs: BTreeSet<(usize, u32)> = foreign
+            .iter()
+            .filter_map(|(framework, task)| Some((*framework, task.group?.id)))
+            .collect();
+        if gangs.is_empty() {
+            return self.decide(question);
+        }
+        let mut without_gangs = question.clone();
+        let verdict = self.decide(question);
+        if matches!(verdict, Verdict::Fits | Verdict::CannotTell(_)) {
+            return verdict;
+        }
+        let export = self.agents.export;
+        let available = &mut without_gangs.available;
+        let mut ended = Vec::new();
+        for gang in gangs {
+            for &(agent, task) in &self.agents.gangs[&gang] {
+                self.agents.spend(1);
+                if agents.contains(&agent) || self.agents.all[agent].is_draining {
+                    continue;
+                }
+                if !verdict.fits() {
+                    available.release(agent, &task.resources);
+                    ended.push((gang.0, task));
+                } else if let Some(role) = task.role()
+                    && export.has_guarantee(role)
+                {
+                    // At worst, the role has less to give up, and other work takes the capacity.
+                    available.usage.give_back(role, &bounded(&task.resources));
+                    ended.push((gang.0, task));
+                }
+            }
+        }
+        let Some(&(framework, task)) = ended.first() else {
+            return verdict;
+        };
+        let is_confirmed = if verdict.fits() {
+            self.decide(without_gangs).fits()
+        } else {
+            without_gangs.subjects.extend(self.foreign(&ended, scope));
+            matches!(self.decide(without_gangs), Verdict::DoesNotFit(_))
+        };
+        if is_confirmed {
+            return verdict;
+        }
+        let member = Preempted::of(export, &export.frameworks[framework], task);
+        Verdict::CannotTell(Uncertainty::Gang(member.work))
     }
 
     /// Returns an app that loses a canary while its rolling update waits for approval. `lost` maps
@@ -261,11 +320,11 @@ impl Capacity<'_> {
         all
     }
 
-    /// Returns the tasks of other frameworks on these agents, which are assumed to restart wherever
-    /// they fit.
-    fn foreign(&self, agents: &BTreeSet<usize>) -> Vec<Progress> {
+    /// Returns the replacements for tasks of other frameworks, which are assumed to restart
+    /// wherever they fit.
+    fn foreign(&self, tasks: &[ForeignTask<'_>], scope: Scope) -> Vec<Progress> {
         let mut groups = BTreeMap::new();
-        for (framework, task) in agents.iter().flat_map(|one| &self.agents.all[*one].foreign) {
+        for (framework, task) in tasks {
             if task.resources.has_volumes() {
                 continue;
             }
@@ -285,8 +344,13 @@ impl Capacity<'_> {
         let mut all = Vec::new();
         for ((framework, role, ..), (needs, count)) in groups {
             let framework = &self.agents.export.frameworks[framework];
+            let may_wait = self.agents.export.always_yields(&role);
             let work = Work::new(framework, "", role, needs, count);
-            all.push(Progress::new(&Rc::new(work)));
+            let mut progress = Progress::new(&Rc::new(work));
+            if scope == Scope::AllTasks && !may_wait {
+                progress.goal = Some(count);
+            }
+            all.push(progress);
         }
         all
     }

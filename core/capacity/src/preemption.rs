@@ -130,6 +130,7 @@ impl Work {
     /// yields](Export::always_yields).
     pub fn preempts_freely(&self, export: &Export) -> bool {
         self.makes_claims
+            && !self.is_claim_paused
             && self.needs.claimed_amounts().is_some()
             && !export.operator.is_preemptible(&self.role)
     }
@@ -446,6 +447,10 @@ impl Capacity<'_> {
             if !other.work.name.id.is_empty() && question.subjects.iter().any(preempts) {
                 return Some(Uncertainty::PreemptibleApp(other.work.name.clone()));
             }
+        }
+        let mut with_goal = question.subjects.iter().filter(|one| one.goal.is_some());
+        if let Some(paused) = with_goal.find(|one| one.work.is_claim_paused && one.missing() > 0) {
+            return Some(Uncertainty::ClaimPaused(paused.work.name.clone()));
         }
         let mut subjects = question.subjects.iter();
         if let Some(daemon) = subjects.find(|one| one.work.is_on_every_agent) {

@@ -434,6 +434,19 @@ impl Cluster {
         }
     }
 
+    /// Ends all tasks repeatedly, and then offers nothing until these exits are no longer
+    /// recent. The claims of the apps are still paused afterwards.
+    pub fn crash_in_a_loop(&mut self) {
+        self.finish_tasks();
+        for _ in 0..10 {
+            self.wait(Duration::from_secs(20));
+            self.finish_tasks();
+        }
+        self.offering = Some(agent_id(self.agents.len()));
+        self.wait(Duration::from_secs(90));
+        self.offering = None;
+    }
+
     /// Makes an agent unreachable. Returns whether each app gets back as many instances as it had.
     pub fn lose(&mut self, agent: usize) -> bool {
         let before = self.running();

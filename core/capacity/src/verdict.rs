@@ -214,109 +214,106 @@ pub enum Uncertainty {
     GrowingReservation(Name),
     /// The job fits only if agents lend it revocable resources.
     Revocable(Name),
+    /// The app needs capacity of other work, but its claim pauses because it has kept crashing.
+    ClaimPaused(Name),
+    /// The result depends on the other tasks of a gang that loses a task. The value names its work.
+    Gang(String),
 }
 
 /// Explains the uncertainty in complete sentences.
 impl fmt::Display for Uncertainty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Uncertainty::Gap(gap) => gap.fmt(f),
+        let text = match self {
+            Uncertainty::Gap(gap) => gap.to_string(),
             Uncertainty::Order(shortfalls) => {
-                f.write_str("It depends on the order in which tasks are placed.")?;
-                let Some(first) = shortfalls.first() else {
-                    return Ok(());
-                };
-                write!(f, " In one order, {} waits. {}", first.name, first.why)
+                let text = "It depends on the order in which tasks are placed.";
+                match shortfalls.first() {
+                    Some(one) => format!("{text} In one order, {} waits. {}", one.name, one.why),
+                    None => text.into(),
+                }
             }
-            Uncertainty::TooManyApps(count) => write!(
-                f,
+            Uncertainty::TooManyApps(count) => format!(
                 "{count} apps compete for scarce capacity, and not all their orders were tried."
             ),
-            Uncertainty::TooLarge => f.write_str("The calculation would take too long."),
+            Uncertainty::TooLarge => String::from("The calculation would take too long."),
             Uncertainty::OpenDeployment(name) => {
-                write!(f, "It depends on the open deployment of {}.", name.id)
+                format!("It depends on the open deployment of {}.", name.id)
             }
-            Uncertainty::UnresponsiveHost(name, host) => write!(
-                f,
+            Uncertainty::UnresponsiveHost(name, host) => format!(
                 "An instance of {} is on {host}, which does not answer.",
                 name.id
             ),
             Uncertainty::Disconnected(scheduler) => {
-                write!(f, "The scheduler {scheduler} is not connected.")
+                format!("The scheduler {scheduler} is not connected.")
             }
-            Uncertainty::KeptVolumes(name) => write!(
-                f,
+            Uncertainty::KeptVolumes(name) => format!(
                 "{} does not fit unless the volumes of removed apps are deleted.",
                 name.id
             ),
-            Uncertainty::Failures(Name { id, .. }) => write!(
-                f,
+            Uncertainty::Failures(Name { id, .. }) => format!(
                 "Instances of {id} are failing or not ready, so new ones may fail too: see \
                  `tepui why {id}`."
             ),
-            Uncertainty::Rescued(name) => write!(
-                f,
+            Uncertainty::Rescued(name) => format!(
                 "The masters were rescued, and the search for newer volumes of {name} is not over."
             ),
-            Uncertainty::UnknownVolume(name) => write!(
-                f,
+            Uncertainty::UnknownVolume(name) => format!(
                 "An agent has a volume of {name} that is not listed yet. You may have to choose \
                  its data."
             ),
-            Uncertainty::ChoiceOfVolume(name) => write!(
-                f,
+            Uncertainty::ChoiceOfVolume(name) => format!(
                 "An instance of {name} waits for its volume, and may be the one that is kept."
             ),
-            Uncertainty::RandomPort(name, port) => write!(
-                f,
+            Uncertainty::RandomPort(name, port) => format!(
                 "{name} needs port {port}, which another new task may get as its random port."
             ),
-            Uncertainty::UnusedNetwork(name, network) => write!(
-                f,
+            Uncertainty::UnusedNetwork(name, network) => format!(
                 "{name} needs the network {network}. No task uses it yet, so agents may lack it."
             ),
-            Uncertainty::NotOnNetwork(name, host) => write!(
-                f,
+            Uncertainty::NotOnNetwork(name, host) => format!(
                 "{name} may be placed on {host}, which is not on the cluster network: see `tepui \
                  network`."
             ),
-            Uncertainty::NoAddress(name, host) => write!(
-                f,
+            Uncertainty::NoAddress(name, host) => format!(
                 "{host} may get more containers than the {CONTAINERS_PER_HOST_MAX} that a host can \
                  have on the cluster network. Further tasks of {name} would fail there."
             ),
-            Uncertainty::Held(other) => write!(
-                f,
+            Uncertainty::Held(other) => format!(
                 "It would wait for the capacity that the master holds for {other}, and fits only \
                  if that hold ends unused."
             ),
-            Uncertainty::Claimed(other) => write!(
-                f,
+            Uncertainty::Claimed(other) => format!(
                 "The master may be stopping tasks for {other}, which waits too. Ask again soon."
             ),
             Uncertainty::PreemptibleApp(name) => {
-                write!(f, "Instances of {name} may be preempted meanwhile.")
+                format!("Instances of {name} may be preempted meanwhile.")
             }
-            Uncertainty::UnseenHost(name, host) => write!(
-                f,
+            Uncertainty::UnseenHost(name, host) => format!(
                 "{name} must preempt tasks on {host}, but its scheduler may have had no offer from \
                  there yet."
             ),
-            Uncertainty::GrowingReservation(name) => write!(
-                f,
+            Uncertainty::GrowingReservation(name) => format!(
                 "{name} fits only if tasks beside its volumes are preempted. `tepui rehearse` \
                  simulates that."
             ),
-            Uncertainty::Revocable(name) => write!(
-                f,
+            Uncertainty::Revocable(name) => format!(
                 "{name} fits only into revocable resources, which depend on what other tasks \
                  leave idle."
             ),
-            Uncertainty::HiddenLoad => f.write_str(
+            Uncertainty::ClaimPaused(name) => format!(
+                "{name} has kept crashing, so it takes no capacity from other work for a while, \
+                 and may have to wait: see `tepui why {name}`."
+            ),
+            Uncertainty::Gang(work) => format!(
+                "A gang of {work} would lose a task. If its other tasks end too, their capacity \
+                 becomes free, and their role may have less to give up."
+            ),
+            Uncertainty::HiddenLoad => String::from(
                 "Work that is waiting, or that you are not allowed to see, would compete for \
                  scarce capacity.",
             ),
-        }
+        };
+        f.write_str(&text)
     }
 }
 

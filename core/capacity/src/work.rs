@@ -35,6 +35,8 @@ pub struct Work {
     pub needs: Needs,
     /// Whether the scheduler claims capacity for tasks that fit nowhere, as Tepui's own do.
     pub makes_claims: bool,
+    /// See [`Services::is_claim_paused`].
+    pub is_claim_paused: bool,
     /// The name of the claim whose held capacity these tasks would use.
     pub claim_name: Option<String>,
     /// Whether this is an app on the cluster network.
@@ -108,6 +110,7 @@ impl Work {
             accepts: Accepts::of(&info.capabilities),
             needs,
             makes_claims: framework.scheduler.is_some() && !id.is_empty(),
+            is_claim_paused: false,
             claim_name: None,
             is_on_network: false,
             excluded: BTreeSet::new(),
@@ -169,6 +172,7 @@ impl Work {
         } = placement;
         let app = &definition.app;
         let mut work = Work {
+            is_claim_paused: services.is_claim_paused(&definition, agents.export.taken_at),
             claim_name: Some(app.id.as_str().into()),
             is_on_network: app.network.is_cluster(),
             excluded: services.excluded_agents(app),

@@ -211,6 +211,50 @@ fn a_gang_is_stopped_as_a_whole_or_not_at_all() {
 }
 
 #[test]
+fn the_loss_of_a_host_may_end_a_gang_on_other_hosts() {
+    let mut cluster = Cluster::new(&[2, 1, 1]);
+    cluster.start_on(&app("/web", 1, 1.0), &[0]);
+    let mut export = cluster.export();
+    add_batch(&mut export, &[0, 1, 2]);
+    let loss = |export: &Export| predict_outage(export, 0, Outage::Loss);
+    assert!(matches!(loss(&export), Verdict::DoesNotFit(_)));
+    for task in &mut export.frameworks[1].tasks[..2] {
+        task.group = Some(Group { id: 0, tasks: 2 });
+    }
+    let uncertain = Verdict::CannotTell(Uncertainty::Gang("spark".into()));
+    assert_eq!(loss(&export), uncertain);
+
+    export.operator.preemptible.insert(batch_role());
+    assert!(loss(&export).fits());
+    // Without the gang, the role has only what it is guaranteed.
+    let quota = Quota {
+        guarantees: amounts("cpus:1"),
+        ..Quota::default()
+    };
+    export.operator.quotas.insert(batch_role(), quota);
+    assert_eq!(loss(&export), uncertain);
+    assert_eq!(predict_outage(&export, 0, Outage::Drain), uncertain);
+}
+
+#[test]
+fn an_app_that_has_kept_crashing_preempts_only_in_a_new_version() {
+    let mut cluster = Cluster::new(&[2]);
+    cluster.start_on(&app("/web", 1, 1.0), &[0]);
+    cluster.crash_in_a_loop();
+    let mut export = cluster.export();
+    assert_eq!(predict(&export, &scale("/web", 2)), Verdict::Fits);
+    add_batch(&mut export, &[0, 0]);
+    export.operator.preemptible.insert(batch_role());
+    let verdict = predict(&export, &scale("/web", 2));
+    assert!(
+        matches!(verdict, Verdict::CannotTell(Uncertainty::ClaimPaused(_))),
+        "{verdict:?}"
+    );
+    let fixed = put(&[app("/web", 1, 2.0)]);
+    assert_eq!(victims(predict(&export, &fixed)).len(), 2);
+}
+
+#[test]
 fn only_an_app_that_asks_for_regions_uses_another_one() {
     let mut export = Cluster::new(&[1, 4]).export();
     export.settings.region = Some("home".into());

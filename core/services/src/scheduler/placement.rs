@@ -107,6 +107,14 @@ impl Services {
         }
     }
 
+    /// Whether the scheduler would claim no capacity for tasks of `definition` for now, because the
+    /// app has kept crashing. That can last much longer than [`Services::reliability`] shows it.
+    #[must_use]
+    pub fn is_claim_paused(&self, definition: &Definition, now: Wall) -> bool {
+        let service = self.services.get(&definition.app.id);
+        service.is_some_and(|service| service.is_claim_paused(definition, now))
+    }
+
     /// Returns the versions from which tasks of an app may be launched: the latest one, the active
     /// one, and the last working one, which is used while a rolling update waits for approval.
     /// Prediction tools check the reliability of each, to model versions whose tasks crash.

@@ -8,6 +8,7 @@ use crate::definition::{Definition, KillSelection};
 use crate::placement::{AppPlacement, Instance, Reservation};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::time::{Now, Time, Wall};
 
 impl Service {
     /// Returns the previous version, in which missing tasks start, if the rolling update cannot
@@ -25,6 +26,17 @@ impl Service {
         }
     }
 
+    /// See [`crate::Services::is_claim_paused`].
+    pub fn is_claim_paused(&self, definition: &Definition, now: Wall) -> bool {
+        let now = Now {
+            mono: Time::ZERO,
+            wall: now,
+        };
+        // A new configuration ends the pause.
+        self.config() >= Some(definition.last_config_change_at)
+            && !self.claim_pause_left(now).is_zero()
+    }
+
     /// Builds the input for tools that predict placements: the app's instances, reservations and
     /// needs, as if `definition` had just been activated with `action`. The fields about
     /// deployments and data holds get neutral values, for the caller to fill in. Call this on a
@@ -37,7 +49,7 @@ impl Service {
         action: Option<ActionKind>,
         config: &Config,
     ) -> AppPlacement {
-        self.action = action.map(|kind| (kind, tepui_core::time::Time::ZERO));
+        self.action = action.map(|kind| (kind, Time::ZERO));
         if self.active.as_ref() != Some(definition) {
             self.assume_active(definition);
         }

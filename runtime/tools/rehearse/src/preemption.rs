@@ -223,6 +223,10 @@ pub fn assumed(cluster: &Cluster, change: &Change) -> Vec<String> {
             "Only about {TASKS_MAX} of them are simulated. The others keep their resources."
         ));
     }
+    let mut tasks = export.frameworks.iter().flat_map(|one| &one.tasks);
+    if change.removes_hosts() && tasks.any(|task| task.group.is_some()) {
+        all.push("If a gang loses a host, its other tasks keep their resources.".to_owned());
+    }
     if change.orders.job.as_ref().is_some_and(|job| job.revocable) {
         all.push("Agents lend no revocable resources to the job.".to_owned());
     }

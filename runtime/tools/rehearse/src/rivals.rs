@@ -44,8 +44,9 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
     }
     let verdicts = verdicts(cluster, change, seeds)?;
     for verdict in &verdicts {
-        if let Verdict::CannotTell(why @ (Uncertainty::HiddenLoad | Uncertainty::Claimed(_))) =
-            verdict
+        if let Verdict::CannotTell(
+            why @ (Uncertainty::HiddenLoad | Uncertainty::Claimed(_) | Uncertainty::Gang(_)),
+        ) = verdict
         {
             return Some(why.to_string());
         }

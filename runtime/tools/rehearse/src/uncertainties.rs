@@ -86,6 +86,7 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     ));
     for service in concerned {
         uncertainties.extend(failing(change, service));
+        uncertainties.extend(paused_claim(cluster, change, service));
         uncertainties.extend(awaited_host(cluster, service));
         uncertainties.extend(lost_canary(cluster, service, &is_removed));
     }
@@ -149,6 +150,21 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     let is_unknown = service.reliability.contains(&Reliability::Mixed)
         || (is_late && !service.reliability.contains(&Reliability::Fails));
     (is_unknown && starts_current).then(|| Uncertainty::Failures(name(service)).to_string())
+}
+
+/// Returns an uncertainty if the app's claim pauses while capacity is held for preemptible work. In
+/// the runs, that capacity is free from the start.
+fn paused_claim(cluster: &Cluster, change: &Change, service: &Service) -> Option<String> {
+    let export = &cluster.export;
+    let mut claims = export.claims.iter();
+    let has_holds = claims.any(|claim| claim.has_holds() && export.always_yields(&claim.role));
+    let id = service.app().id.as_str();
+    if !has_holds || change.orders.new_versions.contains(id) {
+        return None;
+    }
+    let services = cluster.services.as_ref()?;
+    let is_paused = services.is_claim_paused(&service.view.definition, export.taken_at);
+    is_paused.then(|| Uncertainty::ClaimPaused(name(service)).to_string())
 }
 
 fn name(service: &Service) -> Name {

@@ -4,8 +4,8 @@ use super::Directory;
 use serde_json::Value;
 use std::process::ExitCode;
 use tepui_capacity::sample::{Cluster, add_batch, agent_id, app, batch_role};
-use tepui_core::model::ClaimState;
-use tepui_core::resources::Resources;
+use tepui_core::model::{ClaimState, Quota};
+use tepui_core::resources::{Quantities, Resources};
 use tepui_export::{Claim, Export, Group};
 
 /// Two agents with 4 CPUs. `/web` has an instance on each, and Spark uses all other CPUs.
@@ -57,23 +57,58 @@ fn beside_spark(cpus: &[u32], agents: &[usize], edit: impl FnOnce(&mut Export)) 
     Directory::with(|copy| *copy = tepui_export::file::write(&export))
 }
 
+fn amounts(text: &str) -> Quantities {
+    text.parse::<Resources>().unwrap().quantities()
+}
+
+/// Holds 3 CPUs of the second agent for Spark.
+fn add_hold(export: &mut Export) {
+    export.claims.push(Claim {
+        framework_id: export.frameworks[1].info.id.clone(),
+        name: "request".into(),
+        role: batch_role(),
+        amounts: amounts("cpus:3;mem:32"),
+        count: 2,
+        state: ClaimState::Holding,
+        held: [(agent_id(1), amounts("cpus:3;mem:32"))].into(),
+        reserved: [].into(),
+    });
+}
+
 #[test]
 fn an_app_takes_the_capacity_that_is_held_for_preemptible_work() {
-    let amounts = |text: &str| text.parse::<Resources>().unwrap().quantities();
-    let directory = beside_spark(&[1, 3], &[], |export| {
-        export.claims.push(Claim {
-            framework_id: export.frameworks[1].info.id.clone(),
-            name: "request".into(),
-            role: batch_role(),
-            amounts: amounts("cpus:3;mem:32"),
-            count: 2,
-            state: ClaimState::Holding,
-            held: [(agent_id(1), amounts("cpus:3;mem:32"))].into(),
-            reserved: [].into(),
-        });
-    });
+    let directory = beside_spark(&[1, 3], &[], add_hold);
     let (code, out) = directory.run("--scale /web=3 --within 1min --runs 1");
     assert!(code == 0 && !out.contains("stays held"), "{out}");
+}
+
+#[test]
+fn an_app_that_has_kept_crashing_may_have_to_wait_for_held_capacity() {
+    let mut cluster = Cluster::new(&[1, 3]);
+    cluster.start_on(&app("/web", 1, 1.0), &[0]);
+    cluster.crash_in_a_loop();
+    let mut export = cluster.export();
+    add_batch(&mut export, &[]);
+    export.operator.preemptible.insert(batch_role());
+    add_hold(&mut export);
+    let directory = Directory::with(|copy| *copy = tepui_export::file::write(&export));
+    directory.expect("--scale /web=3 --runs 1", 7, &["/web has kept crashing"]);
+}
+
+#[test]
+fn the_loss_of_a_gang_in_a_role_with_a_guarantee_leaves_no_verdict() {
+    let directory = beside_spark(&[2, 1, 1], &[0, 1, 2], |export| {
+        for task in &mut export.frameworks[1].tasks[..2] {
+            task.group = Some(Group { id: 0, tasks: 2 });
+        }
+        let quota = Quota {
+            guarantees: amounts("cpus:1"),
+            ..Quota::default()
+        };
+        export.operator.quotas.insert(batch_role(), quota);
+    });
+    let parts = ["A gang of spark would lose a task"];
+    directory.expect("--lose host0 --at-least 0 --runs 1", 7, &parts);
 }
 
 #[test]
