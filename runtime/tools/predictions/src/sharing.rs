@@ -28,6 +28,8 @@ pub enum Batch {
     },
     /// The queue, with the simulator's random users.
     Queue,
+    /// The queue, with only gangs. They run longer than a case lasts.
+    Gangs,
 }
 
 impl Batch {
@@ -42,6 +44,10 @@ impl Batch {
             }})),
             Batch::Queue => Some(json!({ "replicated": {
                 "logic": "queue", "name": name, "instances": 1, "framework": { "role": BATCH },
+            }})),
+            Batch::Gangs => Some(json!({ "replicated": {
+                "logic": "queue", "name": name, "instances": 1, "framework": { "role": BATCH },
+                "settings": { "gangs": 100, "longest": "2h", "jobs": 0, "shares": 0 },
             }})),
         }
     }
@@ -96,6 +102,9 @@ impl Cluster {
             let jobs = (0..count).map(draw).collect();
             self.batch = Batch::Jobs { role: BATCH, jobs };
             self.features.push("queued jobs");
+        } else if kind == 4 && rng.chance(1, 2) {
+            self.batch = Batch::Gangs;
+            self.features.push("gangs");
         } else if kind == 4 {
             self.batch = Batch::Queue;
             self.features.push("a queue");
