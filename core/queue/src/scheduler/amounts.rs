@@ -67,6 +67,11 @@ impl Amounts {
         self.combine(other, i64::max)
     }
 
+    /// The smaller amount of each resource.
+    pub(super) fn smallest(self, other: Amounts) -> Amounts {
+        self.combine(other, i64::min)
+    }
+
     /// What the amounts count as in fair shares, in thousandths of a CPU.
     pub(super) fn weight(self) -> i64 {
         let of_memory = self.memory_mib.saturating_mul(1000) / MIB_PER_CPU;

@@ -65,6 +65,9 @@ impl Queue {
                 if self.start(id, &mut terms, pass) {
                     continue;
                 }
+                if pass.is_reordered {
+                    return;
+                }
                 let miss = self.miss(id, terms.reservation.as_deref(), pass);
                 if miss == Miss::Surveying || missed.len() >= MISSES_MAX {
                     return;

@@ -11,6 +11,7 @@ use crate::SubmissionId;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::time::{Time, Wall};
@@ -19,6 +20,9 @@ use tepui_workload::Agent;
 /// How many hosts one search of the picture examines. The master offers the others again anyway,
 /// only later.
 const EXAMINED_MAX: usize = 1_000;
+/// For this long after an offer, the master may lack the answer to it. Another offer of the agent
+/// then has only what has become free since.
+const ANSWER_TIME: Duration = Duration::from_millis(50);
 
 /// A task that has not ended. Each one is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +63,7 @@ pub(super) struct Host {
     pub(super) free: Amounts,
     /// Whether `free` comes from an offer. Otherwise it is zero.
     pub(super) is_known: bool,
-    /// What tasks have released since the last offer.
+    /// What should be free too, but was not in the last offer. Tasks may have released it since.
     released: Amounts,
     /// What tasks use that are about to end.
     pub(super) ending: Amounts,
@@ -67,17 +71,27 @@ pub(super) struct Host {
     pub(super) staying: Amounts,
     /// The evictable part of `staying`, by submission and [`Run::evictable_up_to`].
     pub(super) evictable: BTreeMap<(SubmissionId, SubmissionId), Amounts>,
+    /// The most that the queue has had on the host at one time, in offers and tasks together.
+    most: Amounts,
     /// Whether the last offer announced maintenance.
     pub(super) is_closed: bool,
     pub(super) tasks: usize,
     /// When `free` or `released` was last set.
     seen: Time,
+    /// When the last offer arrived.
+    offered: Time,
 }
 
 impl Host {
     /// What is free, or will be in a moment.
     pub(super) fn available(&self) -> Amounts {
-        self.free + self.released + self.ending
+        let sum = self.free + self.released + self.ending;
+        if self.is_known {
+            // An offer can overtake the last update of a task. The sum then counts that task twice.
+            sum.smallest(self.most - self.staying)
+        } else {
+            sum
+        }
     }
 
     /// What the tasks use that may be evicted for a submission.
@@ -131,14 +145,17 @@ impl Cluster {
             ending: Amounts::default(),
             staying: Amounts::default(),
             evictable: BTreeMap::new(),
+            most: Amounts::default(),
             is_known: false,
             is_closed: false,
             tasks: 0,
             seen: Time::ZERO,
+            offered: Time::ZERO,
         });
         self.by_capacity
             .remove(&(host.available().cpu_milli, agent.id.clone()));
         change(host);
+        host.most = host.most.largest(host.free + host.staying);
         if !host.available().is_zero() {
             self.by_capacity
                 .insert((host.available().cpu_milli, agent.id.clone()));
@@ -158,10 +175,21 @@ impl Cluster {
         let mut has_grown = false;
         self.edit_host(agent, |host| {
             has_grown = !host.free.covers(free);
+            if !host.is_known {
+                // There is no recent offer to compare with, so assume that nothing counts twice.
+                host.most = host.most.largest(free + host.staying + host.ending);
+            }
+            // Offers with the same time are for different roles.
+            let may_be_partial = host.offered < now && now < host.offered + ANSWER_TIME;
+            host.released = if may_be_partial {
+                host.free + host.released - free
+            } else {
+                Amounts::default()
+            };
             host.agent = Arc::clone(agent);
             host.free = free;
             host.is_known = true;
-            host.released = Amounts::default();
+            host.offered = now;
             host.is_closed = is_closed;
             host.seen = now;
         });

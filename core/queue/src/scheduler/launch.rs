@@ -30,6 +30,7 @@ pub(super) struct Terms<'a> {
 
 impl Queue {
     /// Launches some members of a submission whose class is compiled. Returns whether any fitted.
+    /// If the order turns out to have changed, it launches nothing, and marks the pass.
     pub(super) fn start(
         &mut self,
         id: SubmissionId,
@@ -44,6 +45,12 @@ impl Queue {
             Some(reservation) => self.place_beside(id, reservation, pass),
             None => self.place(id, pass),
         };
+        if !placements.is_empty() && !self.confirm_order(pass) {
+            for placement in placements {
+                pass.pool.give_back(placement);
+            }
+            return false;
+        }
         let hosts = self.table[&id].submission().hosts as usize;
         for of_member in placements.chunks(hosts) {
             // The tasks of one gang are never split over steps, even if they exceed the budget.

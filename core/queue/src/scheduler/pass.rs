@@ -145,6 +145,8 @@ pub(super) struct Pass<'a> {
     has_grown: bool,
     /// Whether a submission fitted the picture of the cluster, but not the offers.
     has_missed: bool,
+    /// Whether the order has changed, so that the pass must begin again.
+    pub(super) is_reordered: bool,
 }
 
 impl<'a> Pass<'a> {
@@ -155,6 +157,7 @@ impl<'a> Pass<'a> {
             launched: 0,
             has_grown: false,
             has_missed: false,
+            is_reordered: false,
         }
     }
 
@@ -230,12 +233,9 @@ impl Queue {
         if !self.is_subscribed || !self.wants_offers() {
             return;
         }
-        let miss = self.start_in_order(&mut pass);
-        if miss != Some(Miss::Surveying) && self.can_launch(&pass) {
-            if miss == Some(Miss::NoCapacity) {
-                self.evict(&mut pass);
-            }
-            self.backfill(&mut pass);
+        self.decide(&mut pass);
+        if core::mem::take(&mut pass.is_reordered) {
+            self.decide(&mut pass);
         }
         if pass.is_spent() {
             self.plan.request_offers(self.now.mono);
@@ -246,8 +246,30 @@ impl Queue {
         self.claim(pass.pool);
     }
 
+    fn decide(&mut self, pass: &mut Pass<'_>) {
+        let miss = self.start_in_order(pass);
+        if miss != Some(Miss::Surveying) && self.can_launch(pass) {
+            if miss == Some(Miss::NoCapacity) {
+                self.evict(pass);
+            }
+            self.backfill(pass);
+        }
+    }
+
     pub(super) fn can_launch(&self, pass: &Pass<'_>) -> bool {
-        !pass.is_spent() && self.reached_limit().is_none()
+        !pass.is_spent() && !pass.is_reordered && self.reached_limit().is_none()
+    }
+
+    /// Brings the order up to date, and returns whether the same submission is still first. Call
+    /// this before each launch and eviction: if other frameworks have freed the capacity, the order
+    /// can be of any age.
+    pub(super) fn confirm_order(&mut self, pass: &mut Pass<'_>) -> bool {
+        if self.users.ordered_at != self.now.wall {
+            let before = self.line.first(&self.config, &self.users);
+            self.users.ordered_at = self.now.wall;
+            pass.is_reordered = self.line.first(&self.config, &self.users) != before;
+        }
+        !pass.is_reordered
     }
 
     /// Starts submissions until the first one does not fit. Returns why it does not.
@@ -259,6 +281,9 @@ impl Queue {
                 return None;
             }
             let has_started = self.start(id, &mut Terms::default(), pass);
+            if pass.is_reordered {
+                return None;
+            }
             let miss = (!has_started).then(|| self.miss(id, None, pass));
             let head = self.plan.head.as_mut()?;
             if has_started {
@@ -403,6 +428,9 @@ impl Queue {
         let state = pass.pool.claim_status(&claim_name(id)).map(|own| own.state);
         if matches!(state, Some(ClaimState::Pending | ClaimState::Impossible)) {
             return self.plan.review_at(self.now.mono + EVICTION_DELAY);
+        }
+        if !self.confirm_order(pass) {
+            return;
         }
         let message = format!("Evicted for submission {id}");
         for key in victims.members {

@@ -34,8 +34,8 @@ pub(super) struct Users {
     users: BTreeMap<String, User>,
     half_life: Duration,
     users_max: usize,
-    /// The time for which the order is computed: that of the last arrival, launch or end. A
-    /// repeated offer therefore repeats the last decision.
+    /// The time for which the order is computed: that of the last arrival or end, or at which a
+    /// launch or an eviction was last possible. An offer that nothing fits changes no decision.
     pub(super) ordered_at: Wall,
 }
 

@@ -76,6 +76,77 @@ fn users_with_endless_work_get_equal_shares() {
 }
 
 #[test]
+fn new_capacity_goes_to_the_user_who_is_behind_now() {
+    let mut world = World::new(&[2]);
+    let earlier = world.submit(work("bob", 2, None));
+    world.wait(seconds(10));
+    world.finish(earlier);
+    let ann = world.submit(array("ann", "1-100"));
+    let bob = world.submit(array("bob", "1-100"));
+    world.wait(seconds(20));
+    world.add_agent(1);
+    world.wait(seconds(1));
+    assert_eq!(world.counts(ann).running, 2);
+    assert_eq!(world.counts(bob).running, 1);
+}
+
+#[test]
+fn backfilling_respects_a_submission_that_has_aged_since_the_last_event() {
+    let config = Config {
+        ageing: seconds(20),
+        ..Config::default()
+    };
+    let mut world = World::with(&config, &[2]);
+    world.submit(work("ann", 2, None));
+    let old = world.submit(work("ann", 2, None));
+    let young = world.submit(work("bob", 2, None));
+    let filler = world.submit(work("bob", 1, None));
+    world.wait(seconds(1));
+    assert_eq!(world.queue.first().unwrap().id, young);
+    world.wait(seconds(30));
+    world.add_agent(1);
+    world.wait(seconds(1));
+    let Some(Output::Launched { id, passed, .. }) = world.outputs.last() else {
+        panic!("{:?}", world.outputs);
+    };
+    assert_eq!((*id, *passed), (filler, Some(old)));
+}
+
+#[test]
+fn a_task_counts_once_if_an_offer_overtakes_its_last_update() {
+    let mut world = World::new(&[4]);
+    let running = world.submit(work("ann", 2, None));
+    let first = world.submit(work("ann", 3, Some(100)));
+    let next = world.submit(work("ann", 3, Some(100)));
+    world.submit(work("ann", 2, None));
+    world.finish(running);
+    world.wait(seconds(3));
+    let victim = world.killed.first().unwrap().clone();
+    world.release(&victim);
+    world.wait(Duration::from_millis(5));
+    assert_eq!(world.running(), [first]);
+    let promise = world.queue.first().unwrap();
+    assert_eq!(promise.id, next);
+    assert!(promise.start.unwrap().0 - world.now.wall.0 > 99_000);
+    world.report(&victim, TaskState::Killed, None);
+    assert_eq!(world.queue.first().unwrap().start, promise.start);
+}
+
+#[test]
+fn an_offer_with_only_the_newly_freed_capacity_keeps_the_promise() {
+    let mut world = World::new(&[4]);
+    let early = world.submit(work("ann", 1, Some(100)));
+    let late = world.submit(work("ann", 1, Some(100)));
+    let first = world.submit(work("ann", 4, Some(100)));
+    world.submit(work("ann", 1, Some(1000)));
+    // The master has not received the answer to the last offer yet.
+    world.take_away("S0", 2);
+    world.finish(early);
+    assert_eq!(world.running(), [late]);
+    assert!(world.why(first).unwrap().expected_start().is_some());
+}
+
+#[test]
 fn usage_halves_in_a_week() {
     let mut world = World::new(&[4]);
     let id = world.submit(work("ann", 2, None));

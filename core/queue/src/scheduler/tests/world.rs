@@ -295,16 +295,21 @@ impl World {
         self.now = Now { mono, wall };
     }
 
-    /// Sends a status update. Returns whether the queue has handled it completely.
-    pub(super) fn report(&mut self, id: &TaskId, state: TaskState, reason: Option<Reason>) -> bool {
-        let agent_id = self.tasks.get(id).map(|task| task.agent_id.clone());
-        if state != TaskState::Running
-            && let Some(task) = self.tasks.remove(id)
-        {
+    /// Ends a task and frees its resources, without telling the queue.
+    pub(super) fn release(&mut self, id: &TaskId) {
+        if let Some(task) = self.tasks.remove(id) {
             self.killed.remove(id);
             let host = self.hosts.get_mut(&task.agent_id).unwrap();
             host.free = host.free.checked_add(&task.resources).unwrap();
             host.is_declined = false;
+        }
+    }
+
+    /// Sends a status update. Returns whether the queue has handled it completely.
+    pub(super) fn report(&mut self, id: &TaskId, state: TaskState, reason: Option<Reason>) -> bool {
+        let agent_id = self.tasks.get(id).map(|task| task.agent_id.clone());
+        if state != TaskState::Running {
+            self.release(id);
         }
         let message = match state {
             TaskState::Failed => "Command exited with status 3",
