@@ -28,6 +28,7 @@ use std::io;
 use std::time::{Duration, Instant};
 use tepui_testkit::client::Api;
 use tepui_testkit::http::Response;
+use tepui_testkit::support::pause_after;
 
 /// The prefix of a line that holds a fact in a recording.
 const FACT: &str = "+ ";
@@ -99,6 +100,7 @@ pub fn run(nodes: &mut Nodes, probes: &[Probe]) -> Vec<Probe> {
         let start = Instant::now();
         let line = probe.line.clone();
         loop {
+            let asked = Instant::now();
             match attempt(nodes, probe) {
                 Ok(facts) => break answered.push(Probe { line, facts }),
                 Err(why) if start.elapsed() >= timeout => {
@@ -106,7 +108,7 @@ pub fn run(nodes: &mut Nodes, probes: &[Probe]) -> Vec<Probe> {
                 }
                 Err(_) => {
                     nodes.assert_sound();
-                    std::thread::sleep(POLL);
+                    std::thread::sleep(pause_after(asked.elapsed()).max(POLL));
                 }
             }
         }

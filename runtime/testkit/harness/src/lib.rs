@@ -20,11 +20,19 @@ use std::time::{Duration, Instant};
 /// The default timeout. It is generous, because the host may be busy.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// How long to pause after a failed check of a condition that took `check`. Many checks start a
+/// process, and a test that repeated them at once would take a core from the other tests.
+#[must_use]
+pub fn pause_after(check: Duration) -> Duration {
+    (check * 3).clamp(Duration::from_millis(10), Duration::from_millis(250))
+}
+
 /// Calls `ask` until it returns a value. Panics after [`WAIT_TIMEOUT`].
 #[track_caller]
 pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
+        let asked = Instant::now();
         if let Some(answer) = ask() {
             return answer;
         }
@@ -32,6 +40,6 @@ pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
             start.elapsed() < WAIT_TIMEOUT,
             "timed out waiting until  {what}"
         );
-        std::thread::sleep(Duration::from_millis(10));
+        std::thread::sleep(pause_after(asked.elapsed()));
     }
 }

@@ -11,7 +11,7 @@ pub mod secure;
 pub use crate::node::Running;
 pub use neighbours::{alone, free_stretch};
 pub use tepui_check::shared;
-pub use tepui_harness::{WAIT_TIMEOUT, until};
+pub use tepui_harness::{WAIT_TIMEOUT, pause_after, until};
 
 use crate::client::Client;
 use nix::sys::signal::{Signal, kill};
