@@ -1,11 +1,8 @@
-//! Runs every scenario of the repository twice, with its own seed and a few more. Each run must
-//! pass, and the same seed must give the same trace.
+//! Runs every scenario of the repository twice, with its own seed and at least one more. Each run
+//! must pass, and the same seed must give the same trace.
 
 use std::path::{Path, PathBuf};
 use tepui_sim::run::{Options, Outcome, Plan, Run, Verdict};
-
-/// The number of additional seeds for each scenario.
-const SEEDS: u64 = 3;
 
 fn scenarios(under: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -59,6 +56,17 @@ fn check_first_example(guide: &str) {
 
 #[test]
 fn every_scenario_passes_and_repeats_itself() {
+    check_every_scenario(1);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn every_scenario_passes_and_repeats_itself_with_more_seeds() {
+    check_every_scenario(3);
+}
+
+/// Runs each scenario with its own seed, and with `more_seeds` others.
+fn check_every_scenario(more_seeds: u64) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     let mut files = scenarios(&root);
     // Skip the scenarios that need the readers of app and job definitions. The tests of
@@ -69,7 +77,7 @@ fn every_scenario_passes_and_repeats_itself() {
     for file in files {
         let plan = Plan::load(&file).unwrap_or_else(|bad| panic!("{bad}"));
         let own = plan.scenario.seed.unwrap_or(1);
-        for seed in std::iter::once(own).chain(100..100 + SEEDS) {
+        for seed in std::iter::once(own).chain(100..100 + more_seeds) {
             let first = run(&plan, seed);
             let again = run(&plan, seed);
             assert_eq!(

@@ -138,9 +138,21 @@ fn as_much_fits_as_expected() {
 
 #[test]
 fn as_many_machines_are_needed_as_expected() {
+    check_compaction(|seed| seed == "1");
+}
+
+#[test]
+#[ignore = "repeats a slow test with the other seeds"]
+fn as_many_machines_are_needed_with_more_seeds() {
+    check_compaction(|seed| seed != "1");
+}
+
+fn check_compaction(is_selected: fn(&str) -> bool) {
     let Some(directory) = openb() else { return };
     let mut wrong = Vec::new();
-    let rows = rows(&directory.join("expected/compaction.csv"));
+    let mut rows = rows(&directory.join("expected/compaction.csv"));
+    rows.retain(|row| is_selected(&row["seed"]));
+    assert!(!rows.is_empty());
     let workload = workload(&directory, "default", "gpu");
     let measure = workload.measure();
     let order = read_order(&directory.join("orders/default_seed42.json"), &workload).unwrap();
