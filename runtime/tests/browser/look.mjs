@@ -1,7 +1,7 @@
 // @ts-check
 // Checks a page in both themes and two widths. With TEPUI_PICTURES=directory it also writes a
 // picture of each.
-import axe from "axe-core";
+import axe from "axe-core/axe.min.js";
 import { join } from "node:path";
 import { check, complain } from "./browser.mjs";
 
@@ -13,8 +13,9 @@ const { TEPUI_PICTURES: pictures } = process.env;
 /** @param {Page} page @param {string} place */
 async function examine(page, place) {
   const options = { runOnly: RULES, resultTypes: ["violations"], preload: false, iframes: false };
-  const found = await page.evaluate((options) => window.axe.run(document, options), options);
-  for (const { id, nodes } of found.violations) {
+  const violations = await page.evaluate(
+    async (options) => (await window.axe.run(document, options)).violations, options);
+  for (const { id, nodes } of violations) {
     const why = nodes[0].failureSummary.replace(/\s+/g, " ");
     complain(`${place} ${id}, ${nodes.length} times: ${nodes[0].html.slice(0, 200)} ${why}`);
   }

@@ -19,6 +19,10 @@ use std::{env, thread};
 /// heartbeats, and the second would starve all other tests of CPU.
 const ALONE: [&str; 2] = ["no_client_can_depose_the_leader", "a_fork_bomb_is_ended"];
 
+/// These tests start early even in the first run, in which no durations are known. As unit tests,
+/// they would start last and then run alone.
+const LONG: [&str; 1] = ["no_tool_says_wrongly_that_a_change_fits"];
+
 /// A test that runs for longer is killed. The slowest needs a few minutes on a busy host.
 const TIME_MAX: Duration = Duration::from_secs(20 * 60);
 
@@ -191,7 +195,11 @@ pub fn all(
         .collect();
     // Start the slowest tests first. A slow test that started last would run alone while the other
     // cores were idle.
-    tests.sort_by_key(|test| Reverse((is_alone(&test.name), times.get(&*test.name).copied())));
+    tests.sort_by_key(|test| {
+        let time = times.get(&*test.name).copied();
+        let is_long = LONG.iter().any(|part| test.name.contains(part));
+        Reverse((is_alone(&test.name), time, is_long))
+    });
 
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let jobs = jobs.map_or(JOBS_MAX.min(2 * cores), usize::from);

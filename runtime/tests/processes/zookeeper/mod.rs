@@ -46,6 +46,7 @@ impl ZooKeeper {
         fs::write(&settings, text).unwrap();
         let mut command = Command::new("java");
         command
+            .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])
             .args(["-Xmx128m", "-cp", jars])
             .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
             .arg(&settings)
