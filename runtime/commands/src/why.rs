@@ -77,11 +77,8 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
             ..WhyQuestion::default()
         });
     }
-    Err(nothing(
-        "framework, role, application or task",
-        "search",
-        &name,
-    ))
+    let other = || nothing("framework, role, application or task", "search", &name);
+    Err(crate::things::queue::unknown(&name).unwrap_or_else(other))
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {

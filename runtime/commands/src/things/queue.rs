@@ -4,6 +4,7 @@ use super::schedulers::{self, Scheduler, joined, state};
 use super::{Facts, write_json};
 use crate::attention;
 use crate::failure::Failure;
+use crate::find::nothing;
 use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
 use crate::text::{self, clock, count, day_clock, json_line};
@@ -259,6 +260,17 @@ pub fn task_of(session: &mut Session<'_, '_>, name: &str) -> Result<Option<Strin
     }
     let text = format!("{address} has not started: see `tepui why q{address}`");
     member.task_id.map(Some).ok_or(Failure::missing(text))
+}
+
+/// The error for a `name` that matches nothing, if it is spelled like `q7` or `q7.2`. A number
+/// alone may be meant as a task's id.
+pub fn unknown(name: &str) -> Option<Failure> {
+    let address = Address::parse(name).filter(|_| name.starts_with('q'))?;
+    let (thing, list) = match address.index {
+        Some(_) => ("member", format!("queue show {}", address.id)),
+        None => ("submission", "queue".to_string()),
+    };
+    Some(nothing(thing, &list, &address.to_string()))
 }
 
 /// The line of `tepui status` about the default scheduler's queue. `None` if no submission is

@@ -261,7 +261,10 @@ pub fn one(
             return match name.split_once('/') {
                 Some(("", _)) => Err(nothing("task of an app", "apps", name)),
                 Some((framework, task)) => one(session, task, Some(framework)),
-                None => Err(nothing(FINDER.thing, KIND.path, name)),
+                None => {
+                    let no_task = || nothing(FINDER.thing, KIND.path, name);
+                    Err(super::queue::unknown(name).unwrap_or_else(no_task))
+                }
             };
         }
     };

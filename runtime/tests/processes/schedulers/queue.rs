@@ -71,6 +71,9 @@ fn the_failed_members_of_an_array_run_again() {
     assert!(run("queue retry 1", 1).contains("no member that failed"));
     assert!(run("queue cancel 1 --yes", 0).contains("had already finished"));
     run("queue show 9", 3);
+    assert!(run("logs q9", 3).contains("there is no submission 9"));
+    assert!(run("logs q1.9", 3).contains("there is no member 1.9"));
+    assert!(run("why q9", 3).contains("there is no submission 9"));
 
     let huge = ends(command(&cluster, "queue submit --cpus 500", "true"), 0);
     assert!(huge.contains("and the cluster has 0"), "{huge}");

@@ -45,7 +45,7 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         return Err(too_large());
     }
     let script = match tepui_documents::text(bytes) {
-        Ok(text) if !text.contains('\0') => text.replace("\r\n", "\n"),
+        Ok(text) if !text.contains('\0') => with_unix_endings(&text),
         Err(error) if !bytes.contains(&0) => return Err(error.to_string()),
         _ => return Err(format!("a script must be text. {NOT_A_SCRIPT}")),
     };
@@ -57,6 +57,12 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         return Err("the script is empty".into());
     }
     Ok(script)
+}
+
+/// A carriage return alone ends a line only if the text has no line feed. Otherwise it is data.
+fn with_unix_endings(text: &str) -> String {
+    let ending = if text.contains('\n') { "\r\n" } else { "\r" };
+    text.replace(ending, "\n")
 }
 
 /// Finds the comments in which other batch systems expect a job's resources.
@@ -76,6 +82,12 @@ mod tests {
         for bytes in [windows.as_bytes(), wide.as_slice()] {
             assert_eq!(decode(bytes).unwrap(), "#!/bin/sh\necho grüße\n");
         }
+    }
+
+    #[test]
+    fn a_carriage_return_ends_lines_only_in_a_script_without_line_feeds() {
+        assert_eq!(decode(b"#!/bin/sh\rtrue\r").unwrap(), "#!/bin/sh\ntrue\n");
+        assert_eq!(decode(b"tr -d '\r'\n").unwrap(), "tr -d '\r'\n");
     }
 
     #[test]
