@@ -209,6 +209,9 @@ pub enum Wait {
     /// A member would not fit even if the queue ran nothing else, and the master gathers nothing
     /// for it. Other submissions do not wait for it. The text is as in [`Wait::NeverFits`].
     Blocked(String),
+    /// As [`Wait::Blocked`], but a member can also run on revocable resources. Claims do not count
+    /// those.
+    Idle,
     /// The submission is first. It fits by `start`, as the time limits of running members end. If
     /// the queue cannot tell when it fits, `start` is `None`. `offers` says what the offers lack.
     First { start: Option<Wall>, offers: String },
@@ -247,6 +250,7 @@ impl fmt::Display for Wait {
                 "it would not fit even if the queue ran nothing else, so other submissions go \
                  first: it {why}"
             ),
+            Wait::Idle => f.write_str("it waits for free capacity, or for idle capacity to borrow"),
             Wait::First { start: Some(_), .. } => f.write_str(
                 "it is first in the queue, and waits for running members to end; other work on the \
                  cluster can delay it",

@@ -128,6 +128,8 @@ impl Queue {
             let why = verdict.state.to_string();
             return Some(if class.never_fits() {
                 Wait::NeverFits(why)
+            } else if class.needs.accepts_revocable {
+                Wait::Idle
             } else {
                 Wait::Blocked(why)
             });

@@ -230,3 +230,14 @@ fn work_that_other_frameworks_keep_out_is_set_aside() {
     world.finish(running);
     assert_eq!(world.running(), [next]);
 }
+
+#[test]
+fn a_borrower_that_other_frameworks_keep_out_waits_for_idle_capacity() {
+    let mut world = World::new(&[4]);
+    world.take_away("S0", 1);
+    let mut borrower = work("ann", 4, None);
+    borrower.template.needs.accepts_revocable = true;
+    let borrower = world.submit(borrower);
+    world.wait(seconds(50));
+    assert_eq!(world.why(borrower), Some(Wait::Idle));
+}
