@@ -246,6 +246,33 @@ fn a_long_grace_period_is_shortened_even_if_it_has_begun() {
 }
 
 #[test]
+fn a_repeated_kill_is_announced_as_a_preemption_again() {
+    let mut cluster = Cluster::marked(&[&[4]]);
+    cluster.claim(WEB, &[claim("/shop", "cpus:2")]);
+    assert_eq!(cluster.preempted(), ["a0"]);
+    cluster.harness.disconnect(0);
+    cluster.harness.take();
+    let agent = &cluster.agents[0];
+    let info = sized("a0", agent, "cpus:4;mem:128");
+    let running = report(cluster.batch.as_str(), &info, TaskState::Running, None);
+    let back = reregistration(agent.as_str(), 1, [running].into());
+    (cluster.harness).agent(5, ToMaster::Reregister(Arc::new(back)));
+    let announcement = ToAgent::Preempt {
+        framework_id: cluster.batch.clone(),
+        task_id: task_id("a0"),
+        message: String::from("Preempted for '/shop' of role 'web'"),
+    };
+    let kill = ToAgent::Kill {
+        framework_id: cluster.batch.clone(),
+        task_id: task_id("a0"),
+        grace: None,
+    };
+    let expected = [to_agent(5, announcement), to_agent(5, kill)];
+    let said = cluster.harness.take();
+    assert!(said.windows(2).any(|pair| pair == expected), "{said:?}");
+}
+
+#[test]
 fn a_claim_leaves_an_agent_that_is_drained() {
     let mut cluster = Cluster::marked(&[&[4], &[4]]);
     cluster.claim(WEB, &[claim("/shop", "cpus:2")]);
