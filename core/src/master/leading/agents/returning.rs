@@ -350,6 +350,14 @@ impl Leading {
     /// any earlier connection may have broken before the message arrived.
     fn repeat_kill(&mut self, task: TaskIndex, report: &TaskReport, outcome: &mut MergeOutcome) {
         if let Some(kill) = self.tasks.kill_to_repeat(task) {
+            if let Some(message) = self.claims.preemption_of(task) {
+                // The announcement was lost with the kill, and a later leader cannot replace it.
+                outcome.kills.push(ToAgent::Preempt {
+                    framework_id: report.framework_id.clone(),
+                    task_id: report.info.task_id.clone(),
+                    message: message.into(),
+                });
+            }
             outcome.kills.push(ToAgent::Kill {
                 framework_id: report.framework_id.clone(),
                 task_id: report.info.task_id.clone(),
