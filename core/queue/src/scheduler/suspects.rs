@@ -4,13 +4,16 @@
 //! members and all their retries. But the command itself may be what is broken. So an agent is only
 //! avoided for some time, and only if other agents could run the members. Nothing here is stored.
 
+use super::pass::claim_name;
 use super::{MemberKey, Queue, between};
 use crate::SubmissionId;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
+use tepui_core::model::ClaimState;
 use tepui_core::time::{Time, doubled};
+use tepui_workload::Pool;
 
 /// A failure counts against its agent if it comes this soon after the launch.
 const QUICK: Duration = Duration::from_secs(60);
@@ -42,6 +45,8 @@ pub(super) struct Suspects {
     retries: BTreeMap<u32, (AgentId, Time)>,
     /// The agents that the next member must not use. See [`Queue::choose_avoided`].
     pub(super) avoided: Avoided,
+    /// The agents that the next member may use only because too few others were known.
+    tolerated: Avoided,
 }
 
 impl Suspects {
@@ -52,6 +57,7 @@ impl Suspects {
 
     pub(super) fn on_launch(&mut self, index: u32) {
         self.retries.remove(&index);
+        self.tolerated.clear();
     }
 
     pub(super) fn on_success(&mut self, agent_id: &AgentId) {
@@ -96,10 +102,11 @@ impl Queue {
     }
 
     /// Decides which agents the next member of a submission avoids. Its class must be compiled.
-    pub(super) fn choose_avoided(&mut self, id: SubmissionId) {
+    pub(super) fn choose_avoided(&mut self, id: SubmissionId, pool: &Pool) {
+        use ClaimState::{Holding, Preempting, Ready};
         let now = self.now.mono;
         let entry = &self.table[&id];
-        let paused = entry.suspects.paused(now);
+        let mut paused = entry.suspects.paused(now);
         let mut all = paused.clone();
         if let Some(index) = entry.again.first()
             && let Some((agent_id, until)) = entry.suspects.retries.get(index)
@@ -107,16 +114,29 @@ impl Queue {
         {
             all.entry(agent_id.clone()).or_insert(*until);
         }
+        let mut tolerated = all.clone();
+        let state = pool.claim_status(&claim_name(id)).map(|own| own.state);
+        if matches!(state, Some(Holding | Preempting | Ready)) {
+            // The offer of the held capacity may show further agents. Refusing it for their sake
+            // would waste the hold and its victims. Only a new failure is a reason for that.
+            let is_new = |agent_id: &AgentId, until: &mut Time| {
+                entry.suspects.tolerated.get(agent_id) != Some(&*until)
+            };
+            all.retain(is_new);
+            paused.retain(|agent_id, _| all.contains_key(agent_id));
+        }
         let need = self.need(id).expect("the class is compiled");
         let leaves_enough = |avoided: &Avoided| {
             avoided.is_empty() || need.avoiding(avoided).fits_alone(&self.cluster)
         };
         let chosen = [all, paused].into_iter().find(leaves_enough);
         let avoided = chosen.unwrap_or_default();
+        tolerated.retain(|agent_id, _| !avoided.contains_key(agent_id));
         if let Some(until) = avoided.values().min() {
             self.plan.review_at(*until);
         }
         let entry = self.table.get_mut(&id).expect("the submission waits");
         entry.suspects.avoided = avoided;
+        entry.suspects.tolerated = tolerated;
     }
 }

@@ -135,6 +135,28 @@ fn the_only_suitable_agent_is_not_avoided() {
     assert_eq!(fail_on_first_agent(&mut world), 20);
 }
 
+#[test]
+fn an_agent_is_not_avoided_once_the_master_holds_capacity_there() {
+    let mut world = World::new(&[1, 2]);
+    let mut submission = gang("ann", 2, None);
+    submission.retries = 1;
+    let id = world.submit(submission);
+    world.wait(seconds(10));
+    let other = world.submit(work("bob", 2, None));
+    world.end(&tasks_on(&world, "S0")[0], TaskState::Failed);
+    world.obey_kills();
+    world.wait(seconds(2));
+    assert_eq!(world.running(), [other]);
+    assert!(world.claims[0].avoid.is_empty());
+
+    // With a third agent, the gang could wait for `S1` instead.
+    world.verdict = Some(ClaimState::Ready);
+    world.answer_claims();
+    world.add_agent(1);
+    world.wait(seconds(2));
+    assert_eq!(world.counts(id).running, 1);
+}
+
 /// Lets a member fill a gap, whose eviction would let the first submission start.
 fn with_gap_filler(prepare: impl FnOnce(&mut World)) -> World {
     let mut world = World::new(&[2]);
