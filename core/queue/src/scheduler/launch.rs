@@ -37,7 +37,7 @@ impl Queue {
         terms: &mut Terms<'_>,
         pass: &mut Pass<'_>,
     ) -> bool {
-        self.choose_avoided(id);
+        self.choose_avoided(id, pass.pool);
         if !pass.pool.has_offers() {
             return false;
         }
