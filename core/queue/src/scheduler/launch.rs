@@ -77,7 +77,8 @@ impl Queue {
         if class.hosts > 1 {
             return pass.pool.place_together(self.now, &demand, census, waiting);
         }
-        let batch = if entry.suspects.has_retries() {
+        // An eviction keeps a submission first for only one member.
+        let batch = if entry.suspects.has_retries() || self.plan.has_evicted_for(id) {
             1
         } else {
             BATCH_MAX

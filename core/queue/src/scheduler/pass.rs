@@ -123,6 +123,12 @@ impl Plan {
         self.request_offers(now);
     }
 
+    /// Whether a submission is kept first, because members were evicted for it.
+    pub(super) fn has_evicted_for(&self, id: SubmissionId) -> bool {
+        let head = self.head.as_ref();
+        head.is_some_and(|head| head.id == id && head.eviction.is_some())
+    }
+
     fn doubt_at(&mut self, at: Time) {
         self.doubt_at = Some(self.doubt_at.map_or(at, |earlier| earlier.min(at)));
     }

@@ -113,6 +113,29 @@ fn backfilling_respects_a_submission_that_has_aged_since_the_last_event() {
 }
 
 #[test]
+fn an_eviction_keeps_an_array_first_for_only_one_member() {
+    let config = Config {
+        ageing: seconds(20),
+        ..Config::default()
+    };
+    let mut world = World::with(&config, &[3]);
+    let running = world.submit(work("ann", 1, None));
+    world.submit(work("ann", 1, None));
+    let old = world.submit(work("ann", 2, None));
+    let mut large = array("bob", "1-2");
+    large.template.needs.cpus = Scalar::from_units(2);
+    let young = world.submit(large);
+    world.submit(work("ann", 1, None));
+    world.finish(running);
+    world.wait(seconds(30));
+    assert_eq!(world.killed.len(), 1);
+    world.add_agent(4);
+    world.wait(seconds(1));
+    assert_eq!(world.counts(young).running, 1);
+    assert_eq!(world.counts(old).running, 1);
+}
+
+#[test]
 fn a_task_counts_once_if_an_offer_overtakes_its_last_update() {
     let mut world = World::new(&[4]);
     let running = world.submit(work("ann", 2, None));
