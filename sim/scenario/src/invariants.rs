@@ -124,7 +124,7 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
     (
         "operators.offers-wait-for-agents",
         "while roles have quota, a new leader offers nothing before half of all agents have \
-         returned, because their tasks count towards the limits",
+         returned or none is missing, because their tasks count towards the limits",
     ),
     (
         "claims.victims-are-preemptible",

@@ -44,7 +44,7 @@ impl QuotaChecker {
     /// # Errors
     /// If a role was offered a resource, and its tasks, reservations and offers exceed the limit
     /// for this resource. Also if the leader made its first offer before half of the agents had
-    /// returned.
+    /// returned, while some were still missing.
     pub fn on_handled(&mut self, leading: &Leading, registry: &Registry) -> Result<(), Broken> {
         let offered = std::mem::take(&mut self.offered);
         let quotas = &leading.operator_state().quotas;
@@ -63,7 +63,11 @@ impl QuotaChecker {
         }
         if let Some(Awaited { all, most }) = awaited.take_if(|_| !offered.is_empty()) {
             let invariant = "operators.offers-wait-for-agents";
-            Broken::unless(most * 2 >= all, invariant, || {
+            // The leader stops waiting once all other agents are marked unreachable, gone or
+            // removed, because their tasks no longer count towards the limits.
+            let mut admitted = registry.admitted().keys();
+            let may_offer = most * 2 >= all || admitted.all(|id| leading.known_agent(id).is_some());
+            Broken::unless(may_offer, invariant, || {
                 format!("there is quota, and only {most} of {all} agents came back")
             })?;
         }
