@@ -74,7 +74,7 @@ impl Leading {
         // agent that has been missing since the election, and their schedulers would take up to 30
         // seconds to ask again.
         self.answer_pending_queries(id, out);
-        self.on_missing_agent_lost();
+        self.on_missing_agent_settled();
     }
 
     pub(super) fn on_marked_gone(&mut self, id: &AgentId, at: Wall, out: &mut Out<'_>) {
@@ -106,13 +106,13 @@ impl Leading {
         self.agents.forget(id);
         self.duplicates.forget(id);
         self.answer_pending_queries(id, out);
-        self.on_missing_agent_lost();
+        self.on_missing_agent_settled();
     }
 
-    /// Call this when an agent that was missing since the election is lost. If no other agent is
-    /// missing, cancels the wait for agents, and resumes the offers that were paused because of
-    /// quotas.
-    fn on_missing_agent_lost(&mut self) {
+    /// Call this when an agent that was missing since the election returns or is lost. If no other
+    /// agent is missing, cancels the wait for agents, and resumes the offers that were paused
+    /// because of quotas.
+    pub(super) fn on_missing_agent_settled(&mut self) {
         self.retire_reregister_timer();
         if self.agents.recovered().is_empty() {
             self.allocation.resume();

@@ -292,7 +292,7 @@ impl Leading {
         out: &Out<'_>,
     ) -> AgentIndex {
         self.agents.on_first_return(id);
-        self.retire_reregister_timer();
+        self.on_missing_agent_settled();
         let report = &returning.report;
         self.insert_agent(&report.info, &report.kept, report.run, out)
     }
