@@ -301,6 +301,23 @@ fn with_quota_a_new_leader_waits_for_agents_before_it_offers() {
 }
 
 #[test]
+fn with_quota_a_new_leader_offers_once_the_last_missing_agent_is_back() {
+    let mut harness = Harness::new(&Config::default());
+    let agents: Vec<AgentId> = (1..=3).map(|from| harness.register(from)).collect();
+    assert_eq!(
+        harness.operator(update(&[quota("web", "cpus:1", "")], false)),
+        DONE
+    );
+    let mut harness = harness.fail_over();
+    harness.subscribe(11, framework_info(None));
+    for lost in &agents[1..] {
+        assert!(harness.mark_gone(lost).is_ok());
+    }
+    reregister(&mut harness, 1, &agents[0]);
+    assert!(!offered(&mut harness).is_empty());
+}
+
+#[test]
 fn a_drained_agent_is_told_marked_and_stays_so_over_failover() {
     let mut harness = Harness::new(&Config::default());
     let id = harness.register(1);
