@@ -67,8 +67,8 @@ impl Drop for Parents {
     }
 }
 
-/// Starts an idle task, and returns its framework and a framework that can borrow its resources.
-fn lend(host: &Host) -> [Framework; 2] {
+/// Starts an idle task, and returns its framework once the task's resources are lent.
+fn lend(host: &Host) -> Framework {
     let mut owner = host.framework(true);
     // Request so many CPUs that the task's usage during startup is negligible.
     let large = [amount("cpus", 40.0), amount("mem", 1024.0)];
@@ -77,13 +77,18 @@ fn lend(host: &Host) -> [Framework; 2] {
     until("its CPUs are lent", || {
         (host.metric("slave/cpus_revocable_total") >= 30.0).then_some(())
     });
+    owner
+}
+
+/// Subscribes a framework that accepts revocable resources.
+fn borrow(host: &Host) -> Framework {
     let info = json!({
         "user": "root",
         "name": "borrower",
         "checkpoint": true,
         "capabilities": [{ "type": "PARTITION_AWARE" }, { "type": "REVOCABLE_RESOURCES" }],
     });
-    [owner, Framework::subscribe(host.master(), &info)]
+    Framework::subscribe(host.master(), &info)
 }
 
 #[test]
@@ -100,7 +105,8 @@ fn unused_resources_are_lent_and_taken_back() {
         &parents.flag(),
     ];
     let mut host = Host(Cluster::pair(&[], &flags));
-    let [mut owner, mut borrower] = lend(&host);
+    let mut owner = lend(&host);
+    let mut borrower = borrow(&host);
     borrower.launch(&[task("batch", "sleep 1000", &revocable(little()))]);
     borrower.until("batch", "TASK_RUNNING");
     // The host never has this much memory available, so it is always under pressure.
@@ -156,7 +162,10 @@ fn a_borrower_yields_the_cpu_and_is_killed_before_a_service() {
         &parents.flag(),
     ];
     let host = Host::with_resources("cpus:80;mem:4096;disk:4096", &flags);
-    let [mut owner, mut borrower] = lend(&host);
+    let mut owner = lend(&host);
+    // Keep the ordinary resources for later. Otherwise they could stay in the borrower's offer.
+    let offer = owner.offer();
+    let mut borrower = borrow(&host);
     let resources = revocable(vec![amount("cpus", 1.0), amount("mem", 256.0)]);
     borrower.launch(&[task("batch", "exec sleep 1002", &resources)]);
     borrower.until("batch", "TASK_RUNNING");
@@ -191,7 +200,10 @@ fn a_borrower_yields_the_cpu_and_is_killed_before_a_service() {
     borrower.launch(&[task("large", &hold(40), &resources)]);
     process(&host, "sleep 4000");
     let resources = [amount("cpus", 1.0), amount("mem", 512.0)];
-    owner.launch(&[task("growing", &hold(70), &resources)]);
+    let mut growing = task("growing", &hold(70), &resources);
+    growing["agent_id"] = offer["agent_id"].clone();
+    let launch = json!({ "type": "LAUNCH", "launch": { "task_infos": [growing] } });
+    owner.accept(&offer, &json!([launch]));
     let status = borrower.until("large", "TASK_FAILED");
     assert_eq!(status["reason"], "REASON_CONTAINER_PREEMPTED", "{status}");
     process(&host, "sleep 7000");
