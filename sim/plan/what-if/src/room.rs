@@ -233,19 +233,12 @@ fn interacting(cluster: &Cluster) -> BTreeSet<Arc<str>> {
     let snapshot = &cluster.plan.empty;
     let hosts: BTreeSet<&str> = snapshot.machines.iter().map(Machine::host).collect();
     let share_hosts = hosts.len() < snapshot.machines.len();
-    // Cache the results of `per_host`, because it looks at every machine, and many applications
-    // have the same constraint.
-    let mut known = BTreeMap::new();
-    let mut is_local = |constraint: &Constraint| {
-        let is_per_host = || !share_hosts && per_host(constraint, &snapshot.machines).is_some();
-        constraint.is_fixed()
-            || *known
-                .entry(constraint.to_string())
-                .or_insert_with(is_per_host)
+    let is_local = |constraint: &Constraint| {
+        constraint.is_fixed() || !share_hosts && per_host(constraint, &snapshot.machines).is_some()
     };
     let all = snapshot
         .constraints
         .iter()
-        .filter(|(_, constraints)| !constraints.iter().all(&mut is_local));
+        .filter(|(_, constraints)| !constraints.iter().all(is_local));
     all.map(|(application, _)| application.clone()).collect()
 }

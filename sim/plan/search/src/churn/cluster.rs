@@ -142,6 +142,7 @@ impl<'a> Cluster<'a> {
         for offer in &mut cycle {
             received[offer.framework.slot() as usize].push(offer);
         }
+        let mut refusals = Vec::new();
         for (number, mut offers) in received.into_iter().enumerate() {
             let mut wanted = self.wanted(number);
             for offer in &mut offers {
@@ -155,13 +156,16 @@ impl<'a> Cluster<'a> {
             }
             let refuse = (!wanted.is_empty()).then_some(REFUSE);
             self.steps += offers.len() as u64 * (OFFER_STEPS + refuse.map_or(0, |_| FILTER_STEPS));
-            for offer in offers.into_iter().filter(|one| !one.resources.is_empty()) {
-                let at = (time(second), number, offer.agent.slot() as usize);
-                let left = std::mem::take(&mut offer.resources);
-                self.frameworks.give_back(at, left, refuse);
-            }
+            refusals.push(refuse);
         }
-        cycle.clear();
+        // The order of the answers has no effect. That of the machines is the order in memory.
+        cycle.sort_unstable_by_key(|offer| offer.agent.slot());
+        for offer in cycle.drain(..).filter(|one| !one.resources.is_empty()) {
+            let number = offer.framework.slot() as usize;
+            let at = (time(second), number, offer.agent.slot() as usize);
+            let refuse = refusals[number];
+            self.frameworks.give_back(at, offer.resources, refuse);
+        }
         self.cycle = cycle;
         (0..self.frameworks.all.len()).for_each(|one| self.frameworks.update(one));
         self.steps

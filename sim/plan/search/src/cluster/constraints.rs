@@ -16,7 +16,7 @@
 use super::machine::{Machine, is_host};
 use crate::lists::numbered;
 use regex::bytes::Regex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -204,9 +204,9 @@ pub struct Spread {
 #[derive(Clone, Debug)]
 struct Counted {
     column: Arc<Column>,
-    /// The number of instances on each attribute value. This is copy-on-write, because searches
-    /// clone the rules of all applications, but then change only a few.
-    instances: Arc<[u32]>,
+    /// The number of instances on each attribute value that has any. A list of all values would
+    /// take memory for each pair of an application and a host.
+    instances: BTreeMap<u32, u32>,
     /// A histogram of `instances`: maps an instance count to the number of attribute values with
     /// that count. Values without instances are left out. Only `GROUP_BY` and `CLUSTER` need this.
     sizes: BTreeMap<u32, u32>,
@@ -279,8 +279,53 @@ impl Spread {
             let column = &*one.column;
             let values = &column.group_of[..];
             let allowed = &column.allowed[..];
-            (&column.constraint, values, allowed, one.instances.to_vec())
+            let mut instances = vec![0; allowed.len()];
+            for (group, count) in &one.instances {
+                instances[*group as usize] = *count;
+            }
+            (&column.constraint, values, allowed, instances)
         })
+    }
+
+    /// The text of each constraint.
+    pub(crate) fn texts(&self) -> Vec<String> {
+        let all = self.constraints.iter();
+        all.map(|one| one.column.constraint.to_string()).collect()
+    }
+
+    /// The same constraints, for an application that has no instances.
+    pub(crate) fn without_instances(&self) -> Spread {
+        let all = self.constraints.iter();
+        let constraints = all.map(|one| Counted::empty(Arc::clone(&one.column)));
+        Spread {
+            constraints: constraints.collect(),
+        }
+    }
+
+    /// Whether instances on one machine never affect what the constraints allow on another.
+    pub(crate) fn is_local(&self) -> bool {
+        let mut columns = self.constraints.iter().map(|one| &one.column);
+        columns.all(|column| column.constraint.is_fixed() || column.most_per_machine().is_some())
+    }
+
+    /// How many more instances the constraints allow on a machine. They must be local.
+    pub(crate) fn room_on(&self, machine: usize) -> i64 {
+        let room = |one: &Counted| {
+            let group = one.column.group_of[machine] as usize;
+            match one.column.most_per_machine() {
+                _ if !one.column.allowed[group] => 0,
+                Some(most) => i64::from(most.saturating_sub(one.on(group))),
+                None => i64::MAX,
+            }
+        };
+        self.constraints.iter().map(room).min().unwrap_or(i64::MAX)
+    }
+
+    /// The machines on which the constraints count instances. They must be local.
+    pub(crate) fn machines_in_use(&self) -> BTreeSet<usize> {
+        let groups = self.constraints.iter().flat_map(|one| one.instances.keys());
+        // Values are numbered in the order of the machines, after the missing value.
+        groups.map(|group| *group as usize - 1).collect()
     }
 
     /// Whether the application has a `GROUP_BY` constraint. If so, starting an instance can make
@@ -317,6 +362,17 @@ impl Spread {
     }
 }
 
+impl Column {
+    /// The constraint's limit on instances, if each machine has an attribute value of its own.
+    fn most_per_machine(&self) -> Option<u32> {
+        match self.constraint.condition {
+            // `allowed` has one more entry, for machines without the attribute.
+            Condition::AtMost(most) if self.allowed.len() > self.group_of.len() => Some(most),
+            _ => None,
+        }
+    }
+}
+
 impl Counted {
     fn new(constraint: &Constraint, machines: &[&Machine]) -> Counted {
         let values = machines.iter().map(|one| one.value(&constraint.field));
@@ -327,11 +383,20 @@ impl Counted {
             group_of: numbers[1..].iter().map(|one| *one as u32).collect(),
             allowed: allowed.collect(),
         };
+        Counted::empty(Arc::new(column))
+    }
+
+    fn empty(column: Arc<Column>) -> Counted {
         Counted {
-            instances: vec![0; column.allowed.len()].into(),
-            column: Arc::new(column),
+            column,
+            instances: BTreeMap::new(),
             sizes: BTreeMap::new(),
         }
+    }
+
+    /// The number of instances on the attribute value `group`.
+    fn on(&self, group: usize) -> u32 {
+        self.instances.get(&(group as u32)).copied().unwrap_or(0)
     }
 
     fn count(&mut self, machine: usize, change: i32) {
@@ -339,10 +404,13 @@ impl Counted {
         if constraint.is_fixed() {
             return;
         }
-        let group = self.column.group_of[machine] as usize;
-        let before = self.instances[group];
+        let group = self.column.group_of[machine];
+        let before = self.on(group as usize);
         let after = before.checked_add_signed(change).expect("it was there");
-        Arc::make_mut(&mut self.instances)[group] = after;
+        match after {
+            0 => self.instances.remove(&group),
+            _ => self.instances.insert(group, after),
+        };
         if matches!(constraint.condition, Condition::AtMost(_)) {
             return;
         }
@@ -372,7 +440,7 @@ impl Counted {
         if !column.allowed[group] {
             return false;
         }
-        let here = self.instances[group];
+        let here = self.on(group);
         let values = || self.sizes.values().sum::<u32>();
         match constraint.condition {
             Condition::AtMost(most) => here < most,
@@ -390,19 +458,19 @@ impl Counted {
     /// `group`, assuming that one instance has first left the machine `from`.
     fn stays_even(&self, group: usize, from: usize, least: u32) -> bool {
         let left = self.column.group_of[from] as usize;
-        let here = self.instances[group];
+        let here = self.on(group);
         let skew = self.column.constraint.skew;
         let here = here - u32::from(group == left);
         let mut values = self.sizes.values().sum::<u32>();
         let mut smallest = u32::MAX;
-        match self.instances[left] {
+        match self.on(left) {
             0 => {}
             1 => values -= 1,
             there => smallest = there - 1,
         }
         // Leave out an attribute value whose only instance is moving away, because that value will
         // no longer be in use.
-        let is_emptied = |size: u32, count: u32| (size, count, self.instances[left]) == (1, 1, 1);
+        let is_emptied = |size: u32, count: u32| (size, count, self.on(left)) == (1, 1, 1);
         let mut sizes = self.sizes.iter();
         let first = sizes.find(|(size, count)| !is_emptied(**size, **count));
         let smallest = first.map_or(smallest, |(size, _)| smallest.min(*size));
@@ -418,8 +486,10 @@ pub fn per_host(constraint: &Constraint, machines: &[Machine]) -> Option<i64> {
         return None;
     };
     let field = &constraint.field;
-    let mut all = machines.iter();
-    let is_about_hosts = is_host(field) && all.all(|one| one.value(field) == Some(one.host()));
+    // Other spellings, such as `host`, can also be the name of an attribute.
+    let names_its_host = |one: &Machine| one.value(field) == Some(one.host());
+    let is_about_hosts =
+        &**field == "hostname" || is_host(field) && machines.iter().all(names_its_host);
     is_about_hosts.then_some(i64::from(most))
 }
 

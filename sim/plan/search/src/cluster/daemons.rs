@@ -48,12 +48,8 @@ impl Daemons {
     #[must_use]
     pub fn of(snapshot: &Snapshot, coming: &[Task]) -> Daemons {
         let hosts: BTreeSet<&str> = snapshot.machines.iter().map(Machine::host).collect();
-        let unique = Constraint::daemon();
-        // Check for a literal `hostname:UNIQUE` first, because `per_host` is slow: it looks at
-        // every machine.
         let one_per_host = |one: &Constraint| {
-            one.is_daemon != Some(false)
-                && (*one == unique || per_host(one, &snapshot.machines) == Some(1))
+            one.is_daemon != Some(false) && per_host(one, &snapshot.machines) == Some(1)
         };
         let constrained = snapshot
             .constraints

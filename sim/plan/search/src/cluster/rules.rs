@@ -109,6 +109,11 @@ impl Tenant {
         self.limit.is_some() || self.spread.is_some()
     }
 
+    /// Whether the task's role has a limit.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.limit.is_some()
+    }
+
     /// Whether the task has constraints.
     #[must_use]
     pub fn is_constrained(&self) -> bool {

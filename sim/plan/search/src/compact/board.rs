@@ -13,6 +13,15 @@ use tepui_core::placement::{Devices, Free, Shape};
 /// 5,000 machines.
 const TREES_MAX: usize = 1024;
 
+/// Which scores a tournament holds.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Scores {
+    /// All machines with enough free resources have the same score, so the first one wins.
+    Equal,
+    /// The scores that [`Board::best`] is given.
+    Given,
+}
+
 /// The cluster after the moves so far. Tasks and machines have the indices of the snapshot.
 #[derive(Clone)]
 pub(super) struct Board<'a> {
@@ -42,7 +51,7 @@ pub(super) struct Board<'a> {
     order: Vec<usize>,
     rank: Vec<u32>,
     /// The scores of all machines, by a task's shape and the reservations that it may use.
-    trees: BTreeMap<(Shape, Vec<u32>), Tournament>,
+    trees: BTreeMap<(Scores, Shape, Vec<u32>), Tournament>,
     changes: Vec<u32>,
     marks: (Vec<u64>, u64),
 }
@@ -188,10 +197,10 @@ impl<'a> Board<'a> {
     /// Returns a placement on the first machine, in the board's order, on which the task fits and
     /// is allowed to run.
     pub(super) fn first(&mut self, task: usize) -> Option<Placement> {
-        let shape = self.shape(task);
-        let mut all = self.order.iter();
-        let rank = all.position(|one| self.free[*one].fits(shape) && self.allows(task, *one));
-        self.steps += 5 + rank.unwrap_or(self.order.len()) as u64 / 2;
+        // The charge is that of trying the machines in order, whatever was remembered.
+        let before = self.steps;
+        let rank = self.winner(task, Scores::Equal, |_, _| 0);
+        self.steps = before + 5 + rank.unwrap_or(self.order.len()) as u64 / 2;
         Some(self.usual(task, self.order[rank?]))
     }
 
@@ -202,7 +211,21 @@ impl<'a> Board<'a> {
         task: usize,
         score: impl Fn(&mut Board<'a>, usize) -> (i64, Devices),
     ) -> Option<(Placement, i64)> {
-        let key = (*self.shape(task), self.tenant(task).chain().to_vec());
+        let rank = self.winner(task, Scores::Given, |board, one| score(board, one).0);
+        let place = self.order[rank?];
+        let (score, devices) = score(self, place);
+        Some((Placement { place, devices }, score))
+    }
+
+    /// The rank of the first machine with the highest score to which a task may go.
+    fn winner(
+        &mut self,
+        task: usize,
+        scores: Scores,
+        score: impl Fn(&mut Board<'a>, usize) -> i64,
+    ) -> Option<usize> {
+        let chain = self.tenant(task).chain().to_vec();
+        let key = (scores, *self.shape(task), chain);
         let mut tree = self
             .trees
             .remove(&key)
@@ -212,7 +235,7 @@ impl<'a> Board<'a> {
             let one = self.order[rank];
             self.steps += 2;
             match self.open[one] && self.rules.has_free(one, &self.free[one], self.tenant(task)) {
-                true => score(self, one).0,
+                true => score(self, one),
                 false => NOWHERE,
             }
         });
@@ -226,8 +249,6 @@ impl<'a> Board<'a> {
         if self.trees.len() < TREES_MAX {
             self.trees.insert(key, tree);
         }
-        let place = self.order[rank?];
-        let (score, devices) = score(self, place);
-        Some((Placement { place, devices }, score))
+        rank
     }
 }

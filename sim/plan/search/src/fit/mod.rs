@@ -3,6 +3,7 @@
 
 mod counted;
 pub mod explain;
+mod fitting;
 mod occupied;
 mod release;
 pub mod stranded;
@@ -11,6 +12,7 @@ pub use occupied::{Cause, Occupied, Shortfall, WhyNot, by_totals, fit_more};
 pub use release::{FitResult, demands, place_all};
 
 use crate::cluster::{Demand, Snapshot, Workload};
+use fitting::Fitter;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Shape};
 
@@ -54,20 +56,17 @@ pub fn headroom(snapshot: &Snapshot, workload: &Workload) -> Vec<Headroom> {
         .collect();
     demands.sort_unstable();
     let mut all = Vec::new();
-    // Group the applications by shape and role. Within a group only the constraints differ, so
-    // compute once per group how many tasks fit by resources.
+    let mut fitter = Fitter::new(&occupied);
     for alike in demands.chunk_by(|(a, _), (b, _)| (a.shape, &a.role) == (b.shape, &b.role)) {
-        let first = occupied.tenant(alike[0].0);
-        let fits = occupied.fits(&first);
-        let by_totals = occupied.by_totals(&first);
+        let by_totals = occupied.by_totals(&occupied.tenant(alike[0].0));
         for (demand, count) in alike.iter().copied() {
-            let mut fits = fits.clone();
+            let fitting = fitter.of(demand);
             all.push(Headroom {
                 demand: demand.clone(),
                 count,
-                fit_more: occupied.more(&occupied.tenant(demand), &mut fits),
+                fit_more: fitting.total(),
                 by_totals,
-                causes: occupied.counted(&fits),
+                causes: fitting.causes(),
             });
         }
     }

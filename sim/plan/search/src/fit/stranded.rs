@@ -11,6 +11,7 @@
 //! filled with this mix.
 
 use super::asks_for_nothing;
+use super::fitting::{Fitter, Fitting};
 use super::occupied::{Cause, Fits, Occupied, on_full_machine};
 use crate::cluster::{Demand, Rules, Snapshot, Tenant, Workload};
 use crate::lists::{evenly, numbered, tally};
@@ -99,9 +100,28 @@ struct Alike {
     /// same constrained application share a counter, because its limit applies to all of them
     /// together.
     stock: usize,
-    /// For each kind: its number of tasks, and a list of how many of them each machine may accept.
-    /// The list is empty if only resources limit the kind.
-    kinds: Vec<(usize, Vec<u32>)>,
+    /// The kinds, grouped by the number of the result that they share.
+    groups: BTreeMap<usize, Group>,
+}
+
+/// Kinds of tasks of which equally many fit on each machine, with few exceptions.
+#[derive(Default)]
+struct Group {
+    kinds: usize,
+    tasks: usize,
+    /// How many tasks of a kind each machine may accept. Empty if only resources limit them.
+    each: Vec<u32>,
+    /// By machine, the kinds of which it accepts fewer: their tasks, and how many it accepts.
+    exceptions: BTreeMap<usize, Vec<(usize, i64)>>,
+}
+
+/// Kinds of which a machine accepts equally many tasks.
+struct Accepted {
+    kinds: usize,
+    /// How many tasks of these kinds are running or are expected to arrive.
+    tasks: usize,
+    /// How many tasks of each kind may start on the machine.
+    allowed: i64,
 }
 
 /// The kinds of tasks from which the best mix for each machine is chosen, with the rules for where
@@ -145,39 +165,27 @@ impl<'a> Mixed<'a> {
         let mut numbers = BTreeMap::new();
         let mut stocks = BTreeMap::new();
         let mut allowed = vec![0_u64; occupied.free.len()];
-        let mut last = (None, Vec::new());
+        let mut fitter = Fitter::new(occupied);
         for (number, (demand, kind)) in kinds.iter_mut().enumerate() {
             let tenant = occupied.tenant(demand);
             let alike = Some((demand.shape, &demand.role));
-            if last.0 != alike {
-                last = (alike, occupied.fits(&tenant));
-            }
-            let mut fits = last.1.clone();
-            let mut each = Vec::new();
-            if tenant.is_bound_elsewhere() {
-                occupied.more(&tenant, &mut fits);
-                each.extend(fits.iter().map(|fits| fits.0.min(u32::MAX.into()) as u32));
-            }
-            for ((fit, cause), allowed) in fits.into_iter().zip(&mut allowed) {
-                kind.machines += usize::from(fit > 0);
-                if cause == Cause::Forbidden {
-                    *allowed = (allowed.rotate_left(29) ^ ((number as u64 + 1) << 32) ^ fit as u64)
-                        .wrapping_mul(0x9e37_79b9_7f4a_7c15);
-                }
-            }
             let name = &*demand.application;
             let name = (tenant.is_constrained() && shapes[name] > 1).then_some(name);
             let item = *numbers.entry((alike, name)).or_insert(items.len());
             if item == items.len() {
                 let stock = name.map_or(item, |name| *stocks.entry(name).or_insert(item));
-                let kinds = Vec::new();
                 items.push(Alike {
                     tenant,
                     stock,
-                    kinds,
+                    groups: BTreeMap::new(),
                 });
             }
-            items[item].kinds.push((kind.tasks, each));
+            let fitting = fitter.of(demand);
+            kind.machines = fitting.machines();
+            items[item].add(kind.tasks, &fitting, |machine, fit| {
+                let hash = allowed[machine].rotate_left(29) ^ ((number as u64 + 1) << 32);
+                allowed[machine] = (hash ^ fit as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            });
         }
         let useful = std::array::from_fn(|resource| {
             let worths = items.iter().map(|one| asked(one.tenant.shape())[resource]);
@@ -202,8 +210,12 @@ impl<'a> Mixed<'a> {
         let mut alone = Vec::new();
         for item in &self.items {
             let (fit, lacks) = self.occupied.fits_on(machine, &item.tenant);
-            let each = item.each(machine, fit).map(|(_, allowed)| allowed);
-            let (sum, most) = each.fold((0, 0), |(sum, most), one| (sum + one, one.max(most)));
+            let mut sum = 0;
+            let mut most = 0;
+            for one in item.each(machine, fit) {
+                sum += one.kinds as i64 * one.allowed;
+                most = most.max(one.allowed);
+            }
             stocks[item.stock] = fit.min(sum).max(stocks[item.stock]);
             fits.push((fit, lacks));
             alone.push(most);
@@ -252,7 +264,7 @@ impl<'a> Mixed<'a> {
                 continue;
             }
             let (more, lacks) = on_full_machine(left, item.tenant.shape());
-            for (tasks, allowed) in item.each(on.0, fit) {
+            for Accepted { tasks, allowed, .. } in item.each(on.0, fit) {
                 let cause = match more {
                     0 => Cause::Lacks(lacks),
                     _ if allowed < fit => Cause::Forbidden,
@@ -271,11 +283,45 @@ impl<'a> Mixed<'a> {
 }
 
 impl Alike {
-    /// For each kind of task, returns the number of tasks of that kind, and how many such tasks may
-    /// start on `machine`. `fit` is the number of tasks that the machine's free resources allow.
-    fn each(&self, machine: usize, fit: i64) -> impl Iterator<Item = (usize, i64)> {
-        let allowed = move |each: &[u32]| each.get(machine).map_or(fit, |one| i64::from(*one));
-        (self.kinds.iter()).map(move |(tasks, each)| (*tasks, allowed(each)))
+    /// Adds a kind with this many tasks. Calls `forbidden` for the machines on which the rules allow
+    /// fewer tasks than fit, with the allowed number, unless an earlier kind has the same result.
+    fn add(&mut self, tasks: usize, fitting: &Fitting, mut forbidden: impl FnMut(usize, i64)) {
+        let group = self.groups.entry(fitting.common.number).or_default();
+        if group.kinds == 0 && fitting.is_ruled() {
+            for (machine, (fit, cause)) in fitting.common.fits.iter().enumerate() {
+                group.each.push(u32::try_from(*fit).unwrap_or(u32::MAX));
+                if *cause == Cause::Forbidden {
+                    forbidden(machine, *fit);
+                }
+            }
+        }
+        group.kinds += 1;
+        group.tasks += tasks;
+        for (machine, fit) in fitting.exceptions.iter().copied() {
+            let there = group.exceptions.entry(machine).or_default();
+            there.push((tasks, fit));
+            forbidden(machine, fit);
+        }
+    }
+
+    /// How many tasks of the kinds may start on `machine`. `fit` is the number of tasks that the
+    /// machine's free resources allow.
+    fn each(&self, machine: usize, fit: i64) -> impl Iterator<Item = Accepted> {
+        self.groups.values().flat_map(move |group| {
+            let exceptions = group.exceptions.get(&machine);
+            let exceptions = exceptions.map_or(&[][..], Vec::as_slice);
+            let others = Accepted {
+                kinds: group.kinds - exceptions.len(),
+                tasks: group.tasks - exceptions.iter().map(|(tasks, _)| tasks).sum::<usize>(),
+                allowed: group.each.get(machine).map_or(fit, |one| i64::from(*one)),
+            };
+            let exceptions = exceptions.iter().map(|&(tasks, allowed)| Accepted {
+                kinds: 1,
+                tasks,
+                allowed,
+            });
+            exceptions.chain((others.kinds > 0).then_some(others))
+        })
     }
 }
 

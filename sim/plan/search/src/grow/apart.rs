@@ -29,16 +29,10 @@ impl Limit {
 /// Returns the maximum number of tasks per host for each application in `wanted` whose constraints
 /// set such a limit.
 pub(super) fn limits<'a>(snapshot: &Snapshot, wanted: &Counts<'a>) -> BTreeMap<&'a str, Limit> {
-    // Cache the results of `per_host`, because it looks at every machine, and most applications
-    // have the same constraint.
-    let mut known: BTreeMap<String, Option<i64>> = BTreeMap::new();
-    let mut limit = |one: &Constraint| {
-        let known = known.entry(one.to_string());
-        *known.or_insert_with(|| per_host(one, &snapshot.machines))
-    };
+    let limit = |one: &Constraint| per_host(one, &snapshot.machines);
     let limited = wanted.keys().filter_map(|application| {
         let constraints = snapshot.constraints.get(*application)?.iter();
-        let most = constraints.filter_map(&mut limit).min()?;
+        let most = constraints.filter_map(limit).min()?;
         let runs = BTreeMap::new();
         Some((*application, Limit { most, runs }))
     });

@@ -20,6 +20,7 @@ const SMALL: usize = 10;
 const MANY: usize = 8;
 
 /// Tasks with the same resources, role and application.
+#[derive(Clone)]
 struct Kind<'a> {
     /// A task of this kind. Copies of it are added when the workload grows.
     like: &'a Task,
@@ -36,6 +37,7 @@ struct Kind<'a> {
 
 /// A model of how a workload grows, based on the kinds of tasks that it contains and how frequent
 /// each kind is.
+#[derive(Clone)]
 pub(super) struct Growth<'a> {
     /// The kinds of tasks in the workload, the most frequent kind first.
     kinds: Vec<Kind<'a>>,

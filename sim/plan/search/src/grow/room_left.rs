@@ -159,7 +159,8 @@ pub fn mix_left(
     let is_usual = |task: &&Task| !daemons.contains(&task.application);
     let usual: Vec<&Task> = snapshot.tasks().filter(is_usual).collect();
     usual.first()?;
-    let more = |percent: i64| Growth::new(usual.iter().copied()).up_to(1000 + 10 * percent);
+    let growth = Growth::new(usual.iter().copied());
+    let more = |percent: i64| growth.clone().up_to(1000 + 10 * percent);
     let may_fit = |percent| may_fit(snapshot, &more(percent));
     let mut percent = 0;
     let bound = last_passing(0, PERCENT_MAX, may_fit);
