@@ -61,6 +61,10 @@ pub(super) struct Ledger {
     pub(super) counted: Option<Box<Counted>>,
     /// All allocated copies of shared volumes.
     pub(super) shared: Resources,
+    /// A total, and resources that were found to lie within it. One framework after another often
+    /// declines the same list, and comparing shared lists is much faster than checking them.
+    #[serde(skip)]
+    checked: (Resources, Resources),
 }
 
 impl Agent {
@@ -82,6 +86,7 @@ impl Agent {
                 deficit: Resources::EMPTY,
                 counted: None,
                 shared: Resources::EMPTY,
+                checked: (Resources::EMPTY, Resources::EMPTY),
             }),
         }
     }
@@ -213,7 +218,11 @@ impl Agent {
             self.free_quantities = free.exclusive().quantities();
             self.free = free;
         } else if self.free.is_empty() {
-            self.check_total(&resources)?;
+            let (total, within) = &self.ledger.checked;
+            if (total, within) != (&self.ledger.total, &resources) {
+                self.check_total(&resources)?;
+                self.ledger.checked = (self.ledger.total.clone(), resources.clone());
+            }
             self.free = resources;
             self.free_quantities.clone_from(quantities);
         } else {

@@ -105,8 +105,8 @@ impl Allocator {
 
 /// Removes `allocation_info` from the resources.
 pub(super) fn unmarked(resources: Resources) -> Resources {
-    if resources.iter().any(|item| item.kind.allocation.is_some()) {
-        return resources.unallocated();
+    if resources.is_plain() {
+        return resources;
     }
-    resources
+    resources.unallocated()
 }
