@@ -1,12 +1,14 @@
 //! Generates all published reports, one at a time. A report that is up to date with the checkout's
 //! code is skipped, so running the command again resumes after an interruption.
 
+use crate::catalog::Requirement::{Baseline, Binary, External, Optimised, Root, Script, Spark};
+use crate::catalog::{Entry, MUTANTS, REPORTS, SOAK, SOAK_FLAGS, known, own_inputs};
 use crate::commands::containers::cost::BASELINE_VARIABLE;
 use crate::commands::frameworks::SPARK_HOME;
-use crate::commands::{Error, KTH, LAUNCH_DRIVER, OPENB, at, external_input, target_directory};
+use crate::commands::{Error, at, external_input, mutants, target_directory};
 use crate::page::commit_of;
-use crate::setup::{PUBLISHED, Setup, is_current, uncommitted};
-use Requirement::{Baseline, Binary, External, Optimised, Root, Spark};
+use crate::setup::{Setup, is_current, is_published, uncommitted};
+use crate::{overview, topics};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use std::fs;
@@ -19,12 +21,12 @@ use tepui_render::Table;
 #[derive(Args, Debug)]
 pub struct Selection {
     /// Only these reports, in this order [default: all, the short and most quoted ones first].
-    #[arg(value_parser = PossibleValuesParser::new(REPORTS.map(|report| report.name)))]
+    #[arg(value_parser = PossibleValuesParser::new(known().map(|report| report.name)))]
     reports: Vec<String>,
     /// Also regenerate reports that are up to date.
     #[arg(long)]
     again: bool,
-    /// Only list the reports: whether each is up to date, what it requires, and roughly how long it
+    /// Only list the reports: whether each is stale, what it requires, and roughly how long it
     /// takes.
     #[arg(long)]
     list: bool,
@@ -33,78 +35,24 @@ pub struct Selection {
     flags: Vec<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Requirement {
-    /// The report measures a separate `tepui` binary, so this program can be an unoptimised build.
-    Binary,
-    /// The measured code runs inside this program, so this program must be an optimised build.
-    Optimised,
-    Root,
-    /// The report compares `tepui` with another binary.
-    Baseline,
-    /// The report reads this directory of `$TEPUI_SHARED`, which is not part of the repository.
-    External(&'static str),
-    /// The report runs Spark, which `.ci/tools` installs.
-    Spark,
-}
-
-#[derive(Clone, Copy)]
-struct Entry {
-    name: &'static str,
-    /// The estimated run time on two cores, without builds.
-    minutes: u32,
-    requires: &'static [Requirement],
-}
-
-const fn entry(name: &'static str, minutes: u32, requires: &'static [Requirement]) -> Entry {
-    Entry {
-        name,
-        minutes,
-        requires,
-    }
-}
-
-const REPORTS: [Entry; 27] = [
-    entry("failover", 1, &[Binary]),
-    entry("append", 1, &[Binary]),
-    entry("launch", 2, &[Binary, External(LAUNCH_DRIVER)]),
-    entry("speed", 1, &[Binary]),
-    entry("tasks", 2, &[Binary]),
-    entry("recording", 3, &[Binary]),
-    entry("containers", 3, &[Binary, Root]),
-    entry("launch-cost", 6, &[Binary, Root, Baseline]),
-    entry("state", 2, &[Binary]),
-    entry("schedulers", 3, &[Binary]),
-    entry("graphs", 3, &[Binary]),
-    entry("frameworks", 3, &[Binary, Spark]),
-    entry("rehearsal", 3, &[Binary]),
-    entry("security", 10, &[Binary]),
-    entry("planning", 1, &[Optimised, External(OPENB)]),
-    entry("plan-sizes", 4, &[Binary]),
-    entry("allocation", 6, &[]),
-    entry("clusters", 6, &[Binary]),
-    entry("kills", 7, &[Binary, Root]),
-    entry("timings", 3, &[Binary, Root]),
-    entry("queue-waits", 10, &[External(KTH)]),
-    entry("colocation", 5, &[Binary, Root]),
-    entry("sharing", 1, &[External(OPENB)]),
-    entry("swarm", 15, &[Binary]),
-    entry("agent-order", 15, &[Optimised, External(OPENB)]),
-    entry("soak", 30, &[Binary]),
-    entry(MUTANTS, 120, &[]),
-];
-
-/// The name of the mutation testing report. It is never skipped as a whole: it skips individual
-/// bugs that it has already found, and keeps their earlier results.
-const MUTANTS: &str = "mutants";
-
 impl Entry {
-    /// Why the report is skipped, or `None` if it should be generated.
-    fn reason_to_skip(&self, out: &Path, again: bool) -> Option<String> {
-        let text = fs::read_to_string(out.join(format!("{}.md", self.name))).unwrap_or_default();
-        if !again && self.name != MUTANTS && commit_of(&text).is_some_and(is_current) {
-            return Some(String::from("current"));
+    /// Why the report is not up to date, or `None` if it is.
+    fn staleness(&self, out: &Path) -> Option<String> {
+        if self.name == MUTANTS {
+            return mutants::outstanding(out).unwrap_or_else(|Error(why)| Some(why));
         }
+        let Some(text) = topics::read(out, self.name) else {
+            return Some(String::from("missing"));
+        };
+        match commit_of(&text) {
+            Some(commit) if is_current(commit, own_inputs(self.name)) => None,
+            Some(commit) => Some(format!("of {commit}")),
+            None => Some(String::from("states no commit")),
+        }
+    }
+
+    /// Why this command cannot generate the report, or `None` if it can.
+    fn reason_to_skip(&self) -> Option<String> {
         self.requires
             .iter()
             .find_map(|requirement| match requirement {
@@ -120,6 +68,7 @@ impl Entry {
                 Spark if !Path::new(SPARK_HOME).exists() => Some(format!(
                     "skipped: requires Spark in {SPARK_HOME}; run .ci/tools to install it"
                 )),
+                Script(path) => Some(format!("skipped: run {path}; see reports/README.md")),
                 _ => None,
             })
     }
@@ -140,6 +89,9 @@ impl Entry {
                     .iter()
                     .map(|name| format!("--profile={name}")),
             );
+        }
+        if self.name == SOAK && selection.flags.is_empty() {
+            command.args(SOAK_FLAGS);
         }
         if self.name == MUTANTS && !selection.again {
             command.arg("--resume");
@@ -182,6 +134,9 @@ impl Entry {
                 fs::copy(file.path(), out.join(file.file_name())),
             )?;
         }
+        if is_published(out) {
+            overview::update(out)?;
+        }
         Ok(())
     }
 }
@@ -197,7 +152,7 @@ pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
             "'{flags}' requires exactly one report: all NAME -- {flags}"
         )));
     }
-    let named = |name: &String| REPORTS.into_iter().find(|report| report.name == name);
+    let named = |name: &String| known().find(|report| report.name == name);
     let reports: Vec<Entry> = if selection.reports.is_empty() {
         REPORTS.to_vec()
     } else {
@@ -209,12 +164,20 @@ pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
     }
     let mut table = Table::new(&["report", "about minutes", "state"]);
     let mut failed = Vec::new();
+    let mut stale = 0;
     for (index, report) in reports.iter().enumerate() {
         let Entry { name, minutes, .. } = *report;
-        let state = match report.reason_to_skip(out, selection.again) {
-            Some(reason) => reason,
-            None if selection.list => String::from("to be made"),
-            None => {
+        let staleness = report.staleness(out);
+        let state = match (staleness, report.reason_to_skip()) {
+            (None, _) if !selection.again => String::from("current"),
+            (Some(why), reason) if selection.list => {
+                stale += 1;
+                let next = reason.as_deref().unwrap_or("to be made");
+                format!("stale ({why}), {next}")
+            }
+            (_, Some(reason)) => reason,
+            (None, None) if selection.list => String::from("to be made"),
+            (_, None) => {
                 eprintln!(
                     "[{}/{}] {name}, about {minutes} min",
                     index + 1,
@@ -233,6 +196,12 @@ pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
         table.row([name.to_owned(), minutes.to_string(), state]);
     }
     print!("{}", table.plain());
+    if selection.list {
+        println!("{stale} of {} reports are stale.", reports.len());
+        if is_published(out) && !overview::is_current(out) {
+            println!("The overview is stale: run `tepui-reports overview`.");
+        }
+    }
     if failed.is_empty() {
         return Ok(());
     }
@@ -247,8 +216,7 @@ fn refuse_uncommitted(out: &Path) -> Result<(), Error> {
             "not a git checkout: run this command in the root of the repository",
         )));
     };
-    let resolved = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path));
-    if changes.is_empty() || resolved(out)? != resolved(Path::new(PUBLISHED))? {
+    if changes.is_empty() || !is_published(out) {
         return Ok(());
     }
     Err(Error(format!(

@@ -4,11 +4,11 @@ use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tepui_reports::commands::{
     self, agent_order, allocation, append, clusters, colocation, containers, failover, frameworks,
-    graphs, kills, launch, mutants, plan_sizes, planning, queue_waits, recording, rehearsal,
-    schedulers, security, sharing, soak, speed, state, swarm, tasks, timings,
+    fuzz, graphs, growth, kills, launch, mutants, plan_sizes, planning, predictions, queue_waits,
+    recording, rehearsal, schedulers, security, sharing, soak, speed, state, swarm, tasks, timings,
 };
-use tepui_reports::setup::SetupFlags;
-use tepui_reports::{Setup, all};
+use tepui_reports::setup::{SetupFlags, is_published};
+use tepui_reports::{Setup, all, overview};
 
 /// Creates the reports: measures, compares the results with other systems, and draws plots.
 #[derive(Parser)]
@@ -46,8 +46,18 @@ enum Command {
     Failover(failover::Options),
     /// Measures how much Tepui adds to Spark's startup time, and how soon Spark finds a new leader.
     Frameworks(frameworks::Options),
+    /// Runs each fuzz target under libFuzzer.
+    Fuzz(fuzz::Options),
     /// Measures what the metrics of tasks cost an agent, and how fast an app's graphs load.
     Graphs(graphs::Options),
+    /// Measures how CPU time and memory grow with ten times the agents, apps, secrets and so on.
+    Growth(growth::Options),
+    /// Runs a command for the `growth` report, and prints what it cost.
+    #[command(hide = true)]
+    UsageOf {
+        program: std::path::PathBuf,
+        arguments: Vec<String>,
+    },
     /// Runs thousands of containers, and kills their processes at random.
     Kills(kills::Options),
     /// Launches tasks through the scheduler API, and compares the speed with that of Mesos.
@@ -56,13 +66,19 @@ enum Command {
     LaunchCost(containers::cost::Options),
     /// Plants each bug of `sim/mutants` in a scratch copy and counts the seeds until it is found.
     Mutants(mutants::Options),
+    /// Merges new reports into their pages, and writes the page of headline figures.
+    Overview,
     /// Measures the planner on a published trace.
     Planning(planning::Options),
+    /// Compares the verdicts of rehearsals, previews and the planner with simulated outcomes.
+    Predictions(predictions::Options),
+    /// Compares the same verdicts with outcomes on real processes.
+    PredictionsReal(predictions::Options),
     /// Replays a log of batch jobs through the queue, and measures how long they wait.
     QueueWaits(queue_waits::Options),
     /// Measures what the flight recorder costs a busy master.
     Recording(recording::Options),
-    /// Measures every command of the planner on 500 and 5,000 hosts.
+    /// Measures every command of the planner once, on clusters of any sizes.
     PlanSizes(plan_sizes::Options),
     /// Measures how long rehearsals take.
     Rehearsal(rehearsal::Options),
@@ -86,6 +102,8 @@ enum Command {
     Tasks(tasks::Options),
     /// Runs six scenarios in the simulator and on real processes, and compares their timings.
     Timings(timings::Options),
+    /// Rehearses ten changes, and carries each out on a real cluster.
+    Verdicts,
 }
 
 fn main() -> ExitCode {
@@ -97,41 +115,65 @@ fn main() -> ExitCode {
     if let Command::ColocatedService { file } = &command {
         return finish(colocation::serve(file).map(|()| ExitCode::SUCCESS));
     }
+    if let Command::UsageOf { program, arguments } = &command {
+        return finish(growth::print_usage(program, arguments).map(|()| ExitCode::SUCCESS));
+    }
+    if let Command::Overview = command {
+        return finish(overview::update(&flags.out).map(|()| ExitCode::SUCCESS));
+    }
     let setup = Setup::new(flags);
+    // `all` publishes each of its reports itself.
+    let publishes = is_published(&setup.flags.out) && !matches!(command, Command::All(_));
+    let code = finish(run(command, &setup));
+    if publishes && setup.flags.out.exists() {
+        return finish(overview::update(&setup.flags.out).map(|()| code));
+    }
+    code
+}
+
+fn run(command: Command, setup: &Setup) -> Result<ExitCode, commands::Error> {
     let result = match command {
-        Command::Soak(options) => return finish(soak::run(&options, &setup)),
-        Command::Kills(options) => return finish(kills::run(&options, &setup)),
-        Command::AgentOrder(options) => agent_order::run(&options, &setup),
-        Command::Allocation(options) => allocation::run(&options, &setup),
-        Command::Append(options) => append::run(&options, &setup),
-        Command::Clusters => clusters::run(&setup),
-        Command::Containers(options) => containers::run(&options, &setup),
-        Command::Answer { .. } | Command::ColocatedService { .. } => {
+        Command::Soak(options) => return soak::run(&options, setup),
+        Command::Kills(options) => return kills::run(&options, setup),
+        Command::AgentOrder(options) => agent_order::run(&options, setup),
+        Command::Allocation(options) => allocation::run(&options, setup),
+        Command::Append(options) => append::run(&options, setup),
+        Command::Clusters => clusters::run(setup),
+        Command::Containers(options) => containers::run(&options, setup),
+        Command::Answer { .. }
+        | Command::ColocatedService { .. }
+        | Command::UsageOf { .. }
+        | Command::Overview => {
             unreachable!("it was handled above")
         }
-        Command::All(selection) => all::run(&selection, &setup),
-        Command::Failover(options) => failover::run(&options, &setup),
-        Command::Frameworks(options) => frameworks::run(&options, &setup),
-        Command::Launch(options) => launch::run(&options, &setup),
-        Command::LaunchCost(options) => containers::cost::run(&options, &setup),
-        Command::Mutants(options) => mutants::run(&options, &setup),
-        Command::Planning(options) => planning::run(&options, &setup),
-        Command::Graphs(options) => graphs::run(&options, &setup),
-        Command::QueueWaits(options) => queue_waits::run(&options, &setup),
-        Command::Recording(options) => recording::run(&options, &setup),
-        Command::PlanSizes(options) => plan_sizes::run(&options, &setup),
-        Command::Rehearsal(options) => rehearsal::run(&options, &setup),
-        Command::Schedulers(options) => schedulers::run(&options, &setup),
-        Command::Security(options) => security::run(&options, &setup),
-        Command::Colocation(options) => colocation::run(&options, &setup),
-        Command::Sharing(options) => sharing::run(&options, &setup),
-        Command::Speed(options) => speed::run(&options, &setup),
-        Command::State(options) => state::run(&options, &setup),
-        Command::Swarm(options) => swarm::run(&options, &setup),
-        Command::Tasks(options) => tasks::run(&options, &setup),
-        Command::Timings(options) => timings::run(&options, &setup),
+        Command::All(selection) => all::run(&selection, setup),
+        Command::Failover(options) => failover::run(&options, setup),
+        Command::Frameworks(options) => frameworks::run(&options, setup),
+        Command::Launch(options) => launch::run(&options, setup),
+        Command::LaunchCost(options) => containers::cost::run(&options, setup),
+        Command::Mutants(options) => mutants::run(&options, setup),
+        Command::Planning(options) => planning::run(&options, setup),
+        Command::Graphs(options) => graphs::run(&options, setup),
+        Command::Growth(options) => growth::run(&options, setup),
+        Command::QueueWaits(options) => queue_waits::run(&options, setup),
+        Command::Recording(options) => recording::run(&options, setup),
+        Command::PlanSizes(options) => plan_sizes::run(&options, setup),
+        Command::Rehearsal(options) => rehearsal::run(&options, setup),
+        Command::Schedulers(options) => schedulers::run(&options, setup),
+        Command::Security(options) => security::run(&options, setup),
+        Command::Colocation(options) => colocation::run(&options, setup),
+        Command::Sharing(options) => sharing::run(&options, setup),
+        Command::Speed(options) => speed::run(&options, setup),
+        Command::State(options) => state::run(&options, setup),
+        Command::Swarm(options) => swarm::run(&options, setup),
+        Command::Tasks(options) => tasks::run(&options, setup),
+        Command::Timings(options) => timings::run(&options, setup),
+        Command::Fuzz(options) => fuzz::run(&options, setup),
+        Command::Predictions(options) => predictions::simulated(&options, setup),
+        Command::PredictionsReal(options) => predictions::real(&options, setup),
+        Command::Verdicts => predictions::verdicts(setup),
     };
-    finish(result.map(|()| ExitCode::SUCCESS))
+    result.map(|()| ExitCode::SUCCESS)
 }
 
 fn finish(result: Result<ExitCode, commands::Error>) -> ExitCode {

@@ -1,8 +1,8 @@
 //! A report with text, tables and plots, written as Markdown, SVG, PNG and one HTML page.
 
 use crate::commands::{Error, at};
-use crate::repeat;
 use crate::setup::{Setup, host};
+use crate::{markdown, repeat};
 use std::fmt::Write as _;
 use std::path::Path;
 use std::{fs, io};
@@ -48,6 +48,18 @@ impl Report {
     /// Appends a table to the report.
     pub fn table(&mut self, table: Table) {
         self.parts.push(Part::Table(table));
+    }
+
+    /// Adds a paragraph or a table that another program has written in Markdown.
+    pub(crate) fn markdown(&mut self, paragraph: &str) {
+        let Some((header, rows)) = markdown::table(paragraph) else {
+            return self.text(paragraph.trim());
+        };
+        let mut table = Table::new(&header);
+        for row in rows {
+            table.row(row);
+        }
+        self.table(table);
     }
 
     /// Adds a plot. `name` is the stem of its `.svg` and `.png` files.
@@ -109,7 +121,9 @@ impl Report {
                 }
                 Part::Plot { name, plot } => {
                     let svg = plot.svg().map_err(io::Error::other)?;
-                    fs::write(directory.join(format!("{name}.svg")), &svg)?;
+                    // A file holds one picture, so leave out the variant for narrow screens.
+                    let first = svg.split_inclusive("</svg>").next().unwrap_or_default();
+                    fs::write(directory.join(format!("{name}.svg")), first)?;
                     plot.png(&directory.join(format!("{name}.png")))
                         .map_err(io::Error::other)?;
                     let _ = write!(markdown, "![{name}]({name}.svg)\n\n");

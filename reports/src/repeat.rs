@@ -34,6 +34,10 @@ pub(crate) fn requirements(name: &str) -> &'static [&'static str] {
              (https://spark.apache.org). `.ci/tools` installs Spark, or pass its home directory \
              with `--spark`.",
         ],
+        "fuzz" => {
+            &["The command requires a C++ compiler, and ten minutes of a core for each target."]
+        }
+        "verdicts" => &[ROOT, "It also requires `jq`."],
         "kills" => &[
             ROOT,
             "Kinds of containers whose tools are not installed, such as Docker Engine, are left \

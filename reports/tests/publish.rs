@@ -20,6 +20,7 @@ impl Checkout {
         let checkout = Checkout(tempfile::tempdir().unwrap());
         checkout.write(".gitignore", "/target\n");
         checkout.write("code.rs", "first");
+        checkout.write("Cargo.lock", "[[package]]\nname = \"a\"\n");
         let results = "target/criterion/offered/new";
         let id = json!({ "full_id": "allocator_cycle_offered/1000x50-one-role" });
         checkout.write(&format!("{results}/benchmark.json"), &id.to_string());
@@ -95,12 +96,18 @@ fn a_report_is_made_again_only_when_the_code_has_changed() {
     checkout.expect(ALLOCATION, true, "made in");
     checkout.expect(ALLOCATION, true, "current");
     checkout.write("README.md", "a guide");
+    checkout.write("core/src/tests.rs", "a test");
+    checkout.write("runtime/tests/releases/1.0.0/data", "a frozen release");
+    checkout.write(
+        "Cargo.lock",
+        "[[package]]\nname = \"a\"\n\n[[package]]\nname = \"b\"\n",
+    );
     checkout.commit();
     checkout.expect(ALLOCATION, true, "current");
     checkout.write("code.rs", "second");
     let commit = checkout.commit();
     checkout.expect(ALLOCATION, true, "made in");
-    let report = checkout.report("allocation");
+    let report = checkout.report("large-clusters");
     let commit = format!("| commit | {commit} |");
     for part in [
         &commit,
@@ -115,13 +122,70 @@ fn a_report_is_made_again_only_when_the_code_has_changed() {
 }
 
 #[test]
+fn the_list_knows_the_reports_of_scripts_and_what_affects_each() {
+    let Some(checkout) = Checkout::new() else {
+        return;
+    };
+    let list = ["all", "--list", "nomad", "network"];
+    let commit = checkout.git(&["rev-parse", "HEAD"]);
+    for name in ["nomad", "network"] {
+        let file = format!("reports/published/{name}.md");
+        checkout.write(&file, &format!("| commit | {commit} |\n"));
+    }
+    checkout.write("runtime/agent/network/tests/hosts.rs", "measures");
+    checkout.commit();
+    checkout.expect(&list, true, "1 of 2 reports are stale");
+    checkout.write("Cargo.lock", "[[package]]\nname = \"a\"\nversion = \"2\"\n");
+    checkout.expect(&list, true, "2 of 2 reports are stale");
+}
+
+#[test]
+fn growth_measures_a_cluster_the_simulator_and_the_planner() {
+    measure_growth(
+        &[
+            "--size=2",
+            "--only=apps,jobs,simulated-agents,plan-fit-shape",
+        ],
+        4,
+    );
+}
+
+#[test]
+#[ignore = "starts many clusters"]
+fn growth_measures_every_row() {
+    // Smaller clusters of the planner have no GPU.
+    measure_growth(&["--size=20"], 33);
+}
+
+fn measure_growth(flags: &[&str], rows: usize) {
+    let binary = tepui_testkit::support::binary();
+    if !binary.exists() {
+        return tepui_check::skip("needs the binary: run the tests of the whole workspace");
+    }
+    let out = tepui_testkit::support::Directory::new();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tepui-reports"));
+    command.args(["growth", "--rounds=1", "--settle-ms=0"]);
+    command.args(flags).arg("--binary").arg(binary);
+    let output = command.arg("--out").arg(out.path()).output().unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let report = fs::read_to_string(out.path().join("growth.md")).unwrap();
+    assert!(report.contains(&format!(" of {rows} rows")), "{report}");
+    let picture = fs::read_to_string(out.path().join("growth.svg")).unwrap();
+    assert_eq!(picture.matches("<svg ").count(), 1);
+}
+
+#[test]
 fn uncommitted_changes_are_not_published() {
     let Some(checkout) = Checkout::new() else {
         return;
     };
     checkout.write("code.rs", "second");
     checkout.expect(ALLOCATION, false, "code.rs");
-    assert_eq!(checkout.report("allocation"), "");
+    assert_eq!(checkout.report("large-clusters"), "");
     // With another output directory, uncommitted changes are allowed. The report never counts as up
     // to date then, so it is generated both times.
     let elsewhere = [&["--out", "target/other"], ALLOCATION].concat();

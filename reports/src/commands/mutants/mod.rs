@@ -28,11 +28,14 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 use tepui_render::Table;
 
+const PATCHES: &str = "sim/mutants";
+const RESULTS: &str = "mutants.json";
+
 /// Which bugs to plant, and how long to search for each.
 #[derive(Args, Debug)]
 pub struct Options {
     /// The directory of patches.
-    #[arg(long, default_value = "sim/mutants")]
+    #[arg(long, default_value = PATCHES)]
     patches: PathBuf,
     /// Only test patches whose name contains one of these strings, such as `services-,jobs-`. Other
     /// patches keep their earlier results.
@@ -127,6 +130,47 @@ struct Row {
     shrunk_lines: Option<usize>,
 }
 
+impl Row {
+    fn is_current(&self, mutant: &Mutant) -> bool {
+        is_current(&self.commit, &[&format!("{PATCHES}/{}.patch", mutant.name)])
+    }
+}
+
+fn read_rows(results: &Path) -> Result<BTreeMap<String, Row>, Error> {
+    if !results.exists() {
+        return Ok(BTreeMap::new());
+    }
+    at(
+        results.display(),
+        serde_json::from_slice(&fs::read(results)?),
+    )
+}
+
+/// Says how many bugs were not found with the code of this checkout. `None` if all were.
+pub(crate) fn outstanding(out: &Path) -> Result<Option<String>, Error> {
+    let all = read_mutants(Path::new(PATCHES))?;
+    let rows = read_rows(&out.join(RESULTS))?;
+    let mut not_run = 0;
+    let mut not_found = 0;
+    let mut earlier = 0;
+    for mutant in &all {
+        match rows.get(&mutant.name) {
+            None => not_run += 1,
+            Some(row) if row.missed > 0 => not_found += 1,
+            Some(row) if !row.is_current(mutant) => earlier += 1,
+            Some(_) => {}
+        }
+    }
+    if not_run + not_found + earlier == 0 {
+        return Ok(None);
+    }
+    Ok(Some(format!(
+        "{} bugs: {not_run} have no result, {not_found} were missed, {earlier} were found in \
+         earlier code",
+        all.len()
+    )))
+}
+
 /// Tests the selected mutants, and writes `mutants.md` with all of them.
 ///
 /// # Errors
@@ -134,14 +178,8 @@ struct Row {
 /// bugs are still tested.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let all = read_mutants(&options.patches)?;
-    let results = setup.flags.out.join("mutants.json");
-    let mut rows: BTreeMap<String, Row> = match results.exists() {
-        true => at(
-            results.display(),
-            serde_json::from_slice(&fs::read(&results)?),
-        )?,
-        false => BTreeMap::new(),
-    };
+    let results = setup.flags.out.join(RESULTS);
+    let mut rows = read_rows(&results)?;
     rows.retain(|name, _| all.iter().any(|mutant| mutant.name == *name));
     if options.no_measure {
         return write(&all, &rows, &results, setup);
@@ -210,11 +248,14 @@ fn select<'a>(
             "--only {part}: no name in {directory} contains this"
         )));
     }
-    let is_done = |row: &Row| options.resume && row.missed == 0 && is_current(&row.commit);
+    let is_done = |mutant: &Mutant| {
+        let row = rows.get(&mutant.name);
+        options.resume && row.is_some_and(|row| row.missed == 0 && row.is_current(mutant))
+    };
     let selected = all
         .iter()
         .filter(|mutant| only.is_empty() || only.iter().any(|part| mutant.name.contains(part)))
-        .filter(|mutant| !rows.get(&mutant.name).is_some_and(is_done));
+        .filter(|mutant| !is_done(mutant));
     Ok(selected.collect())
 }
 

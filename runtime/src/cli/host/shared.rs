@@ -16,7 +16,7 @@ const NEW_CLUSTER: &[(Role, &str, &str)] = &[
     (Role::Master, "secret_history", "5"),
     (Role::Master, "offer_timeout", "30secs"),
     (Role::Master, "hold_timeout", "5mins"),
-    // The order with the fewest failed launches in `reports/published/agent-order.md`.
+    // The order with the fewest failed launches in `reports/published/planner.md`.
     (Role::Master, "agent_order", "gpupacking"),
     (Role::Service, "reclaim_volumes", "false"),
     (Role::Service, "require_balance_permission", "true"),

@@ -1,0 +1,321 @@
+//! Judges the samples, and writes the report.
+
+use super::cost::{Cost, Sample};
+use super::{FACTOR, Measured, REASONS, Row, Subject, planner};
+use crate::Report;
+use crate::commands::Error;
+use tepui_render::{Cell, Plot, Shape, Stacks, Table, Tone};
+
+/// The highest ratio that counts as linear growth. It allows for a logarithmic factor and noise.
+const LIMIT: f64 = 13.0;
+
+/// No ratio has a smaller denominator. Less CPU time is mostly noise, and less memory fits into
+/// what an allocator keeps anyway.
+const FLOOR: Cost = Cost {
+    seconds: 0.005,
+    megabytes: 5.0,
+};
+
+const ISOLATION: &str = "`executor-tasks` and `volumes`: all that the agent can apply on this \
+    host. The other rows start no container.";
+
+const METHOD: &str = "Each sample has a new cluster with one master and default settings, except \
+    that `tepui service` replaces tasks without a pause. Unless a row says \
+    otherwise, the cluster has 100 simulated agents, which report each task as running at once. \
+    Requests are sent one at a time, on one connection. A \
+    row fails unless the cluster shows the result of all its work.";
+
+const SUBTRACTION: &str = "A fixed cost would hide a quadratic one, so it is subtracted. A daemon \
+    first does the work for a single thing, twice. The second time shows its fixed cost and its \
+    idle rate. Its memory is the rise of its peak, without its code. For a command, a run with the \
+    smallest input is subtracted. CPU time is the sum over all threads, without child processes \
+    such as containers. The two sizes run in turns, and the tables have the medians. A ratio with \
+    `>` is a lower bound: the usual size cost less than 5 ms or 5 MB, and counts as that much.";
+
+/// A cost at both sizes.
+struct Growth {
+    usual: f64,
+    large: f64,
+    floor: f64,
+}
+
+impl Growth {
+    fn ratio(&self) -> f64 {
+        self.large / self.usual.max(self.floor)
+    }
+
+    fn is_above_limit(&self) -> bool {
+        self.ratio() > LIMIT
+    }
+
+    fn shown(&self) -> String {
+        if self.large < self.floor {
+            return String::from("negligible");
+        }
+        let bound = if self.usual < self.floor { "> " } else { "" };
+        let mark = if self.is_above_limit() { " (!)" } else { "" };
+        format!("{bound}{:.1}{mark}", self.ratio())
+    }
+}
+
+/// How the costs of one process grow in one row.
+struct Line {
+    process: &'static str,
+    cpu: Growth,
+    memory: Growth,
+    /// The CPU ratio of each round.
+    rounds: Vec<f64>,
+    /// The ratio of the steps, if the process is a command that searches.
+    steps: Option<f64>,
+}
+
+impl Line {
+    /// Splits the CPU ratio of a search into the number of its steps and the cost of each.
+    fn search(&self) -> Option<String> {
+        let steps = self.steps?;
+        let each = self.cpu.ratio() / steps;
+        Some(format!(
+            "{steps:.1} times the steps, at {each:.2} times the CPU each"
+        ))
+    }
+}
+
+/// The lower of the two middle values if there is no single one, because noise only adds.
+fn median<T>(mut all: Vec<T>, value: impl Fn(&T) -> f64) -> T {
+    all.sort_by(|a, b| value(a).total_cmp(&value(b)));
+    all.swap_remove((all.len() - 1) / 2)
+}
+
+fn steps_ratio(measured: &Measured) -> Option<f64> {
+    // The same input gives the same steps in each round.
+    let usual = planner::steps(measured.usual[0].whole.as_ref()?);
+    let large = planner::steps(measured.large[0].whole.as_ref()?);
+    (usual > 0 && large > 0).then(|| large as f64 / usual as f64)
+}
+
+fn lines(measured: &Measured) -> Vec<Line> {
+    let mut lines = Vec::new();
+    for (index, (process, _)) in measured.usual[0].costs.iter().enumerate() {
+        let growth = |usual: &[Sample], large: &[Sample], part: fn(Cost) -> f64| {
+            let middle = |samples: &[Sample]| {
+                let values = samples.iter().map(|sample| part(sample.costs[index].1));
+                median(values.collect(), |value| *value)
+            };
+            Growth {
+                usual: middle(usual),
+                large: middle(large),
+                floor: part(FLOOR),
+            }
+        };
+        let Measured { usual, large } = measured;
+        let rounds = usual.chunks(1).zip(large.chunks(1));
+        let rounds = rounds.map(|(usual, large)| growth(usual, large, |it| it.seconds).ratio());
+        lines.push(Line {
+            process,
+            cpu: growth(usual, large, |cost| cost.seconds),
+            memory: growth(usual, large, |cost| cost.megabytes),
+            rounds: rounds.collect(),
+            steps: steps_ratio(measured),
+        });
+    }
+    lines
+}
+
+/// The ratios of a row, for the terminal.
+pub(super) fn summary(row: &Row, result: &Result<Measured, Error>) -> String {
+    let measured = match result {
+        Ok(measured) => measured,
+        Err(Error(why)) => return format!("{}: not measured: {why}", row.name),
+    };
+    let describe = |line: &Line| {
+        let Line { cpu, memory, .. } = line;
+        format!(
+            "{}, {}: CPU {} ({:.3} s, {:.3} s), memory {} ({:.1} MB, {:.1} MB) {}",
+            row.name,
+            line.process,
+            cpu.shown(),
+            cpu.usual,
+            cpu.large,
+            memory.shown(),
+            memory.usual,
+            memory.large,
+            line.search().unwrap_or_default()
+        )
+    };
+    let lines: Vec<String> = lines(measured).iter().map(describe).collect();
+    lines.join("\n")
+}
+
+pub(super) fn report(results: &[(Row, Result<Measured, Error>)]) -> Report {
+    let mut judged = Vec::new();
+    let mut failures = Table::new(&["not measured", "why"]);
+    let mut descriptions = Table::new(&["row", "usual N", "work"]);
+    let mut answers = planner::table();
+    for (row, result) in results {
+        let description = Cell::from(row.description.as_str());
+        descriptions.row([row.name.into(), row.usual_size.into(), description]);
+        match result {
+            Ok(measured) => {
+                judged.push((row, lines(measured)));
+                add_answers(row, measured, &mut answers);
+            }
+            Err(Error(why)) => failures.row([row.name.to_owned(), why.replace('\n', " ")]),
+        }
+    }
+    let mut report = Report::new("How costs grow", ISOLATION);
+    verdict(&judged, &mut report);
+    if !failures.is_empty() {
+        report.table(failures);
+    }
+    if !judged.is_empty() {
+        report.plot("growth", plot(&judged));
+        report.table(figures(&judged));
+    }
+    report.text(METHOD);
+    report.text(SUBTRACTION);
+    report.table(descriptions);
+    if !answers.is_empty() {
+        report.text(planner::CLUSTERS);
+        report.text("The whole cost of each command, including its start-up, and its answer:");
+        report.table(answers);
+    }
+    report
+}
+
+fn verdict(judged: &[(&Row, Vec<Line>)], report: &mut Report) {
+    let mut above = Table::new(&["row", "what grows faster", "why the job needs more"]);
+    let mut count = 0;
+    for (row, lines) in judged {
+        let mut costs = Vec::new();
+        for line in lines {
+            for (name, growth) in [("CPU", &line.cpu), ("memory", &line.memory)] {
+                if growth.is_above_limit() {
+                    costs.push(format!("{name} of {}: {:.1}", line.process, growth.ratio()));
+                }
+            }
+            if line.cpu.is_above_limit() {
+                costs.extend(line.search());
+            }
+        }
+        if !costs.is_empty() {
+            count += 1;
+            let reason = REASONS.iter().find(|(name, _)| *name == row.name);
+            let reason = reason.map_or("No reason is known.", |(_, reason)| reason);
+            above.row([row.name, &costs.join("; "), reason]);
+        }
+    }
+    let all = judged.len();
+    report.text(format!(
+        "In {} of {all} rows, {FACTOR} times the work costs each process at most {LIMIT} times the \
+         CPU time and the memory. Linear growth gives a ratio of {FACTOR}, and quadratic growth \
+         gives {}.",
+        all - count,
+        FACTOR * FACTOR
+    ));
+    if !above.is_empty() {
+        report.table(above);
+    }
+}
+
+/// One bar for each row, with the highest ratio of its processes.
+fn plot(judged: &[(&Row, Vec<Line>)]) -> Plot {
+    let bar = |(row, lines): &(&Row, Vec<Line>)| {
+        let highest = |line: &Line| line.cpu.ratio().max(line.memory.ratio());
+        let ratio = lines.iter().map(highest).fold(0.0, f64::max);
+        tepui_render::Row {
+            name: row.name.to_owned(),
+            values: if ratio > LIMIT {
+                vec![0.0, ratio]
+            } else {
+                vec![ratio, 0.0]
+            },
+        }
+    };
+    Plot {
+        title: format!("What {FACTOR} times the work costs"),
+        x: String::from("the highest ratio of any process, for CPU time or memory"),
+        y: String::new(),
+        shape: Shape::Stacks(Stacks {
+            kinds: vec![format!("at most {LIMIT}"), format!("above {LIMIT}")],
+            rows: judged.iter().map(bar).collect(),
+            decimals: 1,
+            shares: false,
+            tones: vec![Tone::Neutral, Tone::Bad],
+        }),
+    }
+}
+
+fn figures(judged: &[(&Row, Vec<Line>)]) -> Table {
+    let mut table = Table::new(&[
+        "row",
+        "process",
+        "CPU ratio",
+        "in each round",
+        "s at N",
+        "s at 10 N",
+        "memory ratio",
+        "MB at N",
+        "MB at 10 N",
+        "search",
+    ]);
+    for (row, lines) in judged {
+        for line in lines {
+            let rounds: Vec<String> = line.rounds.iter().map(|it| format!("{it:.1}")).collect();
+            table.row([
+                Cell::from(row.name),
+                Cell::from(line.process),
+                Cell::from(line.cpu.shown()),
+                Cell::from(rounds.join(", ")),
+                Cell::number(line.cpu.usual, 3),
+                Cell::number(line.cpu.large, 3),
+                Cell::from(line.memory.shown()),
+                Cell::number(line.memory.usual, 1),
+                Cell::number(line.memory.large, 1),
+                Cell::from(line.search().unwrap_or_default()),
+            ]);
+        }
+    }
+    table
+}
+
+/// Adds the median run of each size, if the row is a command of the planner.
+fn add_answers(row: &Row, measured: &Measured, table: &mut Table) {
+    let Subject::Planner(question) = row.subject else {
+        return;
+    };
+    for (hosts, samples) in [
+        (row.usual_size, &measured.usual),
+        (row.usual_size * FACTOR, &measured.large),
+    ] {
+        let runs = samples.iter().filter_map(|sample| sample.whole.as_ref());
+        let run = median(runs.collect(), |run| run.cost.seconds);
+        table.row(question.cells(hosts, run));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cost_below_the_noise_gives_only_a_lower_bound() {
+        for (usual, large, shown) in [
+            (2.0, 26.0, "13.0"),
+            (2.0, 28.0, "14.0 (!)"),
+            (0.1, 5.0, "> 5.0"),
+            (0.0, 50.0, "> 50.0 (!)"),
+            (0.01, 0.5, "negligible"),
+        ] {
+            let floor = 1.0;
+            assert_eq!(
+                Growth {
+                    usual,
+                    large,
+                    floor
+                }
+                .shown(),
+                shown
+            );
+        }
+    }
+}
