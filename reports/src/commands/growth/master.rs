@@ -40,6 +40,10 @@ pub(super) fn rows() -> Vec<Row> {
         is_secure: true,
         ..real_agent
     };
+    let beside = |name| Layout {
+        bystander: Some(name),
+        ..SERVICE
+    };
     vec![
         on(no_agents, agents).row(
             "agents",
@@ -71,12 +75,12 @@ pub(super) fn rows() -> Vec<Row> {
             200,
             "N frameworks subscribe. Each launches a task, and suppresses offers.",
         ),
-        on(SERVICE, master_subscribers).row(
+        on(beside("service"), master_subscribers).row(
             "subscribers-master",
             90,
             "N clients follow the master's events while 100 apps start.",
         ),
-        on(SERVICE, service_subscribers).row(
+        on(beside("master"), service_subscribers).row(
             "subscribers-service",
             25,
             "N clients follow `/v2/events` while 100 apps start.",

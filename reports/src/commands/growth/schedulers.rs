@@ -14,6 +14,7 @@ pub(super) const SERVICE: Layout = Layout {
     daemons: &[Daemon::Service],
     is_secure: false,
     keeps_all_versions: false,
+    bystander: None,
 };
 
 /// The default of `tepui service --max_versions`.

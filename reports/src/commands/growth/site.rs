@@ -62,6 +62,9 @@ pub(super) struct Layout {
     pub is_secure: bool,
     /// Whether `tepui service` keeps all versions of an app, instead of the latest ones.
     pub keeps_all_versions: bool,
+    /// A process whose work is the same at all sizes. It is not judged, because only noise would
+    /// remain after the subtraction.
+    pub bystander: Option<&'static str>,
 }
 
 /// Things to add to a cluster.
@@ -266,6 +269,7 @@ impl Site {
             let pids = Vec::from_iter(node.pid());
             processes.push(Process { name, pids });
         }
+        processes.retain(|process| Some(process.name) != self.layout.bystander);
         processes
     }
 
