@@ -10,7 +10,7 @@ use tepui_core::scheduler::replicated::{
     Effect, Failure, Input, Recordable, Replicated, ReplicatedNode,
 };
 use tepui_core::time::Now;
-use tepui_node::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
+use tepui_node::driver::{Alarm, Clock, Ended, Event, Handle, NodeLoop, Ports};
 use tepui_node::net::dial::{Call, dial};
 use tepui_node::net::find::Masters;
 use tepui_node::net::{FrameRoom, Kind, Links};
@@ -38,6 +38,7 @@ pub struct InstanceLoop<L: Hosted> {
     node: NodeLoop<ReplicatedNode<L>, Tapped<InstancePorts<L>>>,
     inputs: mpsc::Receiver<Event<ReplicatedNode<L>>>,
     clock: Clock,
+    alarm: Alarm,
     last_id: u64,
 }
 
@@ -70,6 +71,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
             node: NodeLoop::new(machine, Tapped::new(ports, recording)),
             inputs,
             clock,
+            alarm: Alarm::new(),
             last_id: 0,
         }
     }
@@ -99,13 +101,15 @@ impl<L: HostedRecordable> InstanceLoop<L> {
 
     /// Handles some messages, a due tick and one command, so that none of them starves the others.
     async fn turn(&mut self, batch: &mut Vec<Event<ReplicatedNode<L>>>) -> ControlFlow<Ended> {
-        let deadline = self.node.deadline().map(|due| self.clock.instant(due));
-        let sleep = async {
-            match deadline {
-                Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
-                None => std::future::pending().await,
-            }
-        };
+        let deadline = self.node.deadline();
+        let is_busy = !self.inputs.is_empty()
+            || self.node.ports().ports.owner.has_next()
+            || deadline.is_some_and(|due| due <= self.clock.now().mono);
+        if is_busy {
+            // The connection to the master runs on this thread too.
+            tokio::task::yield_now().await;
+        }
+        let deadline = deadline.map(|due| self.clock.instant(due));
         let owner = &mut self.node.ports_mut().ports.owner;
         let command = tokio::select! {
             biased;
@@ -113,7 +117,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
             // So the number of received messages can be ignored.
             _ = self.inputs.recv_many(batch, MESSAGES_AT_ONCE_MAX) => None,
             Some(command) = owner.next() => Some(command),
-            () = sleep => None,
+            () = self.alarm.until(deadline) => None,
         };
         for event in batch.drain(..) {
             match event {

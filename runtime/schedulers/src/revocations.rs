@@ -24,12 +24,23 @@ pub fn follow(instance: &Instance<Services>) {
     let instance = instance.clone();
     tokio::spawn(async move {
         let mut logged = None;
+        let mut activity = instance.activity();
         while instance.statuses().has_changed().is_ok() {
             tokio::time::sleep(INTERVAL).await;
             if !instance.leads() || !tepui_http::secure::is_on() {
+                // A host with a certificate is admitted only by a request.
+                activity.wait().await;
                 continue;
             }
-            let failure = remove_revoked(&instance).await.err();
+            let admitted = instance.read(admitted_hosts).await;
+            let failure = match admitted {
+                Ok(admitted) if admitted.is_empty() => {
+                    activity.wait().await;
+                    None
+                }
+                Ok(admitted) => remove_revoked(&instance, &admitted).await.err(),
+                Err(error) => Some(error.to_string()),
+            };
             if let Some(why) = &failure
                 && failure != logged
             {
@@ -40,18 +51,16 @@ pub fn follow(instance: &Instance<Services>) {
     });
 }
 
-async fn remove_revoked(instance: &Instance<Services>) -> Result<(), String> {
-    let admitted = instance.read(admitted_hosts).await;
-    let admitted = admitted.map_err(|error| error.to_string())?;
-    if admitted.is_empty() {
-        return Ok(());
-    }
+async fn remove_revoked(
+    instance: &Instance<Services>,
+    admitted: &BTreeSet<u64>,
+) -> Result<(), String> {
     let Some(master) = instance.status().master else {
         return Ok(());
     };
     let listed = tokio::time::timeout(TIMEOUT, list(&master)).await;
     let listed = listed.map_err(|_| format!("{master} does not answer"))??;
-    let revoked = revoked_among(&admitted, &listed);
+    let revoked = revoked_among(admitted, &listed);
     if revoked.is_empty() {
         return Ok(());
     }

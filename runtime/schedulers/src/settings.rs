@@ -44,7 +44,9 @@ pub fn store_moves(instance: &Instance<Services>) {
     tokio::spawn(async move {
         let mut stored = BTreeSet::new();
         let mut stored_in = None;
+        let mut activity = instance.activity();
         while instance.statuses().has_changed().is_ok() {
+            let mut is_idle = true;
             if let Leader::This { term } = instance.status().leader {
                 // Store the set of tasks that are being moved again in each new leadership term,
                 // even if the set is unchanged. An export ignores a set that was stored in a
@@ -52,7 +54,9 @@ pub fn store_moves(instance: &Instance<Services>) {
                 if stored_in.replace(term) != Some(term) {
                     stored.clear();
                 }
-                if let Ok(moving) = instance.read(|services, _| services.moving_tasks()).await
+                let moving = instance.read(|services, _| services.moving_tasks()).await;
+                is_idle = moving.as_ref().is_ok_and(BTreeSet::is_empty) && stored.is_empty();
+                if let Ok(moving) = moving
                     && moving != stored
                     && instance.ask(Request::StoreMoves).await.is_ok()
                 {
@@ -60,6 +64,9 @@ pub fn store_moves(instance: &Instance<Services>) {
                 }
             }
             tokio::time::sleep(MOVES_EVERY).await;
+            if is_idle {
+                activity.wait().await;
+            }
         }
     });
 }

@@ -78,10 +78,10 @@ impl Ring {
         let is_far_earlier = step.saturating_add(capacity as u64) < self.end();
         if self.values.is_empty() || is_far_later || is_far_earlier {
             self.values.clear();
-            self.values.reserve_exact(capacity);
             self.first = step;
         }
         while step < self.first {
+            self.make_space(capacity);
             self.values.push_front(f32::NAN);
             self.first -= 1;
         }
@@ -90,9 +90,20 @@ impl Ring {
                 self.values.pop_front();
                 self.first += 1;
             }
+            self.make_space(capacity);
             self.values.push_back(f32::NAN);
         }
         self.values[(step - self.first) as usize] = value;
+    }
+
+    /// Allocates for one more value. A ring grows with its values, because many tasks are
+    /// short-lived, but never beyond `capacity`.
+    fn make_space(&mut self, capacity: usize) {
+        let len = self.values.len();
+        if len == self.values.capacity() {
+            let doubled = (2 * len).max(4).min(capacity);
+            self.values.reserve_exact(doubled.saturating_sub(len));
+        }
     }
 
     fn since(&self, since: u64) -> Ring {

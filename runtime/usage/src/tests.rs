@@ -134,8 +134,9 @@ fn memory_is_bounded_however_long_an_app_keeps_crashing() {
             ..instance(&format!("task-{passed}"), 0.1, 1.0)
         }])
     });
-    let series = 12 + 4 * APP_INSTANCES_MAX;
-    assert_eq!(history.allocated_bytes(), series * SERIES_BYTES_MAX);
+    // The app's rings are full. Each task has had only one value.
+    let of_tasks = 4 * APP_INSTANCES_MAX * 2 * size_of::<[f32; 4]>();
+    assert_eq!(history.allocated_bytes(), 12 * SERIES_BYTES_MAX + of_tasks);
     let usage = read(&history, Range::Day, START + 26 * HOUR - 1);
     assert_eq!(usage.restarts_last_day, 24 * HOUR / 15);
     assert!(usage.instances[0].is_running && !usage.instances[1].is_running);

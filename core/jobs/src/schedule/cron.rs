@@ -9,6 +9,7 @@ use super::iso::number;
 use super::zone::{DAY, END, HOUR, MINUTE, Zone, civil};
 use alloc::string::ToString;
 use alloc::vec::Vec;
+use jiff::civil::Date;
 use serde::{Deserialize, Serialize};
 
 /// The largest single change of any zone's clock.
@@ -203,10 +204,22 @@ impl Line {
     fn first_local(&self, from: i64) -> Option<i64> {
         let from = (from + MINUTE - 1).div_euclid(MINUTE) * MINUTE;
         let first_day = from.div_euclid(DAY);
-        let days = (first_day..first_day + SEARCH_DAYS_MAX).map(|day| day * DAY);
-        days.take_while(|midnight| *midnight < END)
-            .filter(|midnight| self.matches_day(*midnight))
-            .find_map(|midnight| Some(midnight + self.first_in_day((from - midnight).max(0))?))
+        let mut day = first_day;
+        while day < first_day + SEARCH_DAYS_MAX && day * DAY < END {
+            let midnight = day * DAY;
+            let date = civil(midnight).date();
+            if !has(self.months, date.month().into()) {
+                day += i64::from(date.days_in_month() - date.day()) + 1;
+                continue;
+            }
+            if self.matches_day(date)
+                && let Some(time) = self.first_in_day((from - midnight).max(0))
+            {
+                return Some(midnight + time);
+            }
+            day += 1;
+        }
+        None
     }
 
     fn first_in_day(&self, from: i64) -> Option<i64> {
@@ -226,16 +239,15 @@ impl Line {
         }
     }
 
-    fn matches_day(&self, midnight: i64) -> bool {
-        let date = civil(midnight).date();
+    /// Whether the two fields for the day match. The month is not checked.
+    fn matches_day(&self, date: Date) -> bool {
         let day = has(self.days, date.day().into());
         let weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset().into());
-        let matches = if self.either_day {
+        if self.either_day {
             day || weekday
         } else {
             day && weekday
-        };
-        matches && has(self.months, date.month().into())
+        }
     }
 }
 
@@ -247,4 +259,29 @@ fn has(bits: u64, value: i64) -> bool {
 fn first_bit(bits: u64, from: i64) -> Option<i64> {
     let rest = bits >> from;
     (rest != 0).then(|| from + i64::from(rest.trailing_zeros()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipping_months_finds_the_same_day_as_visiting_each_day() {
+        for text in [
+            "0 3 29 2 *",
+            "0 3 31 1,12 *",
+            "0 3 1 3 mon",
+            "0 3 * 2,8 sun",
+        ] {
+            let line = Line::parse(text).unwrap();
+            let matches = |day: &i64| {
+                let date = civil(day * DAY).date();
+                has(line.months, date.month().into()) && line.matches_day(date)
+            };
+            for first in (20_000..21_500).step_by(7) {
+                let day = (first..first + SEARCH_DAYS_MAX).find(matches).unwrap();
+                assert_eq!(line.first_local(first * DAY), Some(day * DAY + 3 * HOUR));
+            }
+        }
+    }
 }

@@ -27,7 +27,10 @@ impl Jobs {
             Request::Delete { name, orphans } => self.check_delete(name, *orphans),
             Request::Run { name, arguments } => self.check_run(name, arguments),
             Request::MarkSuccess { name } | Request::Kill { name } => self.find(name).map(drop),
-            Request::KillAll | Request::Secrets(_) | Request::StoreSettings { .. } => Ok(()),
+            Request::KillAll
+            | Request::Secrets(_)
+            | Request::ChangedSecrets(_)
+            | Request::StoreSettings { .. } => Ok(()),
             Request::Queue(request) => Ok(self.submissions.check(request)?),
             Request::Complete { task_id, .. } => {
                 let job = self.job_of(task_id)?;
@@ -137,12 +140,11 @@ impl Jobs {
                 return self.kill(names, step);
             }
             Request::Secrets(versions) => {
-                self.submissions.set_secrets(self.now, versions.clone());
-                self.queue.secrets = versions;
-                self.queue.note_change();
-                if self.queue.wants_offers() {
-                    self.pool.wake();
-                }
+                self.set_secrets(versions);
+                None
+            }
+            Request::ChangedSecrets(changes) => {
+                self.set_secrets(self.queue.secrets.updated(&changes));
                 None
             }
             Request::StoreSettings { term, size } => {
@@ -162,6 +164,15 @@ impl Jobs {
             }
         };
         Done::Recorded
+    }
+
+    fn set_secrets(&mut self, versions: tepui_workload::SecretVersions) {
+        self.submissions.set_secrets(self.now, versions.clone());
+        self.queue.secrets = versions;
+        self.queue.note_change();
+        if self.queue.wants_offers() {
+            self.pool.wake();
+        }
     }
 
     #[expect(

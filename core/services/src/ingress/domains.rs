@@ -11,23 +11,88 @@ use crate::keys::{self, DOMAIN, key};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
+use tepui_core::access::SharedMap;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
 use tepui_network::Zone;
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Domains {
     /// The key is [`Publication::name`].
     names: BTreeMap<String, Domain>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// One name. Thousands of apps may publish paths under it, so copies share their contents.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Domain {
     owner: Zone,
     /// The publications under this name, by app. None of the lists is empty.
-    apps: BTreeMap<PathId, Vec<Publication>>,
+    apps: SharedMap<PathId, Vec<Publication>>,
+    /// The apps that have each property. None of the sets is empty.
+    #[serde(skip)]
+    index: SharedMap<Property, SharedMap<PathId, ()>>,
+}
+
+/// A property of a publication, by which its app can be looked up.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Property {
+    /// The app is in the group `by`, and shares the name with the group `with`.
+    Shared {
+        by: Zone,
+        with: Arc<str>,
+    },
+    /// The app is in this group.
+    Group(Zone),
+    /// The app is in this group, and its certificate is a secret.
+    SecretTls(Zone),
+    /// The app is in this group, and its certificate is automatic.
+    AutomaticTls(Zone),
+    Address(Arc<str>),
+}
+
+impl Property {
+    fn all(id: &PathId, publication: &Publication) -> Vec<Property> {
+        let zone = Zone::of_app(id.as_str());
+        let mut all = Vec::from([
+            Property::Group(zone.clone()),
+            Property::Address(publication.address().into()),
+        ]);
+        let Some(site) = publication.site() else {
+            return all;
+        };
+        for group in &site.shared_with {
+            all.push(Property::Shared {
+                by: zone.clone(),
+                with: group.as_str().into(),
+            });
+        }
+        match site.tls {
+            Tls::Secret(_) => all.push(Property::SecretTls(zone)),
+            Tls::Automatic => all.push(Property::AutomaticTls(zone)),
+            Tls::Off => {}
+        }
+        all
+    }
+}
+
+/// The settings of a name that apply to all its apps.
+#[derive(PartialEq)]
+struct Terms {
+    owner: Zone,
+    tls: Tls,
+    shared: Vec<Property>,
+}
+
+/// Whose routes a change of apps can affect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// None of the apps publishes anything, before or after the change.
+    Nobody,
+    ChangedApps,
+    OtherApps,
 }
 
 /// Why a publication is not served.
@@ -58,16 +123,78 @@ impl Conflict {
 }
 
 impl Domain {
-    fn publications_of_owner(&self) -> impl Iterator<Item = &Publication> {
-        let all = self.apps.iter();
-        let own = all.filter(|(id, _)| Zone::of_app(id.as_str()) == self.owner);
-        own.flat_map(|(_, publications)| publications)
+    fn add(&mut self, id: &PathId, publication: &Publication) {
+        let mut own = self.apps.get(id).cloned().unwrap_or_default();
+        own.push(publication.clone());
+        self.apps.insert(id.clone(), own);
+        self.add_to_index(id, publication);
+    }
+
+    fn add_to_index(&mut self, id: &PathId, publication: &Publication) {
+        for property in Property::all(id, publication) {
+            let mut apps = self.index.remove(&property).unwrap_or_default();
+            apps.insert(id.clone(), ());
+            self.index.insert(property, apps);
+        }
+    }
+
+    fn remove(&mut self, id: &PathId) {
+        for publication in self.apps.remove(id).unwrap_or_default() {
+            for property in Property::all(id, &publication) {
+                let mut apps = self.index.remove(&property).unwrap_or_default();
+                apps.remove(id);
+                if !apps.is_empty() {
+                    self.index.insert(property, apps);
+                }
+            }
+        }
+    }
+
+    /// The apps that have `property`, ordered by id.
+    fn apps_with(&self, property: &Property) -> impl Iterator<Item = &PathId> + use<'_> {
+        let apps = self.index.get(property);
+        apps.into_iter().flat_map(SharedMap::keys)
+    }
+
+    fn has_owner_left(&self) -> bool {
+        !self
+            .index
+            .contains_key(&Property::Group(self.owner.clone()))
     }
 
     fn admits(&self, zone: &Zone) -> bool {
-        let sites = self.publications_of_owner().filter_map(Publication::site);
-        let mut shared = sites.flat_map(|site| &site.shared_with);
-        *zone == self.owner || shared.any(|group| group.as_str() == zone.as_str())
+        let shared = Property::Shared {
+            by: self.owner.clone(),
+            with: zone.as_str().into(),
+        };
+        *zone == self.owner || self.index.contains_key(&shared)
+    }
+
+    fn tls(&self) -> Tls {
+        let with_secret = Property::SecretTls(self.owner.clone());
+        let apps = self.apps_with(&with_secret);
+        let publications = apps.flat_map(|id| &self.apps[id]);
+        let mut sites = publications.filter_map(Publication::site);
+        if let Some(site) = sites.find(|site| matches!(site.tls, Tls::Secret(_))) {
+            return site.tls.clone();
+        }
+        let automatic = Property::AutomaticTls(self.owner.clone());
+        if self.index.contains_key(&automatic) {
+            Tls::Automatic
+        } else {
+            Tls::Off
+        }
+    }
+
+    fn terms(&self) -> Terms {
+        // `Shared` is the first variant, so these properties sort before all others.
+        let properties = self.index.keys();
+        let shared = properties.take_while(|one| matches!(one, Property::Shared { .. }));
+        Terms {
+            owner: self.owner.clone(),
+            tls: self.tls(),
+            shared: shared.cloned().collect(),
+        }
     }
 }
 
@@ -78,6 +205,14 @@ pub fn wildcard_of(name: &str) -> Option<String> {
         return None;
     }
     Some(format!("*.{rest}"))
+}
+
+/// The publications of these apps, before and after their change.
+fn publications_in(changes: &[AppDifference]) -> impl Iterator<Item = &Publication> {
+    let versions = changes
+        .iter()
+        .flat_map(|app| app.before.iter().chain(&app.after));
+    versions.flat_map(|version| &version.app.routing.published)
 }
 
 impl Domains {
@@ -108,39 +243,82 @@ impl Domains {
             let domain = self.names.entry(publication.name());
             let domain = domain.or_insert_with(|| Domain {
                 owner: Zone::of_app(app.id.as_str()),
-                apps: BTreeMap::new(),
+                apps: SharedMap::default(),
+                index: SharedMap::default(),
             });
-            let own = domain.apps.entry(app.id.clone()).or_default();
-            own.push(publication.clone());
+            domain.add(&app.id, publication);
+        }
+    }
+
+    pub(super) fn rebuild_indices(&mut self) {
+        for domain in self.names.values_mut() {
+            domain.index = SharedMap::default();
+            let apps = domain.apps.clone();
+            for (id, publications) in apps.iter() {
+                for publication in publications {
+                    domain.add_to_index(id, publication);
+                }
+            }
         }
     }
 
     /// The names that these apps publish before or after their change.
     fn names_in(changes: &[AppDifference]) -> BTreeSet<String> {
-        let versions = changes
-            .iter()
-            .flat_map(|app| app.before.iter().chain(&app.after));
-        let publications = versions.flat_map(|version| &version.app.routing.published);
-        publications.map(Publication::name).collect()
+        publications_in(changes).map(Publication::name).collect()
     }
 
-    /// Applies changes of apps, and stores the owners. Returns whether any name is affected.
-    pub fn apply(&mut self, changes: &[AppDifference], writes: &mut Writes) -> bool {
+    /// Applies changes of apps, and stores the owners.
+    pub fn apply(&mut self, changes: &[AppDifference], writes: &mut Writes) -> Reach {
         let names = Domains::names_in(changes);
+        if names.is_empty() {
+            return Reach::Nobody;
+        }
+        let terms = |domains: &Domains, name: &String| domains.names.get(name).map(Domain::terms);
+        let before = Vec::from_iter(names.iter().map(|name| terms(self, name)));
+        self.change(changes, &names, writes);
+        for (name, before) in names.iter().zip(before) {
+            // A name that is new or gone has no other apps.
+            if let (Some(before), Some(after)) = (before, terms(self, name))
+                && before != after
+            {
+                return Reach::OtherApps;
+            }
+        }
+        if self.has_rival(changes) {
+            Reach::OtherApps
+        } else {
+            Reach::ChangedApps
+        }
+    }
+
+    /// Whether another app publishes an address that these apps have before or after their change.
+    fn has_rival(&self, changes: &[AppDifference]) -> bool {
+        let changed: BTreeSet<&PathId> = changes.iter().map(|app| &app.id).collect();
+        publications_in(changes).any(|publication| {
+            let Some(domain) = self.names.get(&publication.name()) else {
+                return false;
+            };
+            let address = Property::Address(publication.address().into());
+            domain.apps_with(&address).any(|id| !changed.contains(id))
+        })
+    }
+
+    /// `names` are those that the apps publish before or after their change.
+    fn change(&mut self, changes: &[AppDifference], names: &BTreeSet<String>, writes: &mut Writes) {
         let mut new_names = names.clone();
         new_names.retain(|name| !self.names.contains_key(name));
         for change in changes {
             let before = change.before.iter();
             for publication in before.flat_map(|version| &version.app.routing.published) {
                 if let Some(domain) = self.names.get_mut(&publication.name()) {
-                    domain.apps.remove(&change.id);
+                    domain.remove(&change.id);
                 }
             }
             if let Some(after) = &change.after {
                 self.add(&after.app);
             }
         }
-        for name in &names {
+        for name in names {
             let Some(domain) = self.names.get(name) else {
                 continue;
             };
@@ -150,7 +328,7 @@ impl Domains {
                 continue;
             };
             let mut owner = domain.owner.clone();
-            let has_owner_left = domain.publications_of_owner().next().is_none();
+            let has_owner_left = domain.has_owner_left();
             if has_owner_left {
                 owner = Zone::of_app(first.as_str());
             }
@@ -167,7 +345,6 @@ impl Domains {
                 domain.owner = owner;
             }
         }
-        !names.is_empty()
     }
 
     /// The publications that `changes` would add although they conflict with another app. Each
@@ -175,14 +352,15 @@ impl Domains {
     pub fn refusals(&self, changes: &[AppDifference]) -> Vec<(PathId, usize, String)> {
         // Try the changes on a copy of only the names that they involve.
         let mut trial = Domains::default();
-        for name in Domains::names_in(changes) {
-            for name in wildcard_of(&name).into_iter().chain([name]) {
+        let names = Domains::names_in(changes);
+        for name in &names {
+            for name in wildcard_of(name).into_iter().chain([name.clone()]) {
                 if let Some(domain) = self.names.get(&name) {
                     trial.names.insert(name, domain.clone());
                 }
             }
         }
-        trial.apply(changes, &mut Writes::default());
+        trial.change(changes, &names, &mut Writes::default());
         let mut refusals = Vec::new();
         for change in changes {
             let Some(after) = &change.after else { continue };
@@ -258,15 +436,11 @@ impl Domains {
 
     /// The apps that publish the same address as `publication`, and are allowed to.
     fn publishers(&self, publication: &Publication) -> impl Iterator<Item = &PathId> {
-        let address = publication.address();
-        let domain = self.names.get(&publication.name());
+        let address = Property::Address(publication.address().into());
         let mut apps = Vec::new();
-        for (id, publications) in domain.iter().flat_map(|domain| &domain.apps) {
-            if publications.iter().any(|other| other.address() == address)
-                && domain.is_some_and(|domain| domain.admits(&Zone::of_app(id.as_str())))
-            {
-                apps.push(id);
-            }
+        if let Some(domain) = self.names.get(&publication.name()) {
+            let all = domain.apps_with(&address);
+            apps.extend(all.filter(|id| domain.admits(&Zone::of_app(id.as_str()))));
         }
         apps.into_iter()
     }
@@ -280,24 +454,14 @@ impl Domains {
     /// Where the certificate of a name comes from. Only the owner's apps decide that. If they
     /// disagree, a secret takes precedence over an automatic certificate, and that over none.
     pub fn tls(&self, name: &str) -> Tls {
-        let domain = self.names.get(name).into_iter();
-        let publications = domain.flat_map(Domain::publications_of_owner);
-        let mut chosen = Tls::Off;
-        for site in publications.filter_map(Publication::site) {
-            match &site.tls {
-                Tls::Secret(_) => return site.tls.clone(),
-                Tls::Automatic => chosen = Tls::Automatic,
-                Tls::Off => {}
-            }
-        }
-        chosen
+        self.names.get(name).map_or(Tls::Off, Domain::tls)
     }
 
     /// The domains that get automatic certificates.
     pub fn automatic(&self) -> impl Iterator<Item = &String> {
-        self.names
-            .keys()
-            .filter(|name| self.tls(name) == Tls::Automatic)
+        let all = self.names.iter();
+        let automatic = all.filter(|(_, domain)| domain.tls() == Tls::Automatic);
+        automatic.map(|(name, _)| name)
     }
 
     /// The apps that publish anything.

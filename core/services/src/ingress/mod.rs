@@ -3,8 +3,10 @@
 mod alerts;
 mod certificates;
 mod domains;
+mod labels;
 
-pub use domains::{Domains, wildcard_of};
+pub use domains::{Domains, Reach, wildcard_of};
+pub use labels::Labelled;
 
 use crate::api::{Acme, BalancerReport, CertificateOrder, Error, Route, ServedCertificate};
 use crate::definition::{App, PathId, Publication, Tls};
@@ -42,6 +44,8 @@ pub struct Ingress {
     contacts: BTreeMap<HostRef, (Time, Option<String>)>,
     /// The latest report of each registered load balancer.
     reports: BTreeMap<Arc<str>, BalancerReport>,
+    #[serde(skip)]
+    pub labelled: Labelled,
 }
 
 #[cfg(test)]
@@ -92,8 +96,10 @@ impl Ingress {
         entries: &Entries,
         apps: impl Iterator<Item = &'a App>,
     ) -> Result<Ingress, DecodeError> {
+        let apps = Vec::from_iter(apps);
         let mut ingress = Ingress {
-            domains: Domains::restore(entries, apps)?,
+            domains: Domains::restore(entries, apps.iter().copied())?,
+            labelled: Labelled::of(apps.into_iter()),
             ..Ingress::default()
         };
         if let Some(bytes) = entries.get(HOST_SERVICES) {
@@ -112,6 +118,19 @@ impl Ingress {
             ingress.orders.insert(domain.into(), wire::decode(bytes)?);
         }
         Ok(ingress)
+    }
+
+    /// Builds the indices, which are not serialised. `apps` are the latest definitions of all apps.
+    pub fn rebuild_indices<'a>(&mut self, apps: impl Iterator<Item = &'a App>) {
+        self.domains.rebuild_indices();
+        self.labelled = Labelled::of(apps);
+    }
+
+    /// Whether the indices match `apps`, the latest definitions of all apps.
+    pub fn has_exact_indices<'a>(&self, apps: impl Iterator<Item = &'a App>) -> bool {
+        let mut domains = self.domains.clone();
+        domains.rebuild_indices();
+        domains == self.domains && Labelled::of(apps) == self.labelled
     }
 
     /// Formats the stored state, for comparisons in simulations.

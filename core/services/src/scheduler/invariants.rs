@@ -226,6 +226,7 @@ fn versions_are_kept(state: &Services) -> Result<(), String> {
 /// Checks the cached counts, reservations and per-agent index against the tasks. The scheduler
 /// updates these incrementally, so this invariant lets the simulator detect a missed update.
 fn counts_are_exact(state: &Services) -> Result<(), String> {
+    state.check_indices_of_ingress()?;
     let mut tasks = 0;
     for (id, service) in &state.services {
         tasks += service.tasks().all().len();

@@ -13,6 +13,12 @@ use tepui_core::ids::{AgentId, TaskId};
 const MOVES_MAX: usize = 1_000;
 
 impl Services {
+    /// Whether any app autoscales by CPU usage, even if it has no ready task yet.
+    #[must_use]
+    pub fn measures_cpu(&self) -> bool {
+        self.services.values().any(Service::measures_cpu)
+    }
+
     /// The tasks whose CPU usage the driver must report with [`crate::Request::CpuUse`]. These are
     /// the ready tasks of the apps that autoscale by CPU usage.
     #[must_use]

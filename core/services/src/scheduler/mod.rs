@@ -9,6 +9,7 @@ mod data;
 mod deploy;
 mod events;
 mod export;
+mod indices;
 mod invariants;
 mod lasting;
 mod load;
@@ -58,6 +59,7 @@ const TIMERS_PER_STEP_MAX: usize = 10_000;
 /// The scheduler for long-running apps, and all its state: the catalog of definitions, the
 /// deployments, and each app's tasks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Services {
     catalog: Catalog,
     deployments: Deployments,

@@ -94,6 +94,7 @@ impl Services {
             // The simulator dictates the agents of the next launches.
             Request::Prescribe(agents) => self.shared.prescribed = agents,
             Request::Secrets(versions) => self.on_secrets(versions, turn),
+            Request::ChangedSecrets(changes) => self.on_changed_secrets(&changes, turn),
             Request::Probed(result) => {
                 if let Some(id) = PathId::of_task(&result.id.task_id) {
                     self.touch_service(&id, turn, |service, cx| service.on_probed(result, cx));

@@ -1,12 +1,12 @@
 //! Connects the cluster network and ingress to requests, deployments and tasks.
 
 use super::{Services, Turn};
-use crate::api::{Change, Error, Event, Problem, RoutingRequest};
+use crate::Writes;
+use crate::api::{AppDifference, Change, Error, Event, Problem, RoutingRequest};
 use crate::catalog::Proposal;
-use crate::definition::{Listener, PathId, Publication, TargetPort};
-use crate::ingress::wildcard_of;
+use crate::definition::PathId;
+use crate::ingress::Reach;
 use crate::service::{NETWORK_BALANCER, Timer};
-use crate::{Writes, balancer_labels};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -20,6 +20,20 @@ use tepui_network::{Subnet, Zone};
 /// The longest time that a kill waits for the hosts of the cluster network. It covers a change of
 /// the scheduler's leader, and limits the delay that a lost host causes.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// After a change of more apps than this, load balancers read all apps at once.
+const ANNOUNCED_APPS_MAX: usize = 100;
+
+/// Whether load balancers may serve the routes that an app had before this change, for as long as
+/// its deployment runs.
+fn may_release_routes(app: &AppDifference) -> bool {
+    let Some(before) = &app.before else {
+        return false;
+    };
+    let before = &before.app.routing.published;
+    let after = app.after.as_ref().map(|after| &after.app.routing.published);
+    !before.is_empty() && after != Some(before)
+}
 
 impl Services {
     pub(super) fn handle_routing(
@@ -177,13 +191,30 @@ impl Services {
     /// Applies a committed proposal to the domains and the network. All new apps get their names
     /// at once, even those that wait for a later step of the deployment.
     pub(super) fn commit_routing(&mut self, proposal: &Proposal, turn: &mut Turn<'_>) {
-        if self.ingress.domains.apply(&proposal.apps, turn.step) {
+        self.ingress.labelled.apply(&proposal.apps);
+        let reach = self.ingress.domains.apply(&proposal.apps, turn.step);
+        if reach != Reach::Nobody {
             self.ingress.prune_orders(turn.now.wall, turn.step);
-            // A domain's owner or certificate may have changed, which affects other apps too.
-            turn.emit(Event::RoutesChanged(None));
+            self.announce_routes(proposal, reach, turn);
         }
         for app in &proposal.apps {
             self.publish_on_network(&app.id, turn.now, turn.step);
+        }
+    }
+
+    /// Tells load balancers which apps they must read again.
+    fn announce_routes(&self, proposal: &Proposal, reach: Reach, turn: &mut Turn<'_>) {
+        let running = self.deployments.iter();
+        let mut deploying = running.flat_map(|running| &running.plan.apps);
+        // A released route ends when another app takes its name.
+        if reach == Reach::OtherApps
+            || proposal.apps.len() > ANNOUNCED_APPS_MAX
+            || deploying.any(may_release_routes)
+        {
+            return turn.emit(Event::RoutesChanged(None));
+        }
+        for app in &proposal.apps {
+            turn.emit(Event::RoutesChanged(Some(app.id.clone())));
         }
     }
 
@@ -267,32 +298,11 @@ impl Services {
             return new;
         }
         let changed: BTreeSet<&PathId> = proposal.apps.iter().map(|app| &app.id).collect();
-        let mut labelled: BTreeSet<(String, Zone)> = BTreeSet::new();
-        for other in self.catalog.apps(&PathId::root()) {
-            if changed.contains(&other.app.id) {
-                continue;
-            }
-            let zone = Zone::of_app(other.app.id.as_str());
-            for port in balancer_labels::ports(&other.app.labels) {
-                let publication = Publication {
-                    listener: Listener::Tcp(port),
-                    target: TargetPort::First,
-                };
-                labelled.insert((publication.name(), zone.clone()));
-            }
-            for host in balancer_labels::host_names(&other.app.labels) {
-                // A new wildcard would own the name too, unless the name has an owner already.
-                if self.ingress.domains.owner_of(&host).is_none() {
-                    labelled.extend(wildcard_of(&host).map(|all| (all, zone.clone())));
-                    labelled.insert((host, zone.clone()));
-                }
-            }
-        }
-        new.retain(|(id, _, domain)| {
+        let ingress = &self.ingress;
+        new.retain(|(id, _, name)| {
             let own = Zone::of_app(id.as_str());
-            let from = labelled.range((domain.clone(), Zone::of_group("/"))..);
-            let mut users = from.take_while(|(host, _)| host == domain);
-            users.any(|(_, zone)| *zone != own)
+            let mut losers = ingress.labelled.losers(name, &ingress.domains);
+            losers.any(|other| !changed.contains(other) && Zone::of_app(other.as_str()) != own)
         });
         new
     }

@@ -20,10 +20,17 @@ impl Services {
     /// apps that must restart because a secret has changed.
     pub(super) fn on_secrets(&mut self, versions: SecretVersions, turn: &mut Turn<'_>) {
         self.shared.secrets = versions;
-        let users = self
-            .services
-            .iter()
-            .filter(|(_, service)| service.uses_secrets());
+        self.review_users_of_secrets(Service::uses_secrets, turn);
+    }
+
+    /// Like [`Self::on_secrets`], for a list of only the secrets that were set since the last list.
+    pub(super) fn on_changed_secrets(&mut self, changes: &SecretVersions, turn: &mut Turn<'_>) {
+        self.shared.secrets = self.shared.secrets.updated(changes);
+        self.review_users_of_secrets(|service| service.uses_any_secret_of(changes), turn);
+    }
+
+    fn review_users_of_secrets(&mut self, is_user: impl Fn(&Service) -> bool, turn: &mut Turn<'_>) {
+        let users = self.services.iter().filter(|(_, service)| is_user(service));
         for id in users.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             // The previous value may have caused the failures, so retry without backoff.
             if self.has_old_secret(&id) {

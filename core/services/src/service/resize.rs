@@ -93,6 +93,19 @@ impl Service {
         }
     }
 
+    fn may_need_larger_reservations(&self) -> bool {
+        let Some(active) = &self.active else {
+            return false;
+        };
+        let new = &active.app;
+        self.tasks.resident_versions().any(|old| {
+            new.cpus > old.cpus
+                || new.mem > old.mem
+                || new.disk > old.disk
+                || new.persistent_volumes() != old.persistent_volumes()
+        })
+    }
+
     /// Returns the reservations that must grow before a rolling update can replace their running
     /// tasks, because the new version needs more resources. Each item has the reservation's key,
     /// its agent, and the additional resources.
@@ -100,6 +113,10 @@ impl Service {
     /// A *resident* app is one with persistent volumes.
     pub(super) fn undersized_reservations(&self) -> Vec<(Arc<str>, Arc<Agent>, Needs)> {
         if self.action() != Some(ActionKind::Restart) || !self.is_resident() {
+            return Vec::new();
+        }
+        // This runs after each change of a task, so avoid a visit of all tasks in the usual case.
+        if !self.may_need_larger_reservations() {
             return Vec::new();
         }
         let mut undersized = Vec::new();

@@ -17,6 +17,11 @@ impl Service {
             .is_some_and(|active| !active.app.secrets.sources.is_empty())
     }
 
+    pub fn uses_any_secret_of(&self, list: &SecretVersions) -> bool {
+        let is_listed = |name: &str| list.get(name).is_some();
+        self.uses_secrets() && self.secret_names().into_iter().any(is_listed)
+    }
+
     /// Whether the app has opted in to restarts when a secret changes.
     pub(super) fn restarts_for_secrets(&self) -> bool {
         let label = self

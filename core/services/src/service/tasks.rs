@@ -2,7 +2,7 @@
 //! logarithmic time.
 
 use crate::api::{Counts, Task, Tasks};
-use crate::definition::{App, KillSelection};
+use crate::definition::{App, KillSelection, Version};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -112,6 +112,46 @@ pub struct TaskSet {
     /// The tasks on the cluster network that have changed since they were last published.
     #[serde(default)]
     unpublished: BTreeSet<TaskId>,
+    #[serde(skip)]
+    residents: Residents,
+}
+
+/// An index of the tasks that have a reservation.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Residents {
+    /// No set is empty.
+    by_reservation: BTreeMap<Arc<str>, BTreeSet<TaskId>>,
+    /// Each version that has such tasks, with their number.
+    versions: BTreeMap<Version, (Arc<App>, usize)>,
+}
+
+impl Residents {
+    fn add(&mut self, task: &Task) {
+        let Some(key) = &task.reservation else { return };
+        let tasks = self.by_reservation.entry(Arc::clone(key)).or_default();
+        tasks.insert(task.id.clone());
+        let definition = &task.definition;
+        let version = self.versions.entry(definition.version);
+        let (_, count) = version.or_insert_with(|| (Arc::clone(&definition.app), 0));
+        *count += 1;
+    }
+
+    fn remove(&mut self, task: &Task) {
+        let Some(key) = &task.reservation else { return };
+        if let Some(tasks) = self.by_reservation.get_mut(key) {
+            tasks.remove(&task.id);
+            if tasks.is_empty() {
+                self.by_reservation.remove(key);
+            }
+        }
+        let version = task.definition.version;
+        if let Some((_, count)) = self.versions.get_mut(&version) {
+            *count -= 1;
+            if *count == 0 {
+                self.versions.remove(&version);
+            }
+        }
+    }
 }
 
 /// Returns a census (the counts that placement constraints are checked against) for the app's
@@ -132,6 +172,13 @@ impl super::Service {
     pub fn take_network_changes(&mut self) -> BTreeSet<TaskId> {
         core::mem::take(&mut self.tasks.unpublished)
     }
+
+    /// Builds the indices that are not serialised.
+    pub fn rebuild_indices(&mut self) {
+        let TaskSet { all, residents, .. } = &mut self.tasks;
+        *residents = Residents::default();
+        all.values().for_each(|task| residents.add(task));
+    }
 }
 
 impl TaskSet {
@@ -141,6 +188,15 @@ impl TaskSet {
 
     pub fn get(&self, task_id: &TaskId) -> Option<&Arc<Task>> {
         self.all.get(task_id)
+    }
+
+    pub fn on_reservation(&self, key: &str) -> Option<&Arc<Task>> {
+        self.get(self.residents.by_reservation.get(key)?.first()?)
+    }
+
+    /// The versions of the app from which tasks with a reservation were launched.
+    pub fn resident_versions(&self) -> impl Iterator<Item = &App> {
+        self.residents.versions.values().map(|(app, _)| &**app)
     }
 
     pub fn counts(&self) -> Counts {
@@ -187,6 +243,7 @@ impl TaskSet {
         let class = self.classes.entry(Class::of(task)).or_default();
         class.insert((task.staged_at, task.id.clone()));
         self.tally(task, |count| *count += 1);
+        self.residents.add(task);
         if let Some((census, counted)) = self.census.as_deref_mut()
             && counted.includes(task)
         {
@@ -207,6 +264,7 @@ impl TaskSet {
             }
         }
         self.tally(task, |count| *count -= 1);
+        self.residents.remove(task);
         if let Some((census, counted)) = self.census.as_deref_mut()
             && counted.includes(task)
         {
@@ -311,6 +369,7 @@ impl TaskSet {
             *counted == Counted::Reservations || census.total() as usize == tasks.count()
         };
         (&fresh.classes, fresh.counts) == (&self.classes, self.counts)
+            && fresh.residents == self.residents
             && self.census.as_deref().is_none_or(has_all)
     }
 }

@@ -303,8 +303,7 @@ impl Service {
     }
 
     pub fn task_on(&self, key: &Arc<str>) -> Option<&Arc<Task>> {
-        let mut tasks = self.tasks.all().values();
-        tasks.find(|task| task.reservation.as_ref() == Some(key))
+        self.tasks.on_reservation(key)
     }
 
     /// Whether a task of the new version has already run on the reservation `key`, during a rolling
@@ -333,12 +332,15 @@ impl Service {
     /// launched, at most one for each. While a rolling update waits for approval, each version
     /// prefers the reservations on which it has run.
     pub(super) fn next_idle(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
-        let mut idle: Vec<_> = self.reservations.idle().collect();
-        if self.awaits_approval() {
+        let mut idle = Vec::new();
+        if self.missing > 0 && self.awaits_approval() {
+            idle.extend(self.reservations.idle());
             // Put first the reservations that belong to the version that is being launched. Their
             // sort key is `false`, which sorts before `true`.
             let launches_new_version = self.refill_version().is_none();
             idle.sort_by_key(|(key, _)| self.is_upgraded(key) != launches_new_version);
+        } else {
+            idle.extend(self.reservations.idle().take(self.missing));
         }
         let next = idle.into_iter().take(self.missing);
         next.map(|(key, on)| (Arc::clone(key), Arc::clone(on)))

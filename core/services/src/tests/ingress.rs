@@ -376,3 +376,34 @@ fn an_app_that_publishes_a_port_without_listing_it_can_scale_by_requests() {
     app.normalise();
     assert_eq!(app.problems(None, &Config::default()), []);
 }
+
+#[test]
+fn load_balancers_read_other_apps_again_only_if_their_routes_can_change() {
+    let mut bench = with_balancer();
+    let mut announced = |app: &App| {
+        bench.events.clear();
+        bench.deploy(app);
+        !bench.events.contains(&Event::RoutesChanged(None))
+            && (bench.events).contains(&Event::RoutesChanged(Some(app.id.clone())))
+    };
+    assert!(announced(&site("/shop/web", "shop.example")));
+    assert!(announced(&site("/blog/web", "blog.example")));
+    let api = site("/shop/api", "shop.example/api");
+    assert!(announced(&api));
+    assert!(!announced(&edited(api, |site| site.tls = Tls::Automatic)));
+}
+
+#[test]
+fn a_decoded_scheduler_has_its_indices() {
+    use tepui_core::invariant::{Cost, check};
+    use tepui_core::scheduler::replicated::Replicated;
+    use tepui_core::wire;
+
+    let mut bench = with_balancer();
+    bench.deploy(&site("/shop/web", "shop.example"));
+    bench.deploy(&labelled("/blog/web", &[("HAPROXY_0_VHOST", "b.example")]));
+    bench.deploy(&resident("/db", 2));
+    let decoded: Services = wire::decode(&wire::encode(&bench.services)).unwrap();
+    let violations = check(Services::INVARIANTS, &decoded, Cost::Linear);
+    assert!(violations.is_empty(), "{violations:?}");
+}

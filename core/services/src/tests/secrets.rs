@@ -106,3 +106,16 @@ fn a_changed_secret_does_not_deploy_a_version_whose_canaries_were_cancelled() {
     bench.settle();
     assert_eq!(bench.services.deployments(), []);
 }
+
+#[test]
+fn a_list_of_changed_secrets_starts_the_apps_that_use_them() {
+    let mut bench = Bench::new();
+    store(&mut bench, None);
+    bench.change(put(&user("/web", false)));
+    for (name, tasks) in [("other", 0), ("db", 2)] {
+        let changes = SecretVersions::new([(name.into(), 1)].into());
+        bench.request(Request::ChangedSecrets(changes)).unwrap();
+        bench.settle();
+        assert_eq!(bench.task_ids("/web").len(), tasks);
+    }
+}

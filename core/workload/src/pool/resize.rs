@@ -53,7 +53,7 @@ impl Pool {
     /// Whether the offered part of a reservation has a volume; `None` if no part is offered.
     #[must_use]
     pub fn offers_volume(&self, key: &str, agent_id: &AgentId) -> Option<bool> {
-        let (_, reserved, _) = self.split_reserved(key, agent_id)?;
+        let (_, reserved) = self.find_reserved(key, agent_id)?;
         Some(!reserved.volumes().is_empty())
     }
 
@@ -61,8 +61,8 @@ impl Pool {
     #[must_use]
     pub fn has_volumes(&self, key: &str, agent_id: &AgentId, needs: &Needs) -> bool {
         let mut paths = needs.volumes.iter().map(|(path, _)| path);
-        self.split_reserved(key, agent_id)
-            .is_some_and(|(_, reserved, _)| paths.all(|path| volume_at(&reserved, path).is_some()))
+        self.find_reserved(key, agent_id)
+            .is_some_and(|(_, reserved)| paths.all(|path| volume_at(&reserved, path).is_some()))
     }
 
     /// Grows or shrinks the offered part of the reservation `key` to `needs`, and creates it if

@@ -61,6 +61,10 @@ pub fn key_of(item: &Resource) -> Option<&Arc<str>> {
     label_of(item, FRAMEWORK_LABEL).and(label_of(item, KEY_LABEL))
 }
 
+fn is_part_of(item: &Resource, key: &str) -> bool {
+    key_of(item).is_some_and(|own| **own == *key)
+}
+
 /// Returns the given unreserved resources in the form that they have once they are reserved under
 /// `key`.
 pub(super) fn labelled(
@@ -113,7 +117,7 @@ impl Pool {
     /// any.
     #[must_use]
     pub fn offered(&self, key: &str, agent_id: &AgentId) -> Option<OfferedReservation> {
-        let (lot, reserved, _) = self.split_reserved(key, agent_id)?;
+        let (lot, reserved) = self.find_reserved(key, agent_id)?;
         let supply = self.lots.supply(lot);
         let describe = |item: &Resource| {
             let volume = item.kind.volume()?;
@@ -234,12 +238,17 @@ impl Pool {
         key: &str,
         agent_id: &AgentId,
     ) -> Option<(usize, Resources, Resources)> {
-        let lot = *self.reserved.get(&(Arc::from(key), agent_id.clone()))?;
-        let supply = self.lots.supply(lot);
-        let is_part = |item: &Resource| key_of(item).is_some_and(|own| **own == *key);
-        let reserved = supply.left().filter(is_part);
-        let rest = supply.left().filter(|item| !is_part(item));
-        (!reserved.is_empty()).then_some((lot, reserved, rest))
+        let (lot, reserved) = self.find_reserved(key, agent_id)?;
+        let left = self.lots.supply(lot).left();
+        Some((lot, reserved, left.filter(|item| !is_part_of(item, key))))
+    }
+
+    /// Like [`Self::split_reserved`], without copying the lot's other resources.
+    pub(super) fn find_reserved(&self, key: &str, on: &AgentId) -> Option<(usize, Resources)> {
+        let lot = *self.reserved.get(&(Arc::from(key), on.clone()))?;
+        let left = self.lots.supply(lot).left();
+        let reserved = left.filter(|item| is_part_of(item, key));
+        (!reserved.is_empty()).then_some((lot, reserved))
     }
 
     fn create(&mut self, lot: usize, volumes: Resources) {

@@ -88,6 +88,8 @@ pub struct Balancer {
     lacks_port: bool,
     has_failed: bool,
     applied_at: Instant,
+    /// How long the latest configuration took to render.
+    pub render_time: Duration,
     /// How many servers were removed since the last reload.
     disabled_servers: usize,
     pub drains: Drains,
@@ -119,6 +121,7 @@ impl Balancer {
             lacks_port: false,
             has_failed: false,
             applied_at: Instant::now(),
+            render_time: Duration::ZERO,
             disabled_servers: 0,
             drains: Drains::default(),
             certificates: None,
@@ -179,7 +182,9 @@ impl Balancer {
     async fn update(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
         let start = Instant::now();
         let model = self.complete(snapshot).await.map_err(Failure::Disk)?;
+        let rendering = Instant::now();
         let text = self.template.render(&model).map_err(Failure::Template)?;
+        self.render_time = rendering.elapsed();
         if self.loaded.as_ref() != Some(&text) {
             self.load(text).await?;
             let millis = start.elapsed().as_millis();

@@ -8,6 +8,7 @@ mod drain;
 mod file;
 mod meter;
 mod model;
+mod pace;
 mod process;
 mod secrets;
 mod servers;
@@ -24,6 +25,7 @@ use balancer::{Balancer, Reload};
 use certificates::Certificates;
 use meter::Meter;
 use model::{Model, Settings};
+use pace::Pace;
 use process::Process;
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
@@ -429,6 +431,8 @@ async fn follow(
     }
     let mut logged = Ok(());
     let mut watch_at = Instant::now();
+    let mut pace = Pace::new(&snapshot, Instant::now());
+    let mut is_outdated = false;
     loop {
         if let Err(why) = &result
             && result != logged
@@ -450,16 +454,16 @@ async fn follow(
         } else {
             WATCH_INTERVAL
         };
-        let is_changed = match timeout(pause, source.next()).await {
-            Ok(next) => {
-                snapshot = next?;
-                true
-            }
-            Err(_) => false,
-        };
+        if let Ok(next) = timeout(pause, source.next()).await {
+            snapshot = next?;
+            is_outdated = true;
+        }
         let is_running = balancer.keep_running().await;
-        if is_changed || !is_running || balancer.is_due() {
+        let is_allowed = is_outdated && pace.allows(&snapshot, Instant::now());
+        if is_allowed || !is_running || balancer.is_due() {
             result = balancer.apply(&snapshot).await;
+            pace.on_applied(&snapshot, balancer.render_time, Instant::now());
+            is_outdated = false;
         }
     }
 }

@@ -71,10 +71,8 @@ pub fn start(instance: &Instance<Services>) -> Handle {
 
 impl Handle {
     async fn follow_routes(self) {
-        let is_wanted =
-            |output: &Output| matches!(output, Output::Event(_, Event::RoutesChanged(None)));
         while self.instance.statuses().has_changed().is_ok() {
-            let mut updates = self.instance.subscribe(EVENTS_MAX, None, is_wanted);
+            let mut updates = self.instance.subscribe(EVENTS_MAX, None, may_need_order);
             // Events may have been missed before the subscription began.
             self.signals.routes_changed.notify_one();
             while let Some(update) = updates.next().await {
@@ -130,6 +128,19 @@ impl Handle {
         };
         self.instance.ask_prepared(prepare).await??;
         Ok(())
+    }
+}
+
+/// Whether a certificate may have become due. The queue finds other cases by its timer.
+fn may_need_order(output: &Output) -> bool {
+    match output {
+        Output::Event(_, Event::RoutesChanged(None)) => true,
+        Output::Event(_, Event::StepStarted(plan, 0)) => {
+            let versions = plan.apps.iter().filter_map(|app| app.after.as_ref());
+            let mut sites = versions.flat_map(|version| version.app.routing.sites());
+            sites.any(|site| site.tls == tepui_services::Tls::Automatic)
+        }
+        _ => false,
     }
 }
 

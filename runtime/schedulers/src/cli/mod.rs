@@ -81,8 +81,7 @@ fn run<L: HostedRecordable>(
         .map_err(|error| Failure::usage(format!("--framework_name or --hostname: {error}")))?;
     let recording = flags.recording(kind, &address);
     let rng = fresh_rng(kind.command).map_err(|error| Failure::run(error.to_string()))?;
-    let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
-    process::block_on_apart(threads.clamp(2, THREADS_MAX), |serving| async move {
+    process::block_on_apart(threads(kind), |serving| async move {
         let signals = Signals::listen(&flags.parent)?;
         let scheme = tepui_http::secure::scheme();
         tracing::info!("serves the API of {} at {scheme}://{address}", kind.api);
@@ -103,6 +102,19 @@ fn run<L: HostedRecordable>(
         tepui_node::cli::notify::ready();
         until_stopped(node, signals).await
     })
+}
+
+/// How many threads serve clients. One core is left for the scheduler's loop, because each request
+/// wakes a second thread if there is one.
+fn threads(kind: Kind) -> usize {
+    // Health checks run on these threads too, and one slow request must not make them time out.
+    let least = if kind.command == SERVICE.command {
+        2
+    } else {
+        1
+    };
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    (cores - 1).clamp(least, THREADS_MAX)
 }
 
 async fn until_stopped<L: HostedRecordable>(

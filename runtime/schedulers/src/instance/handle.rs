@@ -1,5 +1,6 @@
 //! The handle through which request handlers use a scheduler instance.
 
+use crate::instance::Activity;
 use crate::instance::attempt::{Trace, record};
 use crate::instance::outputs::{Subscribers, Subscription};
 use crate::instance::owner::{Command, Owner, Release};
@@ -109,6 +110,7 @@ struct Shared<L: Replicated> {
     commands: mpsc::Sender<Command<L>>,
     places: Semaphore,
     status: watch::Receiver<Status>,
+    activity: watch::Receiver<()>,
     subscribers: Subscribers<L::Output>,
 }
 
@@ -132,12 +134,14 @@ impl<L: Hosted> Instance<L> {
         let (commands, received) = mpsc::channel(PENDING_MAX);
         let (publish, status) = watch::channel(Status::default());
         let subscribers = Subscribers::default();
-        let owner = Owner::new(received, publish, subscribers.clone());
+        let (announce, activity) = watch::channel(());
+        let owner = Owner::new(received, publish, announce, subscribers.clone());
         let shared = Shared {
             address,
             commands,
             places: Semaphore::new(PENDING_MAX),
             status,
+            activity,
             subscribers,
         };
         (Instance(Arc::new(shared)), owner)
@@ -269,6 +273,14 @@ impl<L: Hosted> Instance<L> {
     #[must_use]
     pub fn statuses(&self) -> watch::Receiver<Status> {
         self.0.status.clone()
+    }
+
+    /// Starts to watch for activity. Call this before the first read.
+    #[must_use]
+    pub fn activity(&self) -> Activity {
+        let mut receiver = self.0.activity.clone();
+        receiver.mark_unchanged();
+        Activity(receiver)
     }
 
     /// Whether this instance leads.

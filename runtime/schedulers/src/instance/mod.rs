@@ -4,6 +4,7 @@
 //! state through an [`Instance`] handle, and [`Owner`] is the loop's end of that handle. Only the
 //! leader has state, so [`Instance::forwarding`] forwards requests from followers to the leader.
 
+mod activity;
 mod alone;
 mod attempt;
 mod credentials;
@@ -13,6 +14,7 @@ mod outputs;
 mod owner;
 mod proxy;
 
+pub use activity::Activity;
 pub use alone::alone;
 pub use credentials::Credentials;
 pub use forward::{BODY_BYTES_MAX, Refuse};

@@ -50,6 +50,7 @@ pub enum Command<L: Replicated> {
 pub struct Owner<L: Replicated> {
     commands: mpsc::Receiver<Command<L>>,
     status: watch::Sender<Status>,
+    activity: watch::Sender<()>,
     subscribers: Subscribers<L::Output>,
 }
 
@@ -57,23 +58,42 @@ impl<L: Replicated> Owner<L> {
     pub(crate) fn new(
         commands: mpsc::Receiver<Command<L>>,
         status: watch::Sender<Status>,
+        activity: watch::Sender<()>,
         subscribers: Subscribers<L::Output>,
     ) -> Owner<L> {
         Owner {
             commands,
             status,
+            activity,
             subscribers,
         }
     }
 
     /// The next command. `None` if all handles were dropped. Cancel safe.
     pub async fn next(&mut self) -> Option<Command<L>> {
-        self.commands.recv().await
+        let command = self.commands.recv().await?;
+        self.note(&command);
+        Some(command)
     }
 
     /// The next command, if one is waiting.
     pub fn try_next(&mut self) -> Option<Command<L>> {
-        self.commands.try_recv().ok()
+        let command = self.commands.try_recv().ok()?;
+        self.note(&command);
+        Some(command)
+    }
+
+    /// Whether a command is waiting.
+    #[must_use]
+    pub fn has_next(&self) -> bool {
+        !self.commands.is_empty()
+    }
+
+    /// The command is not handled yet, but a read that this wakes is queued behind it.
+    fn note(&self, command: &Command<L>) {
+        if !matches!(command, Command::Read(_)) {
+            self.activity.send_replace(());
+        }
     }
 
     /// Changes the status. Subscribers are notified when a term of this instance begins or ends.
@@ -89,6 +109,7 @@ impl<L: Replicated> Owner<L> {
         };
         let after = term(&status);
         let before = term(&self.status.send_replace(status));
+        self.activity.send_replace(());
         if before != after && before.is_some() {
             self.subscribers.announce(|| Update::Deposed);
         }
@@ -100,6 +121,7 @@ impl<L: Replicated> Owner<L> {
     /// Passes an output to the subscribers.
     pub fn publish(&self, output: L::Output) {
         self.subscribers.publish(output);
+        self.activity.send_replace(());
     }
 }
 

@@ -246,3 +246,24 @@ async fn credentials_must_match_exactly() {
     }
     assert!("me".parse::<Credentials>().is_err());
 }
+
+#[tokio::test]
+async fn requests_outputs_and_statuses_are_activity_but_reads_are_not() {
+    use futures_util::FutureExt;
+
+    let (instance, mut owner) = Instance::<Sum>::new(String::new());
+    let mut activity = instance.activity();
+    let mut was_active = || activity.wait().now_or_never().is_some();
+    assert!(instance.read(|sum, _| sum.0).now_or_never().is_none());
+    assert!(owner.try_next().is_some());
+    assert!(!was_active());
+
+    assert!(instance.ask(1).now_or_never().is_none());
+    assert!(owner.try_next().is_some());
+    assert!(was_active());
+    owner.publish(1);
+    assert!(was_active());
+    owner.update(|status| status.leader = Leader::This { term: 1 });
+    assert!(was_active());
+    assert!(!was_active());
+}

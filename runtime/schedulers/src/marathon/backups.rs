@@ -61,9 +61,11 @@ pub fn start(instance: &Instance<Services>, scheduler: &str) {
     let instance = instance.clone();
     let scheduler: Arc<str> = scheduler.into();
     tokio::spawn(async move {
+        let mut activity = instance.activity();
         while instance.statuses().has_changed().is_ok() {
-            if let Leader::This { term } = instance.status().leader {
-                lead(&instance, term, &scheduler).await;
+            match instance.status().leader {
+                Leader::This { term } => lead(&instance, term, &scheduler).await,
+                Leader::Unknown | Leader::Other { .. } => activity.wait().await,
             }
             sleep(INTERVAL).await;
         }
@@ -75,8 +77,15 @@ async fn lead(instance: &Instance<Services>, term: u64, scheduler: &Arc<str>) {
     let leads = || instance.status().leader == Leader::This { term };
     let mut running: JoinSet<(JobKey, BackupRequest)> = JoinSet::new();
     let mut started = BTreeSet::new();
+    let mut activity = instance.activity();
     while leads() && instance.statuses().has_changed().is_ok() {
-        for job in poll(instance).await.unwrap_or_default() {
+        let polled = poll(instance).await;
+        if polled.is_none() && running.is_empty() {
+            sleep(INTERVAL).await;
+            activity.wait().await;
+            continue;
+        }
+        for job in polled.unwrap_or_default() {
             let key = JobKey::of(&job);
             if started.insert(key.clone()) {
                 let scheduler = Arc::clone(scheduler);
@@ -103,18 +112,21 @@ async fn lead(instance: &Instance<Services>, term: u64, scheduler: &Arc<str>) {
     }
 }
 
+/// Returns `None` if there is nothing to poll for until the scheduler's state or status changes.
 async fn poll(instance: &Instance<Services>) -> Option<Vec<BackupJob>> {
     // A leader of the previous release would not know the records.
     if instance.status().has_older_nodes {
         return None;
     }
     let has_work = instance.read(|services, _| services.has_backup_work());
-    if !has_work.await.ok()? {
-        return None;
+    match has_work.await {
+        Ok(true) => {}
+        Ok(false) => return None,
+        Err(_) => return Some(Vec::new()),
     }
     match instance.ask(Request::Backups(BackupRequest::Poll)).await {
         Ok(Ok(Reply::BackupJobs(jobs))) => Some(jobs),
-        _ => None,
+        _ => Some(Vec::new()),
     }
 }
 

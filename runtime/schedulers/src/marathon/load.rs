@@ -25,8 +25,13 @@ pub fn start(instance: &Instance<Services>) {
         let mut before = Samples::new();
         let mut logged = false;
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut activity = instance.activity();
         while instance.statuses().has_changed().is_ok() {
             turns.tick().await;
+            if before.is_empty() && is_idle(&instance).await {
+                activity.wait().await;
+                continue;
+            }
             let (samples, failure) = sample_all(&instance).await.unwrap_or_default();
             if !logged && let Some(why) = &failure {
                 tracing::warn!("the CPU use of some tasks is not measured: {why}");
@@ -42,6 +47,10 @@ pub fn start(instance: &Instance<Services>) {
             before = samples;
         }
     });
+}
+
+async fn is_idle(instance: &Instance<Services>) -> bool {
+    !instance.leads() || instance.read(|services, _| services.measures_cpu()).await == Ok(false)
 }
 
 /// Samples all agents. Returns the samples, and one example error if any agent failed. Returns

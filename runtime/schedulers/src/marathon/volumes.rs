@@ -152,9 +152,16 @@ impl Monitor {
         let instance = instance.clone();
         tokio::spawn(async move {
             let mut stored = None;
+            let mut activity = instance.activity();
             while instance.statuses().has_changed().is_ok() {
                 let before = Arc::clone(&publish.borrow());
-                let now = Arc::new(measure(&instance, &before).await);
+                let views = if instance.leads() {
+                    instance.read(|services, _| services.volumes()).await
+                } else {
+                    Ok(Vec::new())
+                };
+                let mut is_idle = views.as_ref().is_ok_and(Vec::is_empty);
+                let now = Arc::new(measure(views.unwrap_or_default(), &before).await);
                 publish.send_replace(Arc::clone(&now));
                 for app in before.alerts.keys() {
                     if before.is_missing(app) && !now.is_missing(app) {
@@ -168,11 +175,15 @@ impl Monitor {
                 if let Leader::This { term } = leader {
                     let current = Some((term, now.missing.clone()));
                     let request = Request::StoreMissingVolumes(now.missing.clone());
+                    is_idle &= stored == current;
                     if stored != current && instance.ask(request).await.is_ok() {
                         stored = current;
                     }
                 }
                 sleep(INTERVAL).await;
+                if is_idle {
+                    activity.wait().await;
+                }
             }
         });
         Monitor(latest)
@@ -186,14 +197,10 @@ impl Monitor {
 /// The status of each volume on one agent, by the volume's persistence id.
 type Answer = BTreeMap<String, Status>;
 
-async fn measure(instance: &Instance<Services>, before: &Measurements) -> Measurements {
+async fn measure(views: Vec<VolumeView>, before: &Measurements) -> Measurements {
     let mut measurements = Measurements::default();
-    if !instance.leads() {
-        return measurements;
-    }
-    let views = instance.read(|services, _| services.volumes()).await;
     let mut agents: BTreeMap<String, Vec<VolumeView>> = BTreeMap::new();
-    for view in views.unwrap_or_default() {
+    for view in views {
         if let Some(agent) = &view.agent {
             let address = agent_address(&agent.hostname, agent.port);
             agents.entry(address).or_default().push(view);

@@ -27,6 +27,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 const REREAD: Duration = Duration::from_secs(30);
 /// The minimum time between two reads of the apps from Marathon's API.
 const PAUSE: Duration = Duration::from_millis(10);
+/// With many apps, the pause is this time for each of them, because each catalog lists them all.
+const PAUSE_PER_APP: Duration = Duration::from_micros(10);
 
 /// Keeps `apps` up to date from the scheduler at `server`, and passes the resulting catalogs to
 /// `publish`. Returns when the connection fails or the scheduler's leader changes.
@@ -82,7 +84,8 @@ async fn subscribe(
             publish(apps.catalog());
             // Pause at least as long as the update took, so that the server spends at most half of
             // its time on this client.
-            sleep(PAUSE.max(start.elapsed())).await;
+            let count = u32::try_from(apps.count()).unwrap_or(u32::MAX);
+            sleep(PAUSE.max(PAUSE_PER_APP * count).max(start.elapsed())).await;
             let _ = timeout_at(all_at, notify.notified()).await;
         }
     };

@@ -191,7 +191,8 @@ async fn only_streams_that_ask_get_changes_of_routes() {
     let asking = team.open(line, String::new()).await.into_body();
     let plain = admin.open("GET /v2/events", String::new()).await;
     create(&admin, "/bank/web", json!("bank.example")).await;
-    // This app's event comes after all events of the first one.
+    create(&admin, "/shop/web", json!("shop.example")).await;
+    // This app's event comes after all events of the others.
     create(&admin, "/last", json!("last.example")).await;
     let until = async |mut body: axum::body::Body, words: [&str; 2]| {
         let mut seen = String::new();
