@@ -220,10 +220,10 @@ impl Agent {
             // agent's flags would give it. A task that is being launched can use a reservation that
             // is not recorded yet.
             if free.exclude(&used).is_err() {
-                used.kind = as_flag(&used.kind);
+                used.kind = as_flag(&used.kind).into();
                 free.exclude(&used)?;
             }
-            used.kind = as_flag(&used.kind);
+            used.kind = as_flag(&used.kind).into();
             used.kind.reservations = Vec::from([Reservation::fixed(load_role(role.as_ref()))]);
             flags.include(&used)?;
         }
@@ -296,10 +296,11 @@ fn renamed(resources: &Resources, names: &BTreeMap<Role, Role>) -> Resources {
     let mut all = Resources::default();
     for item in resources {
         let mut item = item.clone();
-        let levels = item.kind.reservations.iter_mut();
+        let kind = &mut *item.kind;
+        let levels = kind.reservations.iter_mut();
         for role in levels
             .map(|level| &mut level.role)
-            .chain(&mut item.kind.allocation)
+            .chain(&mut kind.allocation)
         {
             if let Some(name) = names.get(&role.top()) {
                 *role = name.clone();

@@ -256,7 +256,7 @@ impl Reserver {
         if !enough {
             return Vec::new();
         }
-        let mut volume = scalar(space.kind.clone(), milli);
+        let mut volume = scalar(ResourceKind::clone(&space.kind), milli);
         // The id contains `serial`, which differs for each created volume, so the id was never used
         // before.
         let id = format!("volume-{}-{}", self.serial + 1, self.rng.below(1 << 32));

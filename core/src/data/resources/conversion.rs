@@ -59,28 +59,38 @@ impl Resources {
     pub fn apply(&self, conversions: &[Conversion]) -> Result<Resources, ConversionError> {
         let mut all = self.clone();
         for step in conversions {
-            if !all.contains(&step.consumed) {
-                return Err(ConversionError::Missing {
-                    have: all.to_string(),
-                    want: step.consumed.to_string(),
-                });
-            }
-            all = all.checked_sub(&step.consumed)?;
-            let mut consumed = step.consumed.iter();
-            if step.requires_last_copy
-                && let Some(item) = consumed.find(|item| all.find(&item.kind).is_some())
-            {
-                return Err(ConversionError::Copies(item.to_string()));
-            }
-            // Creating a shared volume that exists already must fail; adding it would only count
-            // another copy.
-            let mut made = step.converted.iter().filter(|item| item.kind.shared);
-            if let Some(item) = made.find(|item| all.find(&item.kind).is_some()) {
-                return Err(ResourcesError::Twice(item.kind.to_string()).into());
-            }
-            all = all.checked_add(&step.converted)?;
+            all.convert(step)?;
         }
         Ok(all)
+    }
+
+    /// Applies one conversion without copying the list. After an error, it may be applied in part.
+    fn convert(&mut self, step: &Conversion) -> Result<(), ConversionError> {
+        if !self.contains(&step.consumed) {
+            return Err(ConversionError::Missing {
+                have: self.to_string(),
+                want: step.consumed.to_string(),
+            });
+        }
+        for item in &step.consumed {
+            self.exclude(item)?;
+        }
+        let mut consumed = step.consumed.iter();
+        if step.requires_last_copy
+            && let Some(item) = consumed.find(|item| self.find(&item.kind).is_some())
+        {
+            return Err(ConversionError::Copies(item.to_string()));
+        }
+        // Creating a shared volume that exists already must fail; adding it would only count
+        // another copy.
+        let mut made = step.converted.iter().filter(|item| item.kind.shared);
+        if let Some(item) = made.find(|item| self.find(&item.kind).is_some()) {
+            return Err(ResourcesError::Twice(item.kind.to_string()).into());
+        }
+        for item in &step.converted {
+            self.include(item)?;
+        }
+        Ok(())
     }
 
     /// Removes the innermost reservation of each resource.
@@ -143,7 +153,7 @@ impl Resources {
                 let dynamic = |level: &super::Reservation| level.kind == ReservationType::Dynamic;
                 kind.reservations.retain(|level| !dynamic(level));
             })?;
-            all = all.apply(&[Conversion::new(consumed, converted)])?;
+            all.convert(&Conversion::new(consumed, converted))?;
         }
         Ok(all)
     }

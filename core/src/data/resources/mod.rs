@@ -8,6 +8,8 @@
 
 mod attributes;
 mod conversion;
+mod kind_ref;
+mod list;
 mod name;
 mod parse;
 mod quantities;
@@ -22,6 +24,7 @@ mod volumes;
 
 pub use attributes::{Attribute, AttributeValue, Attributes};
 pub use conversion::{Conversion, ConversionError};
+pub use kind_ref::KindRef;
 pub use name::{NAME_BYTES_MAX, NameError};
 pub use parse::{ParseError, ParseProblem};
 pub use quantities::{CPUS, DENSE, DENSE_NAMES, DISK, GPUS, MEM, Quantities};

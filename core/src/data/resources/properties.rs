@@ -61,10 +61,30 @@ fn resources() -> impl Strategy<Value = Resources> {
     })
 }
 
+/// Generates disk space with the properties that [`resource`] leaves out.
+fn special() -> impl Strategy<Value = Resources> {
+    let item = |property: u8| {
+        let mut kind = ResourceKind::plain("disk");
+        match property {
+            0 => kind.revocable = true,
+            1 => kind.allocation = Some(Role::any()),
+            2 => kind.provider = Some("provider".into()),
+            _ => {
+                kind.disk.get_or_insert_default().volume = Some(Volume::new("data", "data"));
+                kind.shared = property == 3;
+            }
+        }
+        Resource::new(kind, Value::Scalar(Scalar::from_units(1)))
+    };
+    prop::collection::btree_set(0..5_u8, 0..4)
+        .prop_map(move |properties| Resources::new(properties.into_iter().map(item)).unwrap())
+}
+
 fn is_canonical(all: &Resources) -> bool {
     let items: Vec<&Resource> = all.iter().collect();
     items.windows(2).all(|pair| pair[0].kind < pair[1].kind)
         && items.iter().all(|item| !item.value.is_empty())
+        && all.summary() == list::List::new(all.iter().cloned().collect()).summary()
 }
 
 proptest! {
@@ -82,6 +102,30 @@ proptest! {
         let mut quantities = a.quantities();
         quantities.add(&b.quantities());
         prop_assert_eq!(sum.quantities(), quantities);
+    }
+
+    #[test]
+    fn the_summary_agrees_with_the_items(a in resources(), b in special(), c in special()) {
+        let mut all = a.clone();
+        for item in &b {
+            let _ = all.include(item);
+        }
+        for item in a.iter().step_by(2).chain(&c) {
+            let _ = all.exclude(item);
+        }
+        prop_assert!(is_canonical(&all));
+        let mut quantities = Quantities::ZERO;
+        for item in &all {
+            quantities.add_milli(&item.kind.name, item.value.scalar().map_or(0, Scalar::milli));
+        }
+        prop_assert_eq!(all.quantities(), quantities);
+        let any = |has: fn(&ResourceKind) -> bool| all.iter().any(|item| has(&item.kind));
+        prop_assert_eq!(all.has_shared(), any(|kind| kind.shared));
+        prop_assert_eq!(all.has_revocable(), any(|kind| kind.revocable));
+        prop_assert_eq!(all.has_volumes(), any(|kind| kind.volume().is_some()));
+        prop_assert_eq!(all.has_reserved(), any(|kind| kind.reserved_role().is_some()));
+        prop_assert_eq!(all.is_plain(), !any(|kind| *kind != ResourceKind::plain(&kind.name)));
+        prop_assert!(all.unallocated().iter().all(|item| item.kind.allocation.is_none()));
     }
 
     #[test]

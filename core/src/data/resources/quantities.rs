@@ -20,6 +20,18 @@ pub const DISK: usize = 2;
 /// The column of `gpus`.
 pub const GPUS: usize = 3;
 
+/// The column of the resource `name`, if it has one.
+#[inline]
+pub(super) fn column_of(name: &str) -> Option<usize> {
+    match name {
+        "cpus" => Some(CPUS),
+        "mem" => Some(MEM),
+        "disk" => Some(DISK),
+        "gpus" => Some(GPUS),
+        _ => None,
+    }
+}
+
 /// Thousandths of each scalar resource, summed over all reservations. Amounts are never negative.
 /// The four usual names are stored in an array, so that sums over tens of thousands of agents are
 /// fast.
@@ -75,7 +87,7 @@ impl Quantities {
     /// The amount of the resource `name`, in thousandths of its unit; 0 if it is absent.
     #[must_use]
     pub fn milli(&self, name: &str) -> i64 {
-        match DENSE_NAMES.iter().position(|dense| *dense == name) {
+        match column_of(name) {
             Some(column) => self.dense[column],
             None => self.find(name).map_or(0, |at| self.rest[at].1),
         }
@@ -99,13 +111,28 @@ impl Quantities {
         dense.filter(|(_, milli)| *milli != 0).chain(rest)
     }
 
+    /// Iterates over the amounts that are not zero, each with the amount of the same resource in
+    /// `other`.
+    pub fn beside(&self, other: &Quantities) -> impl Iterator<Item = (i64, i64)> {
+        let dense = self.dense.into_iter().zip(other.dense);
+        let rest = self.rest.iter();
+        let rest = rest.map(move |(name, milli)| (*milli, other.milli(name)));
+        dense.filter(|(milli, _)| *milli != 0).chain(rest)
+    }
+
+    /// Whether both have some amount of the same resource.
+    #[must_use]
+    pub fn overlaps(&self, other: &Quantities) -> bool {
+        self.beside(other).any(|(_, theirs)| theirs > 0)
+    }
+
     /// Adds `milli` thousandths of `name`, saturating at the largest `i64`.
     pub fn add_milli(&mut self, name: &Arc<str>, milli: i64) {
         assert!(milli >= 0, "an amount is never negative");
         if milli == 0 {
             return;
         }
-        match DENSE_NAMES.iter().position(|dense| **dense == **name) {
+        match column_of(name) {
             Some(column) => self.dense[column] = self.dense[column].saturating_add(milli),
             None => match self.find(name) {
                 Ok(at) => self.rest[at].1 = self.rest[at].1.saturating_add(milli),
@@ -117,10 +144,8 @@ impl Quantities {
     /// The sum, or `None` if an amount overflows 64 bits.
     #[must_use]
     pub fn checked_add(&self, other: &Quantities) -> Option<Quantities> {
-        let fits = other.iter().all(|(name, milli)| {
-            let ours = self.milli(name);
-            ours.checked_add(milli).is_some()
-        });
+        let mut pairs = other.beside(self);
+        let fits = pairs.all(|(theirs, ours)| ours.checked_add(theirs).is_some());
         fits.then(|| {
             let mut sum = self.clone();
             sum.add(other);

@@ -1,5 +1,6 @@
 //! Inclusive ranges of whole numbers, such as ports.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
@@ -46,10 +47,11 @@ impl fmt::Display for Range {
     }
 }
 
-/// Ranges that are sorted and disjoint. Adjacent ranges are joined into one.
+/// Ranges that are sorted and disjoint. Adjacent ranges are joined into one. Clones share
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Range>")]
-pub struct Ranges(Vec<Range>);
+pub struct Ranges(Arc<[Range]>);
 
 impl Ranges {
     /// Sorts and joins `ranges`.
@@ -82,7 +84,7 @@ impl Ranges {
                 _ => joined.push(range),
             }
         }
-        Ok(Ranges(joined))
+        Ok(Ranges(joined.into()))
     }
 
     /// The ranges in ascending order.
@@ -131,7 +133,7 @@ impl Ranges {
     pub fn intersection(&self, other: &Ranges) -> Ranges {
         let mut at = 0;
         let mut common = Vec::new();
-        for theirs in &other.0 {
+        for theirs in other.as_slice() {
             while let Some(ours) = self.0.get(at).filter(|ours| ours.begin <= theirs.end) {
                 let begin = ours.begin.max(theirs.begin);
                 let end = ours.end.min(theirs.end);
@@ -144,7 +146,7 @@ impl Ranges {
                 at += 1;
             }
         }
-        Ranges(common)
+        Ranges(common.into())
     }
 
     /// Returns the union of both sets of ranges.
@@ -172,7 +174,7 @@ impl Ranges {
         }
         let mut rest = Vec::with_capacity(self.0.len() + other.0.len());
         let mut taken = other.0.iter().peekable();
-        for ours in &self.0 {
+        for ours in self.as_slice() {
             let mut begin = ours.begin;
             let mut used_up = false;
             while let Some(cut) = taken.next_if(|cut| cut.end <= ours.end) {
@@ -192,7 +194,7 @@ impl Ranges {
                 });
             }
         }
-        Ok(Ranges(rest))
+        Ok(Ranges(rest.into()))
     }
 }
 

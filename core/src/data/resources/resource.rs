@@ -1,14 +1,17 @@
 //! A single resource: its kind, with reservations and disk, and its amount.
 
+use super::kind_ref::KindRef;
 use super::name::{self, NameError};
 use super::role::Role;
 use super::value::Value;
+use crate::ids::deserialize_parsed;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
+use core::convert::Infallible;
 use core::fmt;
 use core::hash::{Hash, Hasher};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use thiserror::Error;
 
 /// The maximum number of levels in one reservation.
@@ -147,6 +150,7 @@ pub enum DiskSourceKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ResourceKind {
     /// The name, such as `cpus`.
+    #[serde(deserialize_with = "shared_text")]
     pub name: Arc<str>,
     /// The role to which the resource is offered or allocated; `None` in the agent's own list.
     pub allocation: Option<Role>,
@@ -161,6 +165,11 @@ pub struct ResourceKind {
     pub revocable: bool,
     /// Whether several tasks may use the resource at once; only for persistent volumes.
     pub shared: bool,
+}
+
+/// Reads a string with one allocation. `Arc`'s own implementation needs two.
+fn shared_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
+    deserialize_parsed(deserializer, |text| Ok::<_, Infallible>(Arc::from(text)))
 }
 
 /// Why a `ResourceKind` (a resource's name, reservations and other properties) is invalid.
@@ -338,7 +347,7 @@ impl fmt::Display for ResourceKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
     /// Which kind of resource this is an amount of.
-    pub kind: ResourceKind,
+    pub kind: KindRef,
     /// The amount, ranges or set.
     pub value: Value,
     /// The number of copies of a shared volume; 1 for all other resources.
@@ -348,9 +357,9 @@ pub struct Resource {
 impl Resource {
     /// A resource with a single copy.
     #[must_use]
-    pub const fn new(kind: ResourceKind, value: Value) -> Resource {
+    pub fn new(kind: impl Into<KindRef>, value: Value) -> Resource {
         Resource {
-            kind,
+            kind: kind.into(),
             value,
             copies: 1,
         }

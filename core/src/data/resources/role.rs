@@ -1,9 +1,10 @@
 //! Role names, which are paths in the tree of roles.
 
+use crate::ids::deserialize_parsed;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use core::fmt;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 
 /// The longest role, in bytes.
@@ -36,9 +37,14 @@ pub enum RoleError {
 ///
 /// The rules are those of Mesos. In addition `(`, `)` and `;` are not allowed, so that every role
 /// can be written in the text form of resources.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Role(Arc<str>);
+
+impl<'de> Deserialize<'de> for Role {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Role, D::Error> {
+        deserialize_parsed(deserializer, Role::new)
+    }
+}
 
 impl Serialize for Role {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

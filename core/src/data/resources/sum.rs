@@ -1,5 +1,6 @@
 //! Canonical collections of resources, and their arithmetic.
 
+use super::list::{List, Summary};
 use super::quantities::Quantities;
 use super::resource::{KindError, Resource, ResourceKind};
 use super::role::Role;
@@ -8,7 +9,9 @@ use super::value::{Value, ValueError};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
+use core::cmp::Ordering;
+use core::hash::{Hash, Hasher};
+use core::{fmt, ptr};
 use serde::{Deserialize, Serialize, Serializer};
 use thiserror::Error;
 
@@ -56,12 +59,39 @@ pub enum ResourcesError {
 ///
 /// Clones share one list until one of them changes (copy on write), since the same resources are
 /// copied into many offers, filters and accounts.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(try_from = "Vec<Resource>")]
 pub struct Resources(
     /// The list of resources. An empty list is stored as `None`, which avoids an allocation.
-    Option<Arc<Vec<Resource>>>,
+    Option<Arc<List>>,
 );
+
+impl PartialEq for Resources {
+    fn eq(&self, other: &Resources) -> bool {
+        self.is_shared_with(other)
+            || (self.summary() == other.summary() && self.items() == other.items())
+    }
+}
+
+impl Eq for Resources {}
+
+impl PartialOrd for Resources {
+    fn partial_cmp(&self, other: &Resources) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Resources {
+    fn cmp(&self, other: &Resources) -> Ordering {
+        self.items().cmp(other.items())
+    }
+}
+
+impl Hash for Resources {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.items().hash(state);
+    }
+}
 
 impl Serialize for Resources {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -84,26 +114,40 @@ impl Resources {
     /// # Errors
     /// When an item is invalid or two of them cannot be added.
     pub fn new(items: impl IntoIterator<Item = Resource>) -> Result<Resources, ResourcesError> {
+        let items = items.into_iter();
         let mut sum = Resources::EMPTY;
+        let (expected, _) = items.size_hint();
+        if expected > 0 {
+            let space = Vec::with_capacity(expected.min(RESOURCES_MAX));
+            sum.0 = Some(Arc::new(List::new(space)));
+        }
         for item in items {
             sum.include(&item)?;
         }
+        sum.settle();
         Ok(sum)
     }
 
     /// Creates a collection from items that are sorted by kind, with each kind once and no empty
     /// values.
     pub(super) fn of(items: Vec<Resource>) -> Resources {
-        Resources((!items.is_empty()).then(|| Arc::new(items)))
+        Resources((!items.is_empty()).then(|| Arc::new(List::new(items))))
     }
 
     fn items(&self) -> &[Resource] {
-        self.0.as_ref().map_or(&[], |items| items.as_slice())
+        self.0.as_ref().map_or(&[], |list| list.items())
+    }
+
+    pub(super) fn summary(&self) -> &Summary {
+        match &self.0 {
+            Some(list) => list.summary(),
+            None => &Summary::EMPTY,
+        }
     }
 
     /// The list for modification, no longer shared with clones. A caller that may have emptied the
     /// list must call [`Resources::settle`] afterwards.
-    fn items_mut(&mut self) -> &mut Vec<Resource> {
+    fn list_mut(&mut self) -> &mut List {
         Arc::make_mut(self.0.get_or_insert_default())
     }
 
@@ -148,11 +192,31 @@ impl Resources {
     fn position(&self, kind: &ResourceKind) -> Result<usize, usize> {
         let items = self.items();
         // Most collections are small, and testing kinds for equality is faster than ordering them.
-        let same = |item: &Resource| item.kind == *kind;
-        match items.iter().take(LOOKED_AT_FIRST).position(same) {
+        // Their addresses are faster still.
+        let first = || items.iter().take(LOOKED_AT_FIRST);
+        let identical = first().position(|item| ptr::eq(&*item.kind, kind));
+        match identical.or_else(|| first().position(|item| item.kind == *kind)) {
             Some(at) => Ok(at),
-            None => items.binary_search_by(|item| item.kind.cmp(kind)),
+            None => items.binary_search_by(|item| ResourceKind::cmp(&item.kind, kind)),
         }
+    }
+
+    /// Iterates over the items of `other`, each with the item of the same kind here.
+    fn matching<'a>(
+        &'a self,
+        other: &'a Resources,
+    ) -> impl Iterator<Item = (Option<&'a Resource>, &'a Resource)> {
+        let items = self.items();
+        let mut next = 0;
+        other.iter().map(move |item| {
+            // Both lists are sorted, so the next item is the most likely one.
+            let at = match items.get(next) {
+                Some(ours) if ours.kind == item.kind => Some(next),
+                _ => self.position(&item.kind).ok(),
+            };
+            next = at.map_or(next, |at| at + 1);
+            (at.map(|at| &items[at]), item)
+        })
     }
 
     /// Adds one resource. An empty one is validated but not stored.
@@ -184,14 +248,7 @@ impl Resources {
                 return Err(ResourcesError::Many(self.len() + 1));
             }
             Err(at) => {
-                let items = self.items_mut();
-                if items.len() == items.capacity() {
-                    // Grow by only two items. Most tasks use only CPUs and memory, and there may be
-                    // millions of tasks, but by default the vector would allocate space for four
-                    // items.
-                    items.reserve_exact(2);
-                }
-                items.insert(at, item.clone());
+                self.list_mut().insert(at, item.clone());
                 return Ok(());
             }
         };
@@ -201,7 +258,7 @@ impl Resources {
                 .copies
                 .checked_add(item.copies)
                 .ok_or_else(|| ResourcesError::Copies(name()))?;
-            self.items_mut()[at].copies = copies;
+            self.list_mut().set_copies(at, copies);
             return Ok(());
         }
         if !item.kind.merges() {
@@ -214,7 +271,7 @@ impl Resources {
                 resource: name(),
                 why,
             })?;
-        self.items_mut()[at].value = sum;
+        self.list_mut().set_value(at, sum);
         Ok(())
     }
 
@@ -247,11 +304,12 @@ impl Resources {
             (ours.value.clone(), ours.copies - item.copies)
         };
         if value.is_empty() || copies == 0 {
-            self.items_mut().remove(at);
+            self.list_mut().remove(at);
             self.settle();
         } else {
-            let ours = &mut self.items_mut()[at];
-            (ours.value, ours.copies) = (value, copies);
+            let list = self.list_mut();
+            list.set_value(at, value);
+            list.set_copies(at, copies);
         }
         Ok(())
     }
@@ -259,26 +317,24 @@ impl Resources {
     /// Whether these resources include all resources of `other`.
     #[must_use]
     pub fn contains(&self, other: &Resources) -> bool {
-        self.is_shared_with(other) || other.iter().all(|item| self.contains_item(item))
+        if self.is_shared_with(other) {
+            return true;
+        }
+        let mut pairs = self.matching(other);
+        pairs.all(|(ours, item)| ours.is_some_and(|ours| covers(ours, item)))
     }
 
     /// Whether this collection contains the whole amount of the resource `item`.
     #[must_use]
     pub fn contains_item(&self, item: &Resource) -> bool {
-        self.find(&item.kind).is_some_and(|ours| {
-            if item.kind.merges() {
-                ours.value.contains(&item.value)
-            } else {
-                ours.value == item.value && ours.copies >= item.copies
-            }
-        })
+        self.find(&item.kind).is_some_and(|ours| covers(ours, item))
     }
 
     /// The resources that are in both.
     #[must_use]
     pub fn intersection(&self, other: &Resources) -> Resources {
-        let common = other.iter().filter_map(|item| {
-            let ours = self.find(&item.kind)?;
+        let common = self.matching(other).filter_map(|(ours, item)| {
+            let ours = ours?;
             let mut item = item.clone();
             if item.kind.merges() {
                 item.value = ours.value.intersection(&item.value)?;
@@ -343,6 +399,10 @@ impl Resources {
     /// The amounts of all scalars by name. A shared volume counts once.
     #[must_use]
     pub fn quantities(&self) -> Quantities {
+        let summary = self.summary();
+        if summary.other_scalars == 0 {
+            return Quantities::from_columns(summary.dense);
+        }
         let mut sum = Quantities::ZERO;
         for item in self {
             if let Value::Scalar(scalar) = item.value {
@@ -350,6 +410,29 @@ impl Resources {
             }
         }
         sum
+    }
+
+    /// Whether no resource is allocated, reserved or revocable, or has disk information or a
+    /// provider.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        let summary = self.summary();
+        summary.allocated == 0
+            && summary.reserved == 0
+            && summary.revocable == 0
+            && summary.special == 0
+    }
+
+    /// Whether there are revocable resources.
+    #[must_use]
+    pub fn has_revocable(&self) -> bool {
+        self.summary().revocable > 0
+    }
+
+    /// Whether there are reserved resources.
+    #[must_use]
+    pub fn has_reserved(&self) -> bool {
+        self.summary().reserved > 0
     }
 
     /// The resources for which `keep` returns true.
@@ -370,12 +453,18 @@ impl Resources {
     /// All reserved resources.
     #[must_use]
     pub fn reserved(&self) -> Resources {
+        if !self.has_reserved() {
+            return Resources::EMPTY;
+        }
         self.filter(|item| !item.kind.reservations.is_empty())
     }
 
     /// All unreserved resources.
     #[must_use]
     pub fn unreserved(&self) -> Resources {
+        if !self.has_reserved() {
+            return self.clone();
+        }
         self.filter(|item| item.kind.reservations.is_empty())
     }
 
@@ -383,6 +472,9 @@ impl Resources {
     /// or an ancestor.
     #[must_use]
     pub fn allocatable_to(&self, role: &Role) -> Resources {
+        if !self.has_reserved() {
+            return self.clone();
+        }
         self.filter(|item| item.kind.is_allocatable_to(role))
     }
 
@@ -407,6 +499,9 @@ impl Resources {
     }
 
     fn is_marked(&self, role: Option<&Role>) -> bool {
+        if role.is_none() {
+            return self.summary().allocated == 0;
+        }
         let mut items = self.iter();
         items.all(|item| item.kind.allocation.as_ref() == role)
     }
@@ -450,6 +545,15 @@ impl Resources {
             }
         }
         Resources::of(sum)
+    }
+}
+
+/// Whether `ours` contains the whole amount of `item`, which is of the same kind.
+fn covers(ours: &Resource, item: &Resource) -> bool {
+    if item.kind.merges() {
+        ours.value.contains(&item.value)
+    } else {
+        ours.value == item.value && ours.copies >= item.copies
     }
 }
 

@@ -32,6 +32,9 @@ impl Resources {
     /// that are neither reserved nor revocable.
     #[must_use]
     pub fn quota_amounts(&self) -> super::Quantities {
+        if self.is_plain() {
+            return self.quantities();
+        }
         let counted = self.filter(|item| item.kind.reservations.is_empty() && !item.kind.revocable);
         counted.quantities()
     }
@@ -59,7 +62,7 @@ impl Resources {
     /// `stored`. A task may describe a volume differently from how it was created.
     #[must_use]
     pub fn described_as(&self, stored: &Resources) -> Resources {
-        if self.iter().all(|item| item.kind.volume().is_none()) {
+        if !self.has_volumes() {
             return self.clone();
         }
         self.each(|item| {
@@ -72,7 +75,7 @@ impl Resources {
     /// Whether there are shared volumes.
     #[must_use]
     pub fn has_shared(&self) -> bool {
-        self.iter().any(|item| item.kind.shared)
+        self.summary().shared > 0
     }
 
     /// All shared volumes.
@@ -88,19 +91,22 @@ impl Resources {
     /// volumes can be equal and still differ in how the volumes are mounted.
     #[must_use]
     pub fn has_volumes(&self) -> bool {
-        self.iter().any(|item| item.kind.volume().is_some())
+        self.summary().volumes > 0
     }
 
     /// All resources except shared volumes.
     #[must_use]
     pub fn exclusive(&self) -> Resources {
+        if !self.has_shared() {
+            return self.clone();
+        }
         self.filter(|item| !item.kind.shared)
     }
 
     /// The same resources with one copy of each shared volume.
     #[must_use]
     pub fn single(&self) -> Resources {
-        if self.iter().all(|item| item.copies == 1) {
+        if !self.has_shared() || self.iter().all(|item| item.copies == 1) {
             return self.clone();
         }
         self.each(|item| item.copies = 1)
