@@ -214,7 +214,7 @@ impl Allocator {
         let roles: BTreeSet<&Role> = total.filter_map(|item| item.kind.reserved_role()).collect();
         let roles = roles.into_iter();
         let new = roles
-            .map(|role| self.reservations.add(role, &self.clients))
+            .map(|role| self.reservations.add(role, &self.tree))
             .collect();
         let old = core::mem::replace(&mut self.agents.at_mut(slot).reserved, new);
         for reserved in old {

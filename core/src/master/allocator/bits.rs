@@ -1,17 +1,78 @@
 //! Growable bit sets of small numbers.
 
 use alloc::vec::Vec;
+use core::ops::{Deref, DerefMut};
 use serde::{Deserialize, Serialize};
 
 /// A set of slot numbers. Numbers beyond the last word are not in the set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Bits {
-    words: Vec<u64>,
+    words: Words,
+}
+
+/// A list of words that needs no allocation for the first one. Each declined offer creates a set of
+/// clients, and most clusters have at most 64 of them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Words {
+    One([u64; 1]),
+    Many(Vec<u64>),
+}
+
+impl Default for Words {
+    fn default() -> Words {
+        Words::One([0])
+    }
+}
+
+impl Words {
+    /// Appends zeros until there are at least `length` words.
+    fn grow(&mut self, length: usize) {
+        if length <= self.len() {
+            return;
+        }
+        match self {
+            Words::One([first]) => {
+                let mut words = alloc::vec![0; length];
+                words[0] = *first;
+                *self = Words::Many(words);
+            }
+            Words::Many(words) => words.resize(length, 0),
+        }
+    }
+
+    fn clear(&mut self) {
+        match self {
+            Words::One(word) => *word = [0],
+            Words::Many(words) => words.clear(),
+        }
+    }
+}
+
+impl Deref for Words {
+    type Target = [u64];
+
+    fn deref(&self) -> &[u64] {
+        match self {
+            Words::One(word) => word,
+            Words::Many(words) => words,
+        }
+    }
+}
+
+impl DerefMut for Words {
+    fn deref_mut(&mut self) -> &mut [u64] {
+        match self {
+            Words::One(word) => word,
+            Words::Many(words) => words,
+        }
+    }
 }
 
 impl Bits {
     pub(super) const fn new() -> Bits {
-        Bits { words: Vec::new() }
+        Bits {
+            words: Words::One([0]),
+        }
     }
 
     pub(super) fn has(&self, at: u32) -> bool {
@@ -23,9 +84,7 @@ impl Bits {
     pub(super) fn set(&mut self, at: u32) -> bool {
         let word = at as usize / 64;
         let bit = 1_u64 << (at % 64);
-        if self.words.len() <= word {
-            self.words.resize(word + 1, 0);
-        }
+        self.words.grow(word + 1);
         let new = self.words[word] & bit == 0;
         self.words[word] |= bit;
         new
@@ -52,11 +111,12 @@ impl Bits {
 
     /// Removes all members and keeps the memory.
     pub(super) fn clear(&mut self) {
-        self.words.fill(0);
+        self.words.clear();
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.words.iter().all(|word| *word == 0)
+        // The last word was added for a member, so it usually decides.
+        self.words.iter().rev().all(|word| *word == 0)
     }
 
     pub(super) fn count(&self) -> u32 {
@@ -65,20 +125,18 @@ impl Bits {
 
     pub(super) fn copy_from(&mut self, other: &Bits) {
         self.words.clear();
-        self.words.extend_from_slice(&other.words);
+        self.add_all(other);
     }
 
     pub(super) fn add_all(&mut self, other: &Bits) {
-        if self.words.len() < other.words.len() {
-            self.words.resize(other.words.len(), 0);
-        }
-        for (ours, theirs) in self.words.iter_mut().zip(&other.words) {
+        self.words.grow(other.words.len());
+        for (ours, theirs) in self.words.iter_mut().zip(other.words.iter()) {
             *ours |= theirs;
         }
     }
 
     pub(super) fn remove_all(&mut self, other: &Bits) {
-        for (ours, theirs) in self.words.iter_mut().zip(&other.words) {
+        for (ours, theirs) in self.words.iter_mut().zip(other.words.iter()) {
             *ours &= !theirs;
         }
     }
@@ -90,7 +148,7 @@ impl Bits {
     }
 
     pub(super) fn meets(&self, other: &Bits) -> bool {
-        let mut pairs = self.words.iter().zip(&other.words);
+        let mut pairs = self.words.iter().zip(other.words.iter());
         pairs.any(|(ours, theirs)| ours & theirs != 0)
     }
 

@@ -15,7 +15,7 @@ pub(super) struct Borrowed {
 
 /// The amounts of the revocable ones among `resources`, if there are any.
 fn revocable(resources: &Resources) -> Option<Quantities> {
-    if !resources.iter().any(|item| item.kind.revocable) {
+    if !resources.has_revocable() {
         return None;
     }
     Some(resources.filter(|item| item.kind.revocable).quantities())
@@ -25,7 +25,9 @@ impl Borrowed {
     /// What a role and its descendants have borrowed.
     pub(super) fn of(&self, role: &Role) -> Quantities {
         let mut sum = Quantities::ZERO;
-        for (_, amounts) in self.by_role.iter().filter(|(it, _)| role.covers(it)) {
+        let later = self.by_role.range(role..);
+        let alike = later.take_while(|(it, _)| it.as_str().starts_with(role.as_str()));
+        for (_, amounts) in alike.filter(|(it, _)| role.covers(it)) {
             sum.add(amounts);
         }
         sum

@@ -4,6 +4,7 @@ use super::FrameworkIndex;
 use super::accepts::Accepts;
 use super::bits::Bits;
 use super::slots::Slots;
+use super::tree::Tree;
 use crate::ids::FrameworkId;
 use crate::resources::{Quantities, Role};
 use alloc::boxed::Box;
@@ -17,14 +18,13 @@ pub(super) struct Framework {
     pub(super) id: FrameworkId,
     pub(super) active: bool,
     pub(super) accepts: Accepts,
-    /// The framework's clients, by role. Few frameworks have more than a handful.
-    pub(super) clients: Vec<(Role, u32)>,
+    /// The framework's clients, by role.
+    pub(super) clients: BTreeMap<Role, u32>,
 }
 
 impl Framework {
     pub(super) fn client(&self, role: &Role) -> Option<u32> {
-        let found = self.clients.iter().find(|(other, _)| other == role);
-        found.map(|(_, client)| *client)
+        self.clients.get(role).copied()
     }
 }
 
@@ -98,14 +98,14 @@ impl Reservations {
     }
 
     /// Increments the number of agents with reservations for `role`. Returns the role's slot.
-    pub(super) fn add(&mut self, role: &Role, clients: &Slots<Client>) -> u32 {
+    pub(super) fn add(&mut self, role: &Role, tree: &Tree) -> u32 {
         if let Some(slot) = self.by_role.get(role) {
             self.entries.at_mut(*slot).agents += 1;
             return *slot;
         }
         let mut covered = Bits::new();
-        for (client, entry) in clients.iter() {
-            covered.put(client, role.covers(&entry.role));
+        for client in tree.clients_under(role) {
+            covered.set(client);
         }
         let (slot, _) = self.entries.insert(Reserved {
             role: role.clone(),
@@ -131,12 +131,12 @@ impl Reservations {
         &self.entries.at(slot).clients
     }
 
-    /// Records that `client` was added in `role`, or removed if `role` is `None`.
-    pub(super) fn note_client(&mut self, client: u32, role: Option<&Role>) {
-        for slot in self.by_role.values() {
-            let entry = self.entries.at_mut(*slot);
-            let covered = role.is_some_and(|role| entry.role.covers(role));
-            entry.clients.put(client, covered);
+    /// Records that `client` was added in `role`, or removed from it.
+    pub(super) fn note_client(&mut self, client: u32, role: &Role, exists: bool) {
+        for owner in core::iter::successors(Some(role.clone()), Role::parent) {
+            if let Some(slot) = self.by_role.get(&owner) {
+                self.entries.at_mut(*slot).clients.put(client, exists);
+            }
         }
     }
 }

@@ -56,9 +56,31 @@ impl Allocator {
         excluded: bool,
     ) -> Result<(), AllocatorError> {
         let slot = self.agent_slot(agent)?;
-        self.set_condition(framework, role, |conditions| {
-            conditions.excluded.put(slot, excluded);
-        })
+        let Some(client) = self.subscribed_client(framework, role)? else {
+            return Ok(());
+        };
+        let agents = &mut self.clients.at_mut(client).conditions.excluded;
+        if agents.has(slot) == excluded {
+            return Ok(());
+        }
+        agents.put(slot, excluded);
+        self.on_conditions_changed(client);
+        if self.active.has(client) {
+            // Waking the client would make each agent's registration visit all other agents.
+            self.touch(slot);
+            self.urgent = true;
+        }
+        Ok(())
+    }
+
+    fn subscribed_client(
+        &self,
+        framework: FrameworkIndex,
+        role: &Role,
+    ) -> Result<Option<u32>, AllocatorError> {
+        let slot = self.framework_slot(framework)?;
+        let client = self.frameworks.at(slot).client(role);
+        Ok(client.filter(|client| self.clients.at(*client).subscribed))
     }
 
     /// Changes a framework's conditions in `role`. Does nothing if the framework is not subscribed
@@ -69,9 +91,7 @@ impl Allocator {
         role: &Role,
         change: impl FnOnce(&mut Conditions),
     ) -> Result<(), AllocatorError> {
-        let slot = self.framework_slot(framework)?;
-        let client = self.frameworks.at(slot).client(role);
-        let Some(client) = client.filter(|client| self.clients.at(*client).subscribed) else {
+        let Some(client) = self.subscribed_client(framework, role)? else {
             return Ok(());
         };
         let before = self.clients.at(client).conditions.clone();
@@ -97,7 +117,7 @@ impl Allocator {
     /// sizes have changed, checks again which agents have enough free resources for an offer.
     fn on_conditions_changed(&mut self, client: u32) {
         let conditions = &self.clients.at(client).conditions;
-        let some = *conditions != Conditions::default();
+        let some = conditions.least.is_some() || !conditions.excluded.is_empty();
         self.conditional.clients.put(client, some);
         let mut minimums: Vec<Quantities> = Vec::new();
         for client in self.conditional.clients.iter() {

@@ -17,6 +17,10 @@ impl Counted {
     /// resources count only while the agent is active.
     pub(super) fn of(free: &Resources, active: bool) -> Counted {
         let mut counted = Counted::default();
+        if active && free.is_plain() {
+            counted.unreserved = free.quantities();
+            return counted;
+        }
         // Skip ranges and sets: they have no amount and would leave empty entries.
         let scalars = free.iter();
         for item in scalars.filter(|item| matches!(item.value, Value::Scalar(_))) {

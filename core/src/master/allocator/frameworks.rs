@@ -7,6 +7,7 @@ use super::quotas::UNBOUND;
 use super::{Allocator, AllocatorError, CLIENTS_MAX, FrameworkIndex};
 use crate::ids::FrameworkId;
 use crate::resources::{Role, Scalar};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 impl Allocator {
@@ -33,7 +34,7 @@ impl Allocator {
             id,
             active: false,
             accepts: Accepts::EVERYTHING,
-            clients: Vec::new(),
+            clients: BTreeMap::new(),
         };
         self.frameworks.insert(framework, entry);
         self.update_framework(framework, roles, suppressed)
@@ -58,6 +59,8 @@ impl Allocator {
             let client = self.client_for(framework, role);
             self.clients.at_mut(client).subscribed = true;
         }
+        let roles = BTreeSet::from_iter(roles);
+        let suppressed = BTreeSet::from_iter(suppressed);
         let all = self.frameworks.at(slot).clients.clone();
         for (role, client) in &all {
             let entry = self.clients.at_mut(*client);
@@ -202,7 +205,7 @@ impl Allocator {
             return Ok(());
         }
         entry.accepts = accepts;
-        for (_, client) in entry.clients.clone() {
+        for client in self.clients_of(slot, &[]) {
             self.accepting.note(client, Some(accepts));
             if self.active.has(client) {
                 self.wake(client);
@@ -221,14 +224,24 @@ impl Allocator {
             return Err(AllocatorError::Weight(weight));
         }
         self.tree.set_weight(role, weight);
-        self.urgent |= self.tree.roles.contains_key(role);
+        self.urgent |= self.has_role(role);
         Ok(())
     }
 
+    /// Whether a framework is subscribed to `role` or a role below it, or still holds resources
+    /// there.
+    #[must_use]
+    pub fn has_role(&self, role: &Role) -> bool {
+        self.tree.roles.contains_key(role)
+    }
+
     fn clients_of(&self, slot: u32, roles: &[Role]) -> Vec<u32> {
-        let all = self.frameworks.at(slot).clients.iter();
-        let named = all.filter(|(role, _)| roles.is_empty() || roles.contains(role));
-        named.map(|(_, client)| *client).collect()
+        let framework = self.frameworks.at(slot);
+        if roles.is_empty() {
+            return framework.clients.values().copied().collect();
+        }
+        let named = roles.iter().filter_map(|role| framework.client(role));
+        named.collect()
     }
 
     /// The client that represents an existing framework in `role`. If the client does not exist, it
@@ -254,9 +267,9 @@ impl Allocator {
         let entry = self.clients.at_mut(client);
         (entry.node, entry.bound) = (node, bound);
         let entry = self.frameworks.at_mut(framework.slot());
-        entry.clients.push((role.clone(), client));
+        entry.clients.insert(role.clone(), client);
         self.accepting.note(client, Some(entry.accepts));
-        self.reservations.note_client(client, Some(role));
+        self.reservations.note_client(client, role, true);
         client
     }
 
@@ -319,12 +332,12 @@ impl Allocator {
         self.forget_filters(client);
         let removed = self.clients.remove(client);
         self.tree.remove_client(removed.node, &removed.role);
-        self.reservations.note_client(client, None);
+        self.reservations.note_client(client, &removed.role, false);
         self.quota.forget_client(client, removed.bound);
         self.borrowed.forget_client(client, &removed.role);
         self.quota.moved = true;
         self.accepting.note(client, None);
         let framework = self.frameworks.at_mut(removed.framework.slot());
-        framework.clients.retain(|(_, other)| *other != client);
+        framework.clients.remove(&removed.role);
     }
 }

@@ -12,20 +12,20 @@
 use super::agent::Agent;
 use super::bits::Bits;
 use super::counted::{Counted, add_item};
-use super::quotas::{Bound, Quotas, UNBOUND};
+use super::quotas::{Quotas, UNBOUND};
 use super::records::Records;
 use super::{Allocator, AllocatorError};
 use crate::ids::AgentId;
 use crate::model::{Limits, Quota};
 use crate::resources::{Quantities, Resource, Role};
-use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 impl Allocator {
     /// Sets the quotas of roles. A default [`Quota`] removes a role's quota. What is held already
-    /// stays allocated, even beyond the limits. All sums are computed from scratch, so pass several
-    /// changes in one call.
+    /// stays allocated, even beyond the limits.
     ///
     /// # Errors
     /// When a role is not a top-level role, or its guarantees exceed its limits. Nothing is changed
@@ -37,54 +37,50 @@ impl Allocator {
         if let Some((role, _)) = changes.iter().find(wrong) {
             return Err(AllocatorError::Quota(role.clone()));
         }
-        let mut quotas: BTreeMap<Role, Quota> = BTreeMap::new();
-        for bound in core::mem::take(&mut self.quota.bounds) {
-            quotas.insert(bound.role, bound.quota);
-        }
+        let was_on = self.quota.is_on();
         for (role, quota) in changes {
             if quota.is_default() {
-                quotas.remove(role);
-            } else {
-                quotas.insert(role.clone(), quota.clone());
+                self.remove_bound(role);
+            } else if self.quota.put(role, quota) {
+                for client in self.tree.clients_under(role) {
+                    self.clients.at_mut(client).bound = self.quota.note_client(client, role);
+                }
             }
         }
-        let breach = core::mem::take(&mut self.quota.breach);
-        self.quota = Quotas::default();
-        self.quota.breach = breach;
-        for (at, (role, quota)) in quotas.into_iter().enumerate() {
-            self.quota.by_role.insert(role.clone(), at as u32);
-            self.quota.bounds.push(Bound {
-                role,
-                quota,
-                clients: Bits::new(),
-                consumed: Quantities::ZERO,
-                unmet: Quantities::ZERO,
-            });
+        if self.quota.is_on() != was_on {
+            self.recount_all();
         }
-        self.rebuild_quota();
+        self.refresh_quota();
+        // Consider all agents again under the new quotas.
+        self.quota.held_back.clear();
+        self.dirty.copy_from(&self.available);
+        self.urgent = true;
         Ok(())
     }
 
-    /// Recomputes the sums of free and consumed resources from scratch, after the quotas have
-    /// changed.
-    fn rebuild_quota(&mut self) {
-        let clients: Vec<(u32, Role)> = self
-            .clients
-            .iter()
-            .map(|(client, entry)| (client, entry.role.clone()))
-            .collect();
-        for (client, role) in clients {
-            self.clients.at_mut(client).bound = self.quota.note_client(client, &role);
+    fn remove_bound(&mut self, role: &Role) {
+        let Some(at) = self.quota.by_role.get(role).copied() else {
+            return;
+        };
+        for client in self.quota.remove(at).clients.iter() {
+            self.clients.at_mut(client).bound = UNBOUND;
         }
+        if let Some(moved) = self.quota.bounds.get(at as usize) {
+            for client in moved.clients.iter() {
+                self.clients.at_mut(client).bound = at;
+            }
+        }
+    }
+
+    /// Computes the sums of free resources for the first quota, or clears them after the last one.
+    fn recount_all(&mut self) {
+        self.quota.free = Quantities::ZERO;
+        self.quota.reserved.clear();
         let slots: Vec<u32> = self.agents.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
             self.agents.at_mut(slot).ledger.counted = None;
             self.recount(slot);
         }
-        self.refresh_quota();
-        // Consider all agents again under the new quotas.
-        self.dirty.copy_from(&self.available);
-        self.urgent = true;
     }
 
     /// Recounts the free resources of the agent in `slot`, and updates the cluster-wide sums that
@@ -95,8 +91,8 @@ impl Allocator {
         }
         let agent = self.agents.at_mut(slot);
         let new = Counted::of(&agent.free, agent.active);
-        let old = agent.ledger.counted.replace(Box::new(new.clone()));
-        self.quota.swap(old.as_deref(), Some(&new));
+        self.quota.swap(agent.ledger.counted.as_deref(), Some(&new));
+        **agent.ledger.counted.get_or_insert_default() = new;
         self.quota.moved = true;
     }
 
@@ -110,9 +106,24 @@ impl Allocator {
 
     /// Updates consumption and unmet guarantees of every role with a quota.
     pub(super) fn refresh_quota(&mut self) {
-        for bound in 0..self.quota.bounds.len() {
-            self.refresh_bound(bound as u32);
+        for bound in self.outdated_bounds().iter() {
+            self.refresh_bound(bound);
         }
+        self.quota.stale.clear();
+        self.tree.recharged.clear();
+    }
+
+    /// The indices of the quotas whose roles' consumption may have changed since it was computed.
+    pub(super) fn outdated_bounds(&self) -> Bits {
+        let mut outdated = self.quota.stale.clone();
+        for client in self.tree.recharged.iter() {
+            if let Some(client) = self.clients.find(client)
+                && client.bound != UNBOUND
+            {
+                outdated.set(client.bound);
+            }
+        }
+        outdated
     }
 
     /// Recomputes the consumption and the unmet guarantees of the role whose quota entry has the
@@ -121,8 +132,21 @@ impl Allocator {
         if bound == UNBOUND {
             return;
         }
-        let consumed = self.consumed_by(&self.quota.bounds[bound as usize].role);
+        let entry = &self.quota.bounds[bound as usize];
+        let consumed = self.consumed_by(&entry.role);
+        let is_exhausted = self.is_exhausted(&entry.quota.limits, &consumed);
+        self.quota.set_exhausted(bound as usize, is_exhausted);
         self.quota.update_bound(bound as usize, consumed);
+    }
+
+    /// Whether `limits` leave less than the cluster-wide minimum for offers.
+    fn is_exhausted(&self, limits: &Limits, consumed: &Quantities) -> bool {
+        let exceeds = |(name, milli): (&str, i64)| {
+            let limit = limits.milli(name);
+            limit.is_some_and(|limit| limit - consumed.milli(name) < milli)
+        };
+        let mut minimums = self.options.min_allocatable.iter();
+        minimums.all(|least| least.iter().any(exceeds))
     }
 
     /// The consumption of a top-level role. Valid only while a role has a quota, since the sums are
@@ -177,15 +201,50 @@ impl Allocator {
         self.quota.required.saturating_sub(&self.quota.free)
     }
 
-    /// Roles whose consumption exceeds their limits, with these limits.
+    /// Roles whose consumption exceeds their limits, with these limits, sorted by name.
     pub fn beyond_limits(&self) -> impl Iterator<Item = (&Role, &Limits)> {
-        let bounds = self.quota.bounds.iter();
-        let limited = bounds.filter(|bound| !bound.quota.limits.is_empty());
-        let beyond = limited.filter(|bound| {
-            let consumed = self.consumed_by(&bound.role);
-            !bound.quota.limits.contains(&consumed)
-        });
-        beyond.map(|bound| (&bound.role, &bound.quota.limits))
+        let mut beyond = BTreeMap::new();
+        if !self.quota.is_on() {
+            return beyond.into_iter();
+        }
+        let mut candidates = self.outdated_bounds();
+        candidates.add_all(&self.quota.beyond);
+        for at in candidates.iter() {
+            let bound = &self.quota.bounds[at as usize];
+            let limits = &bound.quota.limits;
+            if !limits.is_empty() && !limits.contains(&self.consumed_by(&bound.role)) {
+                beyond.insert(&bound.role, limits);
+            }
+        }
+        beyond.into_iter()
+    }
+
+    /// Checks that what is stored for each quota equals a recount, unless it is marked as outdated.
+    pub(super) fn bounds_are_current(&self) -> Result<(), String> {
+        let quota = &self.quota;
+        let outdated = self.outdated_bounds();
+        let mut exhausted = Bits::new();
+        let mut lacking = Bits::new();
+        for (bound, at) in quota.bounds.iter().zip(0..) {
+            let limits = &bound.quota.limits;
+            let is_current = outdated.has(at)
+                || (bound.consumed == self.consumed_by(&bound.role)
+                    && quota.beyond.has(at) != limits.contains(&bound.consumed)
+                    && bound.is_exhausted == self.is_exhausted(limits, &bound.consumed));
+            if !is_current || quota.bound_of(&bound.role) != at {
+                return Err(format!("the quota of {} has outdated sums", bound.role));
+            }
+            if bound.is_exhausted {
+                exhausted.add_all(&bound.clients);
+            }
+            if !bound.unmet.is_zero() {
+                lacking.add_all(&bound.clients);
+            }
+        }
+        if exhausted != quota.exhausted || lacking != quota.lacking {
+            return Err(String::from("the sets of clients differ from their quotas"));
+        }
+        Ok(())
     }
 
     /// Whether any role has a quota.

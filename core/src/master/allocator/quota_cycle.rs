@@ -126,6 +126,11 @@ impl Allocator {
         let agent = self.agents.at(slot);
         let conditional = !self.conditional.clients.is_empty();
         let plain = agent.reserved.is_empty() && !agent.traits.items && !conditional;
+        if plain && eligible.meets(&self.quota.exhausted) {
+            // No part of this agent is both large enough and within their limits.
+            eligible.remove_all(&self.quota.exhausted);
+            *held_back = true;
+        }
         let surplus = self.quota.surplus();
         let candidates = eligible.count();
         for _ in 0..candidates {

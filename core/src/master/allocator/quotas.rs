@@ -23,13 +23,27 @@ pub(super) struct Bound {
     pub(super) consumed: Quantities,
     /// The part of the role's guarantees that was unmet when `consumed` was last computed.
     pub(super) unmet: Quantities,
+    /// Whether the limits left too little for any offer when `consumed` was last computed.
+    pub(super) is_exhausted: bool,
+    /// The role's consumption at the end of the last cycle.
+    settled: Quantities,
 }
 
 /// The quotas of all roles, and the cluster-wide sums of resources that are needed to enforce them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Quotas {
+    /// The quotas, in no particular order.
     pub(super) bounds: Vec<Bound>,
     pub(super) by_role: BTreeMap<Role, u32>,
+    /// Indices in `bounds` whose `consumed` may be outdated, besides those of the clients that the
+    /// tree lists as recharged.
+    pub(super) stale: Bits,
+    /// Indices in `bounds` whose `consumed` exceeds the limits.
+    pub(super) beyond: Bits,
+    /// Indices in `bounds` whose `consumed` may differ from their `settled`.
+    unsettled: Bits,
+    /// Clients of roles whose limits are exhausted.
+    pub(super) exhausted: Bits,
     /// All clients to which a quota applies.
     pub(super) bound_clients: Bits,
     /// The free unreserved scalars of active agents.
@@ -43,9 +57,8 @@ pub(super) struct Quotas {
     /// Agents with free resources that a client would accept, but that its quota or the guarantees
     /// of other roles did not allow.
     pub(super) held_back: Bits,
-    /// The surplus (see [`Quotas::surplus`]) and each role's consumption at the end of the last
-    /// cycle.
-    settled: (Quantities, Vec<Quantities>),
+    /// The surplus (see [`Quotas::surplus`]) at the end of the last cycle.
+    settled: Quantities,
     /// Whether the cluster's surplus, or any role's consumption, may have changed since the last
     /// allocation cycle.
     pub(super) moved: bool,
@@ -78,6 +91,52 @@ impl Quotas {
         self.by_role.get(&role.top()).copied().unwrap_or(UNBOUND)
     }
 
+    /// Sets the quota of a role. Returns whether the role had none; the caller must then pass its
+    /// clients to [`Quotas::note_client`].
+    pub(super) fn put(&mut self, role: &Role, quota: &Quota) -> bool {
+        if let Some(at) = self.by_role.get(role) {
+            self.bounds[*at as usize].quota = quota.clone();
+            self.stale.set(*at);
+            return false;
+        }
+        let at = self.bounds.len() as u32;
+        self.by_role.insert(role.clone(), at);
+        self.stale.set(at);
+        self.bounds.push(Bound {
+            role: role.clone(),
+            quota: quota.clone(),
+            clients: Bits::new(),
+            consumed: Quantities::ZERO,
+            unmet: Quantities::ZERO,
+            is_exhausted: false,
+            settled: Quantities::ZERO,
+        });
+        true
+    }
+
+    /// Removes the quota with the index `at`. The last quota takes that index.
+    pub(super) fn remove(&mut self, at: u32) -> Bound {
+        let removed = self.bounds.swap_remove(at as usize);
+        self.by_role.remove(&removed.role);
+        self.required.sub(&removed.unmet);
+        for clients in [
+            &mut self.bound_clients,
+            &mut self.lacking,
+            &mut self.exhausted,
+        ] {
+            clients.remove_all(&removed.clients);
+        }
+        let last = self.bounds.len() as u32;
+        for indices in [&mut self.stale, &mut self.beyond, &mut self.unsettled] {
+            indices.put(at, indices.has(last));
+            indices.unset(last);
+        }
+        if let Some(moved) = self.bounds.get(at as usize) {
+            self.by_role.insert(moved.role.clone(), at);
+        }
+        removed
+    }
+
     /// Records a new client. Returns the index of the quota that applies to it, or [`UNBOUND`].
     pub(super) fn note_client(&mut self, client: u32, role: &Role) -> u32 {
         let bound = self.bound_of(role);
@@ -86,6 +145,9 @@ impl Quotas {
             self.bound_clients.set(client);
             if !self.bounds[bound as usize].unmet.is_zero() {
                 self.lacking.set(client);
+            }
+            if self.bounds[bound as usize].is_exhausted {
+                self.exhausted.set(client);
             }
         }
         bound
@@ -97,7 +159,19 @@ impl Quotas {
             self.bounds[bound as usize].clients.unset(client);
             self.bound_clients.unset(client);
             self.lacking.unset(client);
+            self.exhausted.unset(client);
+            self.stale.set(bound);
         }
+    }
+
+    pub(super) fn set_exhausted(&mut self, bound: usize, is_exhausted: bool) {
+        let entry = &mut self.bounds[bound];
+        if is_exhausted && !entry.is_exhausted {
+            self.exhausted.add_all(&entry.clients);
+        } else if entry.is_exhausted && !is_exhausted {
+            self.exhausted.remove_all(&entry.clients);
+        }
+        entry.is_exhausted = is_exhausted;
     }
 
     /// Updates the quota with the index `bound`: stores how much its role currently consumes, and
@@ -109,9 +183,12 @@ impl Quotas {
         self.required.sub(&entry.unmet);
         if entry.unmet.is_zero() && !unmet.is_zero() {
             self.lacking.add_all(&entry.clients);
-        } else if unmet.is_zero() {
+        } else if unmet.is_zero() && !entry.unmet.is_zero() {
             self.lacking.remove_all(&entry.clients);
         }
+        let is_within = entry.quota.limits.contains(&consumed);
+        self.beyond.put(bound as u32, !is_within);
+        self.unsettled.set(bound as u32);
         (entry.consumed, entry.unmet) = (consumed, unmet);
     }
 
@@ -123,6 +200,13 @@ impl Quotas {
     /// Updates the sums of free resources for one agent: subtracts its `old` contribution and adds
     /// the `new` one.
     pub(super) fn swap(&mut self, old: Option<&Counted>, new: Option<&Counted>) {
+        for counted in old.into_iter().chain(new) {
+            for (role, _) in &counted.reserved {
+                if let Some(bound) = self.by_role.get(role) {
+                    self.stale.set(*bound);
+                }
+            }
+        }
         if let Some(new) = new {
             self.free.add(&new.unreserved);
             for (role, more) in &new.reserved {
@@ -146,19 +230,20 @@ impl Quotas {
 
     /// Whether quotas allow more allocations than at the end of the last cycle.
     pub(super) fn has_grown(&self) -> bool {
-        let (surplus, consumed) = &self.settled;
-        let pairs = self.bounds.iter().zip(consumed);
-        !surplus.contains(&self.surplus())
-            || pairs
-                .into_iter()
-                .any(|(bound, before)| !bound.consumed.contains(before))
+        let mut changed = self.unsettled.iter().map(|at| &self.bounds[at as usize]);
+        !self.settled.contains(&self.surplus())
+            || changed.any(|bound| !bound.consumed.contains(&bound.settled))
     }
 
     /// Called at the end of a cycle. Stores the surplus and each role's consumption, so that
     /// [`Quotas::has_grown`] can compare them with later ones.
     pub(super) fn settle(&mut self) {
-        let consumed = self.bounds.iter().map(|bound| bound.consumed.clone());
-        self.settled = (self.surplus(), consumed.collect());
+        for at in self.unsettled.iter() {
+            let bound = &mut self.bounds[at as usize];
+            bound.settled.clone_from(&bound.consumed);
+        }
+        self.unsettled.clear();
+        self.settled = self.surplus();
         self.moved = false;
     }
 }

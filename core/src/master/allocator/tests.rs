@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::invariant::{Cost, check};
+use crate::model::Quota;
 use crate::resources::{Disk, Volume};
 use crate::rng::Rng;
 use crate::time::Time;
@@ -462,4 +463,50 @@ fn the_order_of_agents_is_drawn_from_the_seed() {
     };
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));
+}
+
+#[test]
+fn a_change_outdates_only_the_quota_of_its_role() {
+    let mut cluster = Cluster::new();
+    cluster.agent("s1", "cpus:40");
+    let mut quota = Quota::default();
+    quota.limits.set("cpus", Scalar::from_units(1));
+    for number in 0..20 {
+        let name = format!("role-{number}");
+        cluster.framework(&name, &[&format!("{name}/below")]);
+        let change = [(role(&name), quota.clone())];
+        cluster.allocator.set_quotas(&change).unwrap();
+    }
+    let offers = cluster.allocate();
+    assert_eq!(offers.len(), 20);
+    assert_eq!(cluster.allocator.quota.exhausted.count(), 20);
+    cluster.decline(&offers[0], 0);
+    assert_eq!(cluster.allocator.outdated_bounds().count(), 1);
+    // The last quota takes the index of the removed one.
+    let change = [(role("role-1"), Quota::default())];
+    cluster.allocator.set_quotas(&change).unwrap();
+    assert!(cluster.allocator.outdated_bounds().is_empty());
+    assert!(!cluster.allocate().is_empty());
+}
+
+#[test]
+fn excluding_a_new_agent_leaves_the_other_agents_alone() {
+    let mut cluster = Cluster::new();
+    let framework = cluster.framework("A", &["a"]);
+    cluster.agent("s1", "cpus:1");
+    let offers = cluster.allocate();
+    cluster.decline(&offers[0], 60_000);
+    cluster.allocate();
+    let agent = cluster.agent("s2", "cpus:1");
+    let allocator = &mut cluster.allocator;
+    allocator
+        .exclude(framework, &role("a"), agent, true)
+        .unwrap();
+    assert!(allocator.woken.is_empty() && allocator.dirty.count() == 1);
+    assert!(cluster.allocate().is_empty());
+    let allocator = &mut cluster.allocator;
+    allocator
+        .exclude(framework, &role("a"), agent, false)
+        .unwrap();
+    assert_eq!(cluster.served(), [framework]);
 }

@@ -32,7 +32,7 @@ impl Allocator {
                 (Some(framework), None) => {
                     let own = framework.clients.iter();
                     let subscribed = |client: u32| self.clients.at(client).subscribed;
-                    let own = own.filter(|(_, client)| subscribed(*client));
+                    let own = own.filter(|(_, client)| subscribed(**client));
                     let roles = own.map(|(role, _)| role.clone()).collect();
                     let role = role.clone();
                     let cause = Cause::OtherRoles { role, roles };
@@ -254,9 +254,12 @@ impl Allocator {
 
     fn guarantees_cause(&self, query: &Query<'_>, mut add: Remedy) -> (Cause, Vec<Remedy>) {
         let quota = &query.quota;
-        let bounds = quota.bounds.iter().enumerate();
+        let bounds = quota
+            .by_role
+            .values()
+            .map(|at| (*at, &quota.bounds[*at as usize]));
         let others = bounds.filter(|(at, bound)| {
-            let is_own = *at == query.bound as usize;
+            let is_own = *at == query.bound;
             !is_own && !bound.unmet.is_zero()
         });
         let roles: Vec<Unmet> = others

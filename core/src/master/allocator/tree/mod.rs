@@ -7,6 +7,7 @@
 //! one entry per level moves. Changes between cycles are only marked, and each level is sorted once
 //! when the next cycle begins.
 
+use super::bits::Bits;
 use super::share::{Share, Totals};
 use super::slots::Slots;
 use crate::resources::{Quantities, Role, Scalar};
@@ -92,6 +93,8 @@ pub(in crate::master::allocator) struct Tree {
     stale: Vec<u32>,
     /// The index of each client's leaf node in the tree, indexed by client.
     leaves: Vec<u32>,
+    /// The clients that were charged or discharged since the quotas last took this set.
+    pub(in crate::master::allocator) recharged: Bits,
 }
 
 const ONE: Scalar = Scalar::from_units(1);
@@ -108,6 +111,7 @@ impl Tree {
             unsorted: Vec::new(),
             stale: Vec::new(),
             leaves: Vec::new(),
+            recharged: Bits::new(),
         };
         let root = tree.insert(NodeKind::Role, ROOT, Arc::from(""), ONE);
         assert_eq!(root, ROOT, "the root comes first");
@@ -343,6 +347,7 @@ impl Tree {
 
     /// Adds `more` to what `leaf` holds. Call it only between cycles.
     pub(in crate::master::allocator) fn charge(&mut self, leaf: u32, more: &Quantities) {
+        self.note_recharged(leaf);
         let mut node = leaf;
         while node != ROOT {
             self.nodes.at_mut(node).allocated.add(more);
@@ -357,6 +362,7 @@ impl Tree {
         if less.is_zero() {
             return;
         }
+        self.note_recharged(leaf);
         let mut node = leaf;
         while node != ROOT {
             self.nodes.at_mut(node).allocated.sub(less);
@@ -364,6 +370,26 @@ impl Tree {
             node = self.nodes.at(node).parent;
         }
         self.nodes.at_mut(ROOT).allocated.sub(less);
+    }
+
+    fn note_recharged(&mut self, leaf: u32) {
+        if let NodeKind::Client(client) = self.nodes.at(leaf).kind {
+            self.recharged.set(client);
+        }
+    }
+
+    /// The clients of a role and its descendants.
+    pub(in crate::master::allocator) fn clients_under(&self, role: &Role) -> Vec<u32> {
+        let mut clients = Vec::new();
+        let mut open = Vec::from_iter(self.roles.get(role).copied());
+        while let Some(node) = open.pop() {
+            let node = self.nodes.at(node);
+            match node.kind {
+                NodeKind::Client(client) => clients.push(client),
+                NodeKind::Role | NodeKind::Own => open.extend(&node.children),
+            }
+        }
+        clients
     }
 
     /// What a role and its descendants hold, or `None` for a role without clients.

@@ -56,10 +56,12 @@ impl Tree {
         let entry = self.nodes.at_mut(node);
         entry.unsorted = false;
         let sort_keys = &self.sort_keys;
+        // Usually few children have moved. Unlike the unstable sort, this one then takes linear
+        // time.
         entry
             .order
             .make_contiguous()
-            .sort_unstable_by(|a, b| sort_keys[*a as usize].compare(&sort_keys[*b as usize]));
+            .sort_by(|a, b| sort_keys[*a as usize].compare(&sort_keys[*b as usize]));
     }
 
     /// Records that `leaf` was allocated the resources `more` during an allocation cycle. At each

@@ -272,7 +272,9 @@ impl Frameworks {
 
     pub fn revive(&mut self, index: FrameworkIndex, roles: &[Role]) {
         let suppressed = &mut self.arena[index].suppressed;
-        suppressed.retain(|role| !roles.contains(role));
+        for role in roles {
+            suppressed.remove(role);
+        }
     }
 
     /// Records whether the scheduler asked to reconcile all its tasks while some agents had not yet

@@ -311,6 +311,9 @@ impl Leading {
     /// Rescinds offers, agent by agent, until their resources cover what the guarantees still lack.
     fn rescind_for_guarantees(&mut self, out: &mut Out<'_>) {
         let mut lacking = self.allocation.headroom_lacking();
+        if lacking.is_zero() {
+            return;
+        }
         let agents: Vec<_> = self.agents.iter().map(|(index, _)| index).collect();
         for index in agents {
             if lacking.is_zero() {
@@ -321,7 +324,7 @@ impl Leading {
                 let offer = &self.offers[*number].offer;
                 offered.add(&offer.resources.quota_amounts());
             }
-            if lacking.iter().any(|(name, _)| offered.milli(name) > 0) {
+            if lacking.overlaps(&offered) {
                 self.rescind_agent(index, out);
                 lacking = lacking.saturating_sub(&offered);
             }

@@ -39,6 +39,11 @@ impl Leading {
         for (role, weight) in weights {
             self.allocation.set_weight(role, *weight);
         }
+        // The allocator knows at once if a role has no frameworks, which is usual for a new role.
+        let allocator = self.allocation.allocator();
+        if !weights.iter().any(|(role, _)| allocator.has_role(role)) {
+            return;
+        }
         let frameworks = self.frameworks.iter();
         let mut roles = frameworks.flat_map(|(_, framework)| &framework.info.roles);
         if roles.any(|role| weights.iter().any(|(other, _)| other.covers(role))) {
