@@ -13,7 +13,7 @@
 //! Before a release, also upgrade a running cluster from the previous release, and downgrade it:
 //!
 //! ```sh
-//! TEPUI_FORMER=/usr/local/bin/tepui cargo test -p tepui --test releases rolling
+//! TEPUI_FORMER=/usr/local/bin/tepui cargo test -p tepui --test releases -- --include-ignored rolling
 //! ```
 
 mod archive;
@@ -24,12 +24,20 @@ mod nodes;
 mod probe;
 mod rolling;
 mod secure;
+mod secure_rolling;
 
 use std::path::{Path, PathBuf};
 
 /// The binary under test.
 fn current() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_tepui"))
+}
+
+/// The previous release's binary, which `TEPUI_FORMER` names. Without that variable, the current
+/// binary replaces itself.
+fn previous() -> PathBuf {
+    let path = std::env::var_os("TEPUI_FORMER").map_or(current().into(), PathBuf::from);
+    std::fs::canonicalize(path).unwrap()
 }
 
 /// The directory with the frozen releases.

@@ -24,6 +24,8 @@ pub const SCHEDULERS: [&str; 2] = ["service-1", "cron-1"];
 pub const STANDBYS: [&str; 2] = ["service-2", "cron-2"];
 /// The hosts of a secure cluster. Each runs the components that its `node.toml` lists.
 pub const HOSTS: [&str; 2] = ["host-1", "host-2"];
+/// The hosts of a secure cluster with three masters. They include [`HOSTS`].
+pub const MASTER_HOSTS: [&str; 3] = ["host-1", "host-2", "host-3"];
 
 /// The name prefixes of the environment variables that the `tepui` binary reads.
 pub const PREFIXES: [&str; 4] = ["TEPUI_", "MESOS_", "MARATHON_", "CHRONOS_"];
@@ -94,7 +96,7 @@ impl Nodes {
             let log = self.directory().join(format!("{name}.log"));
             let log = File::options().create(true).append(true).open(log);
             let mut command = self.command(binary);
-            if HOSTS.contains(name) {
+            if MASTER_HOSTS.contains(name) {
                 command.args(["start", "--work_dir", name]);
                 command.env("TEPUI_STATE_DIR", self.directory().join("state"));
                 command.env("TEPUI_RUNTIME_DIR", self.directory().join("run"));
@@ -211,7 +213,7 @@ impl Drop for Nodes {
                 false => self.end(name, Signal::SIGKILL),
             };
         }
-        for name in HOSTS {
+        for name in MASTER_HOSTS {
             self.end(name, Signal::SIGTERM);
         }
         // Stopping a host leaves its tasks running, so kill them here.

@@ -214,7 +214,9 @@ fn fetch(nodes: &mut Nodes, line: &str, is_stream: bool) -> io::Result<Answer> {
 }
 
 fn execute(nodes: &Nodes, line: &str) -> Answer {
-    let (variables, arguments) = line.split_once("tepui").unwrap();
+    // Search for the start of a word, because a variable's value may contain "tepui".
+    let line = format!(" {line}");
+    let (variables, arguments) = line.split_once(" tepui").unwrap();
     let mut command = nodes.command(&nodes.client);
     for variable in variables.split_whitespace() {
         match variable.split_once('=').unwrap() {

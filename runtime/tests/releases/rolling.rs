@@ -1,9 +1,9 @@
 //! Tests upgrading a running cluster one process at a time, and then downgrading it again.
 
 use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, STANDBYS, comes_true};
-use crate::{current, probe};
+use crate::{current, previous, probe};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The workload: two apps and a long-running job that each record every start, a job that runs on
 /// request, and a periodic job.
@@ -103,12 +103,9 @@ fn take_back(nodes: &mut Nodes, apps: &[&str]) {
     }
 }
 
-/// `TEPUI_FORMER` is the path of the previous release's binary. Without it, the current binary
-/// replaces itself.
 #[test]
 fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
-    let previous = std::env::var_os("TEPUI_FORMER").map_or(current().into(), PathBuf::from);
-    let previous: &Path = &fs::canonicalize(previous).unwrap();
+    let previous: &Path = &previous();
     let mut nodes = Nodes::new(previous);
     let directory = nodes.directory().display().to_string();
     nodes.variables.insert("folder".into(), directory);
