@@ -8,7 +8,7 @@ use super::memory::OfferOutcome;
 use super::pool::Pool;
 use super::validation::{Need, Place};
 use crate::ids::OfferId;
-use crate::master::arena::{AgentIndex, FrameworkIndex};
+use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::message::agent::ToAgent;
 use crate::model::{
     ExecutorInfo, Filters, MalformedTask, OfferOperation, Reason, TaskInfo, TaskState,
@@ -18,6 +18,18 @@ use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+/// A task that was just launched. A scheduler often launches many tasks with the same resources
+/// and executor, and these are validated and marked with the role only once.
+struct Precedent {
+    /// The task's resources and executor, as the scheduler sent them.
+    resources: Resources,
+    executor: Option<Arc<ExecutorInfo>>,
+    /// What the task took from the pool, without its executor.
+    need: Resources,
+    /// The task as the leader recorded it.
+    booked: Arc<TaskInfo>,
+}
 
 impl Leading {
     pub(in super::super) fn accept(
@@ -109,7 +121,9 @@ impl Leading {
         offer_ids: &[OfferId],
     ) -> Result<Vec<u64>, String> {
         let mut seen = BTreeSet::new();
-        if let Some(twice) = offer_ids.iter().find(|id| !seen.insert(*id)) {
+        if offer_ids.len() > 1
+            && let Some(twice) = offer_ids.iter().find(|id| !seen.insert(*id))
+        {
             return Err(alloc::format!("Duplicate offer {twice} in offer list"));
         }
         let mut numbers = Vec::with_capacity(offer_ids.len());
@@ -200,19 +214,15 @@ impl Leading {
     fn launch(&mut self, pool: &mut Pool, tasks: Vec<Arc<TaskInfo>>, out: &mut Out<'_>) {
         // Consecutive tasks of the same executor are sent in one message.
         let mut batch: Vec<Arc<TaskInfo>> = Vec::new();
+        let mut precedent = None;
         for task in tasks {
             if let Err(why) = self.authorize_task(pool.framework, &task, None, out) {
                 self.refuse_task(pool.framework, &task, Reason::TaskUnauthorized, why, out);
                 continue;
             }
-            let need = match self.check_task(pool.place(), &pool.left, &task) {
-                Ok(need) => need,
-                Err(why) => {
-                    self.refuse_task(pool.framework, &task, Reason::TaskInvalid, why, out);
-                    continue;
-                }
+            let Some(task) = self.launch_task(pool, task, &mut precedent, out) else {
+                continue;
             };
-            let task = self.book(pool, task, &need, out);
             let same = |last: &Arc<TaskInfo>| {
                 let ids = (&last.executor, &task.executor);
                 matches!(ids, (Some(a), Some(b)) if a.executor_id == b.executor_id)
@@ -225,6 +235,63 @@ impl Leading {
         if !batch.is_empty() {
             self.send_run(pool, batch, false, out);
         }
+    }
+
+    /// Validates and records one task. Returns the task to send, or `None` if it was rejected.
+    fn launch_task(
+        &mut self,
+        pool: &mut Pool,
+        mut task: Arc<TaskInfo>,
+        precedent: &mut Option<Precedent>,
+        out: &mut Out<'_>,
+    ) -> Option<Arc<TaskInfo>> {
+        if let Some(precedent) = precedent
+            && self.can_follow(pool, precedent, &task)
+        {
+            pool.take(&precedent.need);
+            let info = Arc::make_mut(&mut task);
+            info.agent_id = precedent.booked.agent_id.clone();
+            info.resources = precedent.booked.resources.clone();
+            info.executor.clone_from(&precedent.booked.executor);
+            let index = self.record_launch(pool, task, out);
+            return Some(self.tasks[index].info.clone());
+        }
+        let need = match self.check_task(pool.place(), &pool.left, &task) {
+            Ok(need) => need,
+            Err(why) => {
+                self.refuse_task(pool.framework, &task, Reason::TaskInvalid, why, out);
+                return None;
+            }
+        };
+        let resources = task.resources.clone();
+        let executor = task.executor.clone();
+        let booked = self.book(pool, task, &need, out);
+        *precedent = Some(Precedent {
+            resources,
+            executor,
+            need: need.task,
+            booked: booked.clone(),
+        });
+        Some(booked)
+    }
+
+    /// Whether `task` is valid because `precedent` was, and gets the same resources and executor.
+    fn can_follow(&self, pool: &Pool, precedent: &Precedent, task: &TaskInfo) -> bool {
+        // Equal lists may still mount their volumes in different ways.
+        let same = |one: &Resources, other: &Resources| !one.has_volumes() && one == other;
+        let has_same_executor = match (&task.executor, &precedent.executor) {
+            (Some(one), Some(other)) => {
+                same(&one.resources, &other.resources) && (Arc::ptr_eq(one, other) || one == other)
+            }
+            (None, None) => true,
+            _ => false,
+        };
+        has_same_executor
+            && same(&task.resources, &precedent.resources)
+            && task.command.is_some() == precedent.booked.command.is_some()
+            && task.agent_id == precedent.booked.agent_id
+            && pool.left.contains(&precedent.need)
+            && self.tasks.find(pool.framework, &task.task_id).is_none()
     }
 
     /// Launches all tasks of a group, or none of them.
@@ -298,11 +365,9 @@ impl Leading {
         if let Some(lost) = self.tasks.find(framework, &task.task_id) {
             self.remove_task(lost, out);
         }
-        pool.left = take(&pool.left, need);
-        pool.tasks += 1;
-        self.offers.remember_launch(framework, Ok(()));
         let executor = need.executor.as_ref().map(|(_, resources)| resources);
         for used in core::iter::once(&need.task).chain(executor) {
+            pool.take(used);
             let copies = used.shared();
             if !copies.is_empty() {
                 let role = &pool.role;
@@ -318,6 +383,19 @@ impl Leading {
                 self.add_executor(pool.agent, framework, executor.clone(), true, out);
             }
         }
+        let index = self.record_launch(pool, task, out);
+        self.share_parts(index);
+        self.tasks[index].info.clone()
+    }
+
+    fn record_launch(
+        &mut self,
+        pool: &mut Pool,
+        task: Arc<TaskInfo>,
+        out: &mut Out<'_>,
+    ) -> TaskIndex {
+        pool.tasks += 1;
+        self.offers.remember_launch(pool.framework, Ok(()));
         let arrival = Arrival {
             info: task,
             state: TaskState::Staging,
@@ -326,9 +404,7 @@ impl Leading {
             charged: true,
             only_reported: false,
         };
-        let index = self.add_task(framework, pool.agent, arrival, out);
-        self.share_parts(index);
-        self.tasks[index].info.clone()
+        self.add_task(pool.framework, pool.agent, arrival, out)
     }
 
     /// The executor with its resources marked with the role. If the executor already runs for this
@@ -361,17 +437,4 @@ impl Leading {
         };
         out.send_to_agent(peer, message);
     }
-}
-
-/// What remains of `left` after a task is launched. The caller has already checked that the task
-/// fits.
-///
-/// Shared volumes are not subtracted, because each task that uses one holds its own copy.
-fn take(left: &Resources, need: &Need) -> Resources {
-    let rest = left.checked_sub(&need.task.exclusive());
-    let rest = match &need.executor {
-        Some((_, executor)) => rest.and_then(|rest| rest.checked_sub(&executor.exclusive())),
-        None => rest,
-    };
-    rest.expect("checked to be within what is left")
 }

@@ -38,6 +38,16 @@ impl Pool {
             role: &self.role,
         }
     }
+
+    /// Removes what a task or an executor uses. The caller has checked that it fits.
+    ///
+    /// Shared volumes stay, because each task that uses one holds its own copy.
+    pub fn take(&mut self, used: &Resources) {
+        for item in used.iter().filter(|item| !item.kind.shared) {
+            let taken = self.left.exclude(item);
+            taken.expect("checked to be within what is left");
+        }
+    }
 }
 
 impl Leading {
@@ -64,7 +74,11 @@ impl Leading {
             let sum = all.checked_add(&pool.resized);
             all = sum.expect("both are parts of one agent");
         }
-        let refused = all.intersection(&pool.offered);
+        let refused = if !all.has_volumes() && pool.offered.contains(&all) {
+            all.clone()
+        } else {
+            all.intersection(&pool.offered)
+        };
         let converted = all
             .checked_sub(&refused)
             .expect("an intersection lies within both");

@@ -372,3 +372,63 @@ fn an_operation_on_bad_offers_or_no_resources_is_an_error_if_it_has_an_id() {
         "Operation attempted with invalid resources: negative"
     );
 }
+
+/// Only tasks within one operation reuse the checks of the task before them.
+#[test]
+fn similar_tasks_fare_the_same_together_as_one_by_one() {
+    let outcome = |per_operation: usize| {
+        let (mut harness, offer) = Harness::with_offer();
+        let snapshot = harness.leading.snapshot();
+        let agent = &snapshot.agents[0].id;
+        let on_executor = |id: &str, name: &str| TaskInfo {
+            resources: resources("cpus:0.1"),
+            command: None,
+            executor: Some(Arc::new(ExecutorInfo {
+                executor_id: ExecutorId::new("shared").unwrap(),
+                framework_id: framework_id("1.1-0000"),
+                command: CommandInfo::shell("executor"),
+                resources: resources("cpus:0.1"),
+                name: name.to_string(),
+                data: Arc::default(),
+                shutdown_grace: None,
+                verbatim: Arc::default(),
+            })),
+            ..task(id, agent)
+        };
+        let tasks = [
+            on_executor("first", "one"),
+            on_executor("second", "one"),
+            on_executor("incompatible", "other"),
+            task("a", agent),
+            task("a", agent),
+            task("elsewhere", &agent_id("S9")),
+            TaskInfo {
+                command: None,
+                ..task("nothing", agent)
+            },
+            task("b", agent),
+            task("c", agent),
+            task("too-much", agent),
+        ];
+        let call = Call::Accept {
+            offer_ids: [offer].into(),
+            operations: tasks.chunks(per_operation).map(launch).collect(),
+            filters: Filters::NONE,
+        };
+        harness.take();
+        harness.call(2, call);
+        let said = harness.take();
+        let mut sent = Vec::new();
+        for effect in &said {
+            if let Effect::ToAgent { message, .. } = effect
+                && let ToAgent::Run { tasks, .. } = message
+            {
+                sent.extend(tasks.iter().cloned());
+            }
+        }
+        (sent, messages(&said))
+    };
+    let (sent, errors) = outcome(usize::MAX);
+    assert_eq!((sent.len(), errors.len()), (5, 5));
+    assert_eq!((sent, errors), outcome(1));
+}
