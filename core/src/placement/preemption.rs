@@ -205,7 +205,7 @@ pub fn parts_guaranteed(guarantees: &Quantities, used: &Quantities, amounts: &Qu
 /// How many parts of `amounts` fit into `room`.
 #[must_use]
 pub fn parts_in(room: &Quantities, amounts: &Quantities) -> u32 {
-    let counts = amounts.iter().map(|(name, milli)| room.milli(name) / milli);
+    let counts = amounts.beside(room).map(|(milli, there)| there / milli);
     counts.map(to_count).min().unwrap_or(u32::MAX)
 }
 
@@ -223,8 +223,9 @@ pub fn amounts_of(parts: u32, amounts: &Quantities) -> Quantities {
 /// How far `room` is from holding `wanted`: the sum of the missing fractions of all resources.
 /// Zero only if nothing is missing.
 pub(crate) fn shortfall(room: &Quantities, wanted: &Quantities) -> i128 {
-    let fractions = wanted.iter().map(|(name, milli)| {
-        let missing = i128::from((milli - room.milli(name)).max(0));
+    let lacking = wanted.beside(room).filter(|(milli, there)| milli > there);
+    let fractions = lacking.map(|(milli, there)| {
+        let missing = i128::from(milli - there);
         (missing * WHOLE + i128::from(milli) - 1) / i128::from(milli)
     });
     fractions.sum()

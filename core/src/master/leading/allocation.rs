@@ -43,6 +43,9 @@ pub struct Allocation {
     /// Counts the changes after which the plan for a claim may be different.
     #[serde(default)]
     changes: u64,
+    /// The agents that may have gained free resources since [`Allocation::watch`] was last called.
+    /// `None` while no claim needs them.
+    gained: Option<BTreeSet<AgentIndex>>,
 }
 
 impl Allocation {
@@ -60,6 +63,7 @@ impl Allocation {
             mix: Mix::default(),
             now: Time::ZERO,
             changes: 0,
+            gained: None,
         }
     }
 
@@ -76,6 +80,27 @@ impl Allocation {
     /// A number that grows whenever tasks, agents or quotas change. Declined offers do not count.
     pub const fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// Returns the agents that may have gained free resources since the last call, and continues to
+    /// record them until [`Allocation::stop_watching`].
+    pub fn watch(&mut self) -> BTreeSet<AgentIndex> {
+        self.gained.replace(BTreeSet::new()).unwrap_or_default()
+    }
+
+    pub fn stop_watching(&mut self) {
+        self.gained = None;
+    }
+
+    /// Whether the next [`Allocation::watch`] returns this agent.
+    pub fn has_gained(&self, agent: AgentIndex) -> bool {
+        self.gained.as_ref().is_some_and(|all| all.contains(&agent))
+    }
+
+    fn note_gain(&mut self, agent: AgentIndex) {
+        if let Some(gained) = &mut self.gained {
+            gained.insert(agent);
+        }
     }
 
     /// See [`Allocator::is_behind`].
@@ -196,6 +221,7 @@ impl Allocation {
     pub fn change_agent_total(&mut self, agent: AgentIndex, total: &Resources) -> bool {
         self.may_exceed_limits = true;
         self.changes += 1;
+        self.note_gain(agent);
         let updated = self.allocator.update_agent_total(agent, total.clone());
         updated.is_ok()
     }
@@ -242,6 +268,7 @@ impl Allocation {
         conversions: &[Conversion],
     ) -> bool {
         let done = self.allocator.convert(agent, holder, conversions);
+        self.note_gain(agent);
         // Reserved resources count towards quota limits.
         self.may_exceed_limits = true;
         self.changes += 1;
@@ -267,6 +294,7 @@ impl Allocation {
             .recover_resources(now, framework, role, agent, resources, refuse)
             .expect("only allocated resources are recovered");
         self.freed |= filters.is_none();
+        self.note_gain(agent);
     }
 
     /// Adds a task to the count of tasks by shape. Call this when the task starts to use resources.

@@ -6,7 +6,7 @@ use super::{
 use crate::model::Limits;
 use crate::resources::{Quantities, Role};
 use crate::time::Wall;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::mem;
@@ -171,8 +171,9 @@ impl Search<'_> {
         }
     }
 
-    /// The sites on which victims might make room for another part, those that lack least first.
-    fn promising(&self, goal: u32) -> Vec<usize> {
+    /// The sites on which victims might make room for another part, each with what it lacks. It is
+    /// a heap, because few of them are examined.
+    fn promising(&self, goal: u32) -> BinaryHeap<Reverse<(i128, usize)>> {
         let mut promising = Vec::new();
         let mut reachable = self.parts;
         for (index, site) in self.sites.iter().enumerate() {
@@ -186,14 +187,13 @@ impl Search<'_> {
             if more > 0 {
                 reachable = reachable.saturating_add(more);
                 let wanted = amounts_of(parts + 1, &self.need.amounts);
-                promising.push((shortfall(&site.available, &wanted), index));
+                promising.push(Reverse((shortfall(&site.available, &wanted), index)));
             }
         }
         if self.need.together && reachable.min(goal) < self.need.count {
-            return Vec::new();
+            return BinaryHeap::new();
         }
-        promising.sort_unstable();
-        promising.into_iter().map(|(_, site)| site).collect()
+        BinaryHeap::from(promising)
     }
 
     /// Returns the examined sites on which victims cannot make room.
@@ -204,12 +204,12 @@ impl Search<'_> {
             return fruitless;
         }
         let compared = (goal - self.parts) as usize + SITES_COMPARED;
-        let mut promising = self.promising(goal).into_iter();
+        let mut promising = self.promising(goal);
         let mut cheapest = BTreeSet::new();
         while self.parts < goal {
             while cheapest.len() < compared
                 && fruitless.len() < self.need.fruitless_max
-                && let Some(site) = promising.next()
+                && let Some(Reverse((_, site))) = promising.pop()
             {
                 self.examine(site, victims_of(site));
                 if let Some((cost, _)) = self.price(site) {
@@ -337,10 +337,7 @@ impl Search<'_> {
             let all = shortfall(&Quantities::ZERO, &missing);
             let ranked = left.iter().filter_map(|index| {
                 let victim = &slot.victims[*index];
-                let helps = missing
-                    .iter()
-                    .any(|(name, _)| victim.amounts.milli(name) > 0);
-                if !helps || !is_affordable(&slack, victim) {
+                if !missing.overlaps(&victim.amounts) || !is_affordable(&slack, victim) {
                     return None;
                 }
                 let help = all - shortfall(&victim.amounts, &missing);

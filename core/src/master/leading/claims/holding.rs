@@ -17,14 +17,20 @@ const OWN_OFFER_WAIT_MILLIS: i64 = 5000;
 impl Leading {
     /// Lets each incomplete hold take what it lacks: the firm ones first, then by rank.
     pub(super) fn top_up_holds(&mut self, out: &mut Out<'_>) {
+        let mut agents = self.allocation.watch();
+        agents.extend(mem::take(&mut self.claims.growing));
         let mut order = Vec::new();
-        for (agent, key, held) in self.claims.holds() {
-            if self.may_grow(agent, held) {
-                order.push((!held.is_firm, self.claims[key].rank, key, agent));
+        for agent in agents {
+            for (key, held) in self.claims.holds_on(agent) {
+                if self.may_grow(agent, key, held) {
+                    order.push((!held.is_firm, self.claims[key].rank, key, agent));
+                }
             }
         }
         order.sort_unstable();
         for (.., key, agent) in order {
+            // A quota, an open offer or another claim may keep the hold from growing now.
+            self.claims.growing.insert(agent);
             self.top_up(key, agent, out);
         }
         let gathering = self.claims.iter();
@@ -34,15 +40,13 @@ impl Leading {
         }
     }
 
-    /// Whether a hold lacks something, and its agent may have it. Most holds of a large gang wait
-    /// for running tasks, and this is all that they cost in a cycle.
-    fn may_grow(&self, agent: AgentIndex, held: &Held) -> bool {
+    /// Whether something that a hold lacks is free on its agent, offered, or in another hold.
+    pub(super) fn may_grow(&self, agent: AgentIndex, key: Key, held: &Held) -> bool {
         let missing = held.missing();
-        let mut free = self.allocation.free(agent).into_iter().flatten();
+        let helps = |resources: &Resources| missing.overlaps(&resources.quantities());
+        let mut others = self.claims.holds_on(agent).filter(|(it, _)| *it != key);
         !missing.is_zero()
-            && (free.any(|item| missing.milli(item.name()) > 0)
-                || !self.offers.of_agent(agent).is_empty()
-                || self.claims.holds_on(agent).nth(1).is_some())
+            && (self.unused_on(agent).any(helps) || others.any(|(_, it)| helps(&it.resources)))
     }
 
     /// Makes the complete holds of a ready claim firm, so that no other claim takes from them.
@@ -84,8 +88,7 @@ impl Leading {
     fn helps(&self, key: Key, agent: AgentIndex, resources: &Resources) -> bool {
         let mut usable = Quantities::ZERO;
         self.claims[key].add_usable(&mut usable, resources);
-        let wanted = self.wanted(key, agent);
-        wanted.iter().any(|(name, _)| usable.milli(name) > 0)
+        self.wanted(key, agent).overlaps(&usable)
     }
 
     /// Whether a claim may take the resources of an open offer.
@@ -106,19 +109,20 @@ impl Leading {
         let held = self.claims.hold(key, agent).expect("the hold exists");
         let mut wanted = held.missing();
         let allocator = self.allocation.allocator();
-        let own = &self.claims[key].claim.role;
-        let mut unmet = Quantities::ZERO;
-        for (role, quota) in &self.operator.state().quotas {
-            let consumed = allocator.consumed(role);
-            if role.covers(own) {
-                wanted = capped(&wanted, &reduced(&quota.limits, &consumed));
-            } else {
-                unmet.add(&quota.guarantees.saturating_sub(&consumed));
-            }
+        let own = self.claims[key].claim.role.top();
+        let quotas = &self.operator.state().quotas;
+        if let Some(quota) = quotas.get(&own) {
+            wanted = capped(&wanted, &reduced(&quota.limits, &allocator.consumed(&own)));
         }
         if held.is_firm {
             // Its plan has left enough for the guarantees of other roles.
             return wanted;
+        }
+        let mut unmet = Quantities::ZERO;
+        for (role, quota) in quotas {
+            if !quota.guarantees.is_zero() && *role != own {
+                unmet.add(&quota.guarantees.saturating_sub(&allocator.consumed(role)));
+            }
         }
         let mut surplus = Limits::NONE;
         for (name, milli) in unmet.iter() {
@@ -157,14 +161,12 @@ impl Leading {
         if taken.is_empty() || !(self.allocation).charge(standing.framework, agent, role, &taken) {
             return;
         }
-        let held = self.claims.hold_mut(key, agent);
-        let sum = held.resources.checked_add(&taken);
-        held.resources = sum.expect("both are parts of one agent");
+        self.claims.fill(key, agent, &taken);
     }
 
     /// Frees what a hold has outside offers. The hold itself remains.
     pub(super) fn release_held(&mut self, key: Key, agent: AgentIndex) {
-        let resources = mem::take(&mut self.claims.hold_mut(key, agent).resources);
+        let resources = self.claims.drain(key, agent);
         if !resources.is_empty() {
             let standing = &self.claims[key];
             let role = &standing.claim.role;

@@ -22,6 +22,15 @@ pub(in super::super) fn holds_are_sound(leading: &Leading) -> Result<(), String>
             "has no subscribed framework"
         } else if !standing.agents.contains(&agent) {
             "is not listed with its claim"
+        } else if standing.filled.contains(&agent) == held.resources.is_empty() {
+            "is listed wrongly as filled or as empty"
+        } else if held.offer.is_none() && held.has_grown() && !standing.has_grown {
+            "has grown unnoticed"
+        } else if !claims.growing.contains(&agent)
+            && !leading.allocation.has_gained(agent)
+            && leading.may_grow(agent, key, held)
+        {
+            "could grow, but no cycle would visit it"
         } else if !held.needed.contains(&held.resources.quantities()) {
             "has more than it needs"
         } else if held.offer.is_some() == held.offered.is_zero() {

@@ -21,9 +21,14 @@ use core::time::Duration;
 /// How long after a decline the scheduler may still report that the work has started elsewhere.
 const DECLINE_WAIT: Duration = Duration::from_millis(500);
 
-/// All holds of a framework are offered at once. After that, their growth is not offered for this
-/// long for each full hundred of them, so that a large gang does not cost quadratic work.
+/// All holds of a framework are offered at once. After that, neither their growth nor an ordinary
+/// offer makes the leader offer them for this long for each full hundred of them, so that a large
+/// gang does not cost quadratic work.
 const PAUSE_PER_HUNDRED_HOLDS: Duration = Duration::from_millis(100);
+
+/// The claims' states are reported with each such offer. The pause is a millisecond longer for each
+/// this many visits of that report.
+const VISITS_PER_MILLI: usize = 250;
 
 const fn is_scalar(item: &Resource) -> bool {
     matches!(item.value, Value::Scalar(_))
@@ -36,13 +41,10 @@ impl Leading {
         for (framework, claimant) in self.claims.claimants() {
             let is_paused = self.allocation.now() < claimant.offer_after;
             let has_news = |key: &Key| {
-                let is_unasked = self.claims[*key].answer == Answer::NotAsked;
-                let mut holds = self.claims.holds_of(*key);
-                (is_unasked && self.claims.is_ready(*key))
-                    || holds.any(|(_, held)| {
-                        let is_wanted = claimant.has_revived && !held.resources.is_empty();
-                        is_wanted || (!is_paused && !held.shown.contains(&held.amounts()))
-                    })
+                let standing = &self.claims[*key];
+                (claimant.has_revived && !standing.filled.is_empty())
+                    || (!is_paused && self.claims.has_grown(*key))
+                    || (standing.answer == Answer::NotAsked && self.claims.is_ready(*key))
             };
             if !self.claims.has_offers(framework) && claimant.keys.iter().any(has_news) {
                 due.push(framework);
@@ -52,7 +54,8 @@ impl Leading {
     }
 
     /// Runs an allocation cycle, and adds what is held for claims to its result. Each framework
-    /// receives all of its holds at once, and in the same message as its ordinary offers.
+    /// receives all of its holds at once, and in the same message as its ordinary offers unless its
+    /// holds pause.
     pub(in super::super) fn allocate_with_claims(&mut self, out: &mut Out<'_>) -> Vec<Allocation> {
         self.serve_claims(out);
         if self.claims.is_empty() {
@@ -70,7 +73,8 @@ impl Leading {
         let grants = self.allocation.allocate();
         for grant in &grants {
             let framework = grant.framework;
-            if self.claims.claimant(framework).is_some()
+            let claimant = self.claims.claimant(framework);
+            if claimant.is_some_and(|claimant| claimant.offer_after <= out.now.mono)
                 && served.insert(framework)
                 && !self.claims.has_offers(framework)
             {
@@ -122,13 +126,12 @@ impl Leading {
             }
             let may_launch = is_ready || !standing.claim.together;
             let role = standing.claim.role.clone();
-            for agent in standing.agents.clone() {
+            standing.has_grown = false;
+            for agent in standing.filled.clone() {
+                let is_complete = self.claims.hold_mut(key, agent).is_complete();
+                let resources = self.claims.drain(key, agent);
                 let held = self.claims.hold_mut(key, agent);
-                if held.resources.is_empty() {
-                    continue;
-                }
-                held.is_final = may_launch && held.is_complete();
-                let resources = mem::take(&mut held.resources);
+                held.is_final = may_launch && is_complete;
                 held.offered = resources.quantities();
                 held.shown = held.offered.clone();
                 let sum = resources.checked_add(&self.take_extras(key, agent));
@@ -141,7 +144,11 @@ impl Leading {
             }
         }
         let hundreds = u32::try_from((grants.len() - before) / 100).unwrap_or(u32::MAX);
-        let offer_after = self.allocation.now() + PAUSE_PER_HUNDRED_HOLDS * hundreds;
+        let mut offer_after = self.allocation.now() + PAUSE_PER_HUNDRED_HOLDS * hundreds;
+        if grants.len() > before {
+            let millis = self.report_visits() / VISITS_PER_MILLI;
+            offer_after = offer_after + Duration::from_millis(millis as u64);
+        }
         if let Some(claimant) = self.claims.claimant_mut(framework) {
             claimant.has_revived = false;
             claimant.offer_after = offer_after;
@@ -184,6 +191,7 @@ impl Leading {
         for key in &keys {
             self.claims.hold_mut(*key, offered.agent).offer = Some(number);
             self.claims.offers.insert((offered.framework, number));
+            self.claims.growing.insert(offered.agent);
         }
         !keys.is_empty()
     }
@@ -204,6 +212,7 @@ impl Leading {
         if !was_linked {
             return;
         }
+        self.claims.growing.insert(agent);
         let now = self.allocation.now();
         let linked = self.claims.holds_on(agent);
         let linked = linked.filter(|(_, held)| held.offer == Some(number));
@@ -236,6 +245,7 @@ impl Leading {
                     held.shown = Quantities::ZERO;
                     let is_final = held.is_final;
                     let standing = self.claims.standing_mut(key);
+                    standing.has_grown = true;
                     standing.planned_for = None;
                     if is_final && standing.answer == Answer::Awaited {
                         standing.answer = Answer::NotAsked;
@@ -297,6 +307,17 @@ impl Leading {
         });
         let ids = closed.map(|(_, agent)| agent.id.clone());
         ids.take(CLAIM_AGENTS_MAX).collect()
+    }
+
+    /// How many claims and agents [`Leading::report_claims`] visits.
+    pub(super) fn report_visits(&self) -> usize {
+        let mut visits = self.claims.len() + self.claims.held_agents();
+        let mut claims = self.claims.iter();
+        if claims.any(|(_, it)| it.claim.hold_for.is_some()) {
+            // The report lists the closed agents. That costs a fraction of a plan's visit.
+            visits += self.agents.len() / 8;
+        }
+        visits
     }
 
     /// Sends their claims' states to the frameworks for which one has changed.

@@ -102,7 +102,7 @@ impl Leading {
     /// Lets the holds take what is free, and plans the claims that are due.
     pub(in super::super) fn serve_claims(&mut self, out: &mut Out<'_>) {
         if self.claims.is_empty() {
-            return;
+            return self.allocation.stop_watching();
         }
         let now = out.now.mono;
         self.top_up_holds(out);
@@ -113,15 +113,7 @@ impl Leading {
         let changes = self.allocation.changes();
         let state = self.operator.state();
         (self.claims).begin_review(changes, |role| state.is_preemptible(role));
-        let mut visits = self.claims.len() + self.claims.held_agents();
-        if self
-            .claims
-            .iter()
-            .any(|(_, it)| it.claim.hold_for.is_some())
-        {
-            // The report lists the closed agents. That costs a fraction of a plan's visit.
-            visits += self.agents.len() / 8;
-        }
+        let mut visits = self.report_visits();
         let mut draft = Draft::default();
         for is_preemptible in [false, true] {
             if !self.continue_round(is_preemptible, changes, &mut visits, &mut draft, now) {

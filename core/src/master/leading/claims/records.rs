@@ -50,6 +50,9 @@ pub struct Claims {
     by_key: BTreeMap<Key, Standing>,
     claimants: BTreeMap<FrameworkIndex, Claimant>,
     holds: BTreeMap<AgentIndex, BTreeMap<Key, Held>>,
+    /// The agents on which a hold may be able to grow, besides those that the allocation lists as
+    /// having gained resources. The holds on all other agents cost nothing in a cycle.
+    pub(super) growing: BTreeSet<AgentIndex>,
     last_key: Key,
     /// The open offers that contain held resources.
     pub(super) offers: BTreeSet<(FrameworkIndex, u64)>,
@@ -152,6 +155,14 @@ impl Claims {
         }
     }
 
+    /// Whether one of a claim's holds has more than it had in its last offer. Valid only while none
+    /// of them is in an offer.
+    pub fn has_grown(&self, key: Key) -> bool {
+        let standing = &self[key];
+        let mut filled = standing.filled.iter();
+        standing.has_grown && filled.any(|agent| self.holds[agent][&key].has_grown())
+    }
+
     /// Whether the claim `taker` may take what `held`, a hold of the claim `key`, has.
     pub fn yields_to(&self, key: Key, held: &Held, taker: Key) -> bool {
         !held.is_firm && self[key].rank > self[taker].rank
@@ -228,6 +239,24 @@ impl Claims {
         let held = self.holds.entry(agent).or_default().entry(key).or_default();
         held.set_parts(parts, &standing.claim);
         held.is_firm = is_firm;
+        self.growing.insert(agent);
+    }
+
+    /// Adds resources to a hold.
+    pub(super) fn fill(&mut self, key: Key, agent: AgentIndex, more: &Resources) {
+        let held = self.hold_mut(key, agent);
+        let sum = held.resources.checked_add(more);
+        held.resources = sum.expect("both are parts of one agent");
+        let has_grown = held.has_grown();
+        let standing = self.standing_mut(key);
+        standing.filled.insert(agent);
+        standing.has_grown |= has_grown;
+    }
+
+    /// Removes and returns what a hold has outside offers.
+    pub(super) fn drain(&mut self, key: Key, agent: AgentIndex) -> Resources {
+        self.standing_mut(key).filled.remove(&agent);
+        core::mem::take(&mut self.hold_mut(key, agent).resources)
     }
 
     /// Removes a hold whose resources were released.

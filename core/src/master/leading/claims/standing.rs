@@ -64,6 +64,10 @@ pub struct Standing {
     pub rank: Rank,
     /// The agents on which the claim has holds.
     pub agents: BTreeSet<AgentIndex>,
+    /// Those of `agents` on which the hold has resources outside an offer.
+    pub filled: BTreeSet<AgentIndex>,
+    /// Whether a hold may have more than it had in its last offer.
+    pub has_grown: bool,
     /// The claim's state while it has no holds.
     pub idle: ClaimState,
     /// The allocation's count of changes when the claim was planned; `None` if it must be planned.
@@ -107,6 +111,8 @@ impl Standing {
                 position: 0,
             },
             agents: BTreeSet::new(),
+            filled: BTreeSet::new(),
+            has_grown: false,
             idle: ClaimState::Pending,
             planned_for: None,
             surveyed_at: None,
@@ -224,6 +230,9 @@ impl Standing {
 
     /// Adds the amounts of those `resources` that the claim can hold.
     pub fn add_usable(&self, sum: &mut Quantities, resources: &Resources) {
+        if resources.is_plain() {
+            return sum.add(&resources.quantities());
+        }
         for item in resources {
             if let Value::Scalar(scalar) = item.value
                 && self.can_use(item)
@@ -271,5 +280,10 @@ impl Held {
 
     pub fn is_complete(&self) -> bool {
         self.amounts().contains(&self.needed)
+    }
+
+    /// Whether the hold has more than it had in its last offer.
+    pub fn has_grown(&self) -> bool {
+        !self.shown.contains(&self.amounts())
     }
 }

@@ -10,8 +10,9 @@ use crate::placement::{
 };
 use crate::resources::{Quantities, Resources, Role, Value};
 use crate::time::Time;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 /// The agents on which a claim can hold resources now.
 pub(super) struct Survey {
@@ -83,19 +84,20 @@ impl Survey {
         usage: &BTreeMap<Role, Quantities>,
         now: Time,
     ) -> Survey {
-        let claim = &leading.claims[key].claim;
+        let standing = &leading.claims[key];
+        let claim = &standing.claim;
         let state = leading.operator.state();
         let allocator = leading.allocation.allocator();
         let conditions = Conditions::new(leading, key);
         let avoided: BTreeSet<&AgentId> = claim.avoid.iter().collect();
         let stopping = leading.stopping_by_agent(now);
-        let wall = leading.claims[key].since.wall_at(now);
-        let fruitless = &leading.claims[key].fruitless;
+        let wall = standing.since.wall_at(now);
+        let fruitless = &standing.fruitless;
         let takeable = all_slack(leading, &claim.role, usage);
         let mut survey = Survey {
             key,
-            agents: Vec::new(),
-            sites: Vec::new(),
+            agents: Vec::with_capacity(leading.agents.len()),
+            sites: Vec::with_capacity(leading.agents.len()),
             free_max: Limits::NONE,
             excluded: BTreeSet::new(),
         };
@@ -104,13 +106,13 @@ impl Survey {
             if !allocator.is_agent_active(index) {
                 continue;
             }
-            let available = leading.available_to(key, index, stopping.get(&index));
+            let available = leading.available_to(key, standing, index, stopping.get(&index));
             all_available.add(&available);
             let window = leading.inverse.unavailability(index);
             if !conditions.admit(index)
                 || avoided.contains(&agent.id)
                 || window.is_some_and(|window| window.excludes_claims(wall))
-                || !leading.has_ports(key, index)
+                || !leading.has_ports(standing, index)
             {
                 continue;
             }
@@ -167,22 +169,23 @@ impl Survey {
             let room = self.sites[site].available.saturating_sub(&used);
             let held = leading.claims.hold(self.key, self.agents[site]);
             let is_new = held.is_none_or(|held| held.parts <= parts);
-            (shortfall(&room, &claim.amounts), is_new, site)
+            Reverse((shortfall(&room, &claim.amounts), is_new, site))
         };
-        let mut nearest = BTreeSet::new();
+        let mut nearest = Vec::new();
         for (site, agent) in self.agents.iter().enumerate() {
             let ends = |framework, _: &Role| !leading.is_long_running(framework);
             let mut most = leading.allocation.allocator().allocated_on(*agent, ends);
             most.add(&self.sites[site].available);
             if most.contains(&claim.amounts) && !self.excluded.contains(&site) {
-                nearest.insert(rank(site, 0));
+                nearest.push(rank(site, 0));
             }
         }
+        let mut nearest = BinaryHeap::from(nearest);
         let mut capacities = BTreeMap::new();
         let mut chosen = BTreeMap::new();
         let mut placed = 0;
         while placed < count
-            && let Some((.., site)) = nearest.pop_first()
+            && let Some(Reverse((.., site))) = nearest.pop()
         {
             let agent = self.agents[site];
             let capacity = *capacities.entry(site).or_insert_with(|| {
@@ -193,7 +196,7 @@ impl Survey {
             if parts < capacity {
                 chosen.insert(agent, parts + 1);
                 placed += 1;
-                nearest.insert(rank(site, parts + 1));
+                nearest.push(rank(site, parts + 1));
             }
         }
         if claim.together && placed < count {
@@ -236,10 +239,10 @@ impl Leading {
     fn available_to(
         &self,
         key: Key,
+        standing: &Standing,
         agent: AgentIndex,
         stopping: Option<&Quantities>,
     ) -> Quantities {
-        let standing = &self.claims[key];
         let mut sum = stopping.cloned().unwrap_or_default();
         for resources in self.unused_on(agent) {
             standing.add_usable(&mut sum, resources);
@@ -267,15 +270,14 @@ impl Leading {
     }
 
     /// An agent's free resources, and those in each of its offers.
-    fn unused_on(&self, agent: AgentIndex) -> impl Iterator<Item = &Resources> {
+    pub(super) fn unused_on(&self, agent: AgentIndex) -> impl Iterator<Item = &Resources> {
         let offers = self.offers.of_agent(agent).iter();
         let offered = offers.map(|number| &self.offers[*number].offer.resources);
         self.allocation.free(agent).into_iter().chain(offered)
     }
 
     /// Whether no task on the agent uses one of the claim's host ports.
-    fn has_ports(&self, key: Key, agent: AgentIndex) -> bool {
-        let standing = &self.claims[key];
+    fn has_ports(&self, standing: &Standing, agent: AgentIndex) -> bool {
         standing.claim.ports.iter().all(|port| {
             let port = u64::from(*port);
             let mut items = self.unused_on(agent).flatten();

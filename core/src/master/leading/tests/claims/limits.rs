@@ -104,8 +104,8 @@ fn a_search_continues_beyond_many_agents_without_victims() {
     assert_eq!(harness.leading.preemptions(), 1);
 }
 
-#[test]
-fn the_growth_of_many_holds_is_offered_in_batches() {
+/// A gang of `web` holds one CPU on each of 100 agents, and has just declined their offers.
+fn declining_gang() -> (Cluster, Vec<AgentId>) {
     let mut cluster = Cluster::marked(&[]);
     let harness = &mut cluster.harness;
     let agents = Vec::from_iter((100..200).map(|from| harness.register(from)));
@@ -129,6 +129,27 @@ fn the_growth_of_many_holds_is_offered_in_batches() {
     let offer_ids = offers.iter().map(|offer| offer.id.clone()).collect();
     let filters = Filters::DEFAULT;
     (cluster.harness).call(WEB, Call::Decline { offer_ids, filters });
+    (cluster, agents)
+}
+
+#[test]
+fn an_ordinary_offer_does_not_repeat_many_holds_at_once() {
+    let (mut cluster, _) = declining_gang();
+    let mut info = in_role("web");
+    info.id = Some(cluster.web.clone());
+    let call = Call::UpdateFramework {
+        framework: Arc::new(info),
+        suppressed_roles: Vec::new(),
+    };
+    assert_eq!(cluster.harness.ask(WEB, call), Ok(()));
+    cluster.harness.wait(Duration::from_millis(10));
+    // The agents' memory is free and is offered, but not the held CPUs.
+    assert_eq!(cluster.offered_cpus(&cluster.web), [0; 100]);
+}
+
+#[test]
+fn the_growth_of_many_holds_is_offered_in_batches() {
+    let (mut cluster, agents) = declining_gang();
     let ended = status(agents[0].as_str(), &agents[0], TaskState::Finished, Some(1));
     cluster.harness.update(100, &cluster.batch, ended);
     cluster.harness.wait(Duration::from_millis(50));
