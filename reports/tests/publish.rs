@@ -154,7 +154,7 @@ fn growth_measures_a_cluster_the_simulator_and_the_planner() {
 #[ignore = "starts many clusters"]
 fn growth_measures_every_row() {
     // Smaller clusters of the planner have no GPU.
-    measure_growth(&["--size=20"], 33);
+    measure_growth(&["--size=30"], 33);
 }
 
 fn measure_growth(flags: &[&str], rows: usize) {

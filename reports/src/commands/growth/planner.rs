@@ -132,8 +132,8 @@ impl Question {
     }
 
     pub(super) fn sample(self, binary: &Path, hosts: usize) -> Result<Sample, Error> {
-        let base = self.ask_about_one_host(binary)?;
         let finished = self.ask(binary, hosts)?;
+        let base = self.ask_about_one_host(binary)?;
         Ok(Sample {
             costs: vec![("plan", finished.beyond(&base))],
             whole: Some(finished),

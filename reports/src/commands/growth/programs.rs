@@ -66,8 +66,9 @@ pub(super) fn simulator() -> Row {
 }
 
 pub(super) fn simulate(binary: &Path, agents: usize) -> Result<Sample, Error> {
-    let base = simulation(binary, 1)?;
-    let cost = simulation(binary, agents + 1)?.beyond(&base);
+    let finished = simulation(binary, agents + 1)?;
+    // The base runs last, so that it never pays for reading the binary from disk.
+    let cost = finished.beyond(&simulation(binary, 1)?);
     Ok(Sample {
         costs: vec![("sim", cost)],
         whole: None,
