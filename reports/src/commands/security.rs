@@ -83,8 +83,10 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
          order alternates. On the secure one, all connections use TLS, and the client has the \
          operator's token. The clients share the host's cores, so their side of TLS counts too. A \
          run's figure for failovers is the mean of 25, because the components wait a random time \
-         before they retry. Each `GET /v2/apps` has a new connection. The table has the medians of \
-         the runs, and the median of the pairs' ratios."
+         before they retry. Each `GET /v2/apps` has a new connection. New HTTP connections resume \
+         a TLS session, as those of Tepui's components do. A client such as curl has a full \
+         handshake each time, which costs more. The table has the medians of the runs, \
+         and the median of the pairs' ratios."
     ));
     let mut table = Table::new(&["ms", "insecure", "secure", "ratio", "range of ratios"]);
     for (arguments, rows) in TRIALS {

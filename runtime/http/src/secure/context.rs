@@ -1,15 +1,16 @@
 //! Performs the TLS handshakes of clients and servers.
 
+use super::sessions::{ClientTickets, ServerTickets, TicketsFor};
 use super::turns::Turns;
 use super::wire::Stream;
 use super::{Expect, FIRST_BYTE, Name, Peer, Pin, Trust, Wire, denied, key_digest};
-use rustls::client::Resumption;
+use rustls::client::{Resumption, TicketRequest};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CipherSuite, ClientConfig, NamedGroup, OtherError, ServerConfig};
+use rustls::{CipherSuite, ClientConfig, ClientConnection, NamedGroup, OtherError, ServerConfig};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -74,7 +75,9 @@ pub enum SetupError {
 /// A [`Setup`] that is ready for handshakes.
 pub struct Context {
     trust: Arc<Trust>,
-    client: TlsConnector,
+    client: ClientConfig,
+    /// A new setup starts without tickets, so no session outlasts a renewal or a change of CAs.
+    tickets: Arc<ClientTickets>,
     server: Option<Arc<ServerConfig>>,
     pin: Option<Pin>,
     allows_plain: bool,
@@ -107,7 +110,8 @@ impl Context {
         client.resumption = Resumption::disabled();
         let server = own.map(|own| server_config(trust.clone(), own));
         Ok(Context {
-            client: Arc::new(client).into(),
+            client,
+            tickets: Arc::new(ClientTickets::new()),
             server: server.transpose().map_err(failed)?,
             trust,
             pin,
@@ -168,14 +172,14 @@ impl Context {
         // Disable Nagle's algorithm, so that the request is sent right after the handshake's last
         // message, without waiting for an acknowledgement.
         tcp.set_nodelay(true)?;
-        let client = self.client.with_alpn(vec![protocol.name().to_vec()]);
+        let client = self.connector(arrival.from, protocol);
         let handshake = client.connect(arrival.from.ip().into(), tcp);
         let error = match timeout(CLIENT_TIMEOUT, handshake)
             .await
             .map_err(|_| handshake_timeout())?
         {
             Ok(tls) => {
-                let name = expected(tls.get_ref().1.peer_certificates(), expect)?;
+                let name = self.expected(tls.get_ref().1, expect)?;
                 return Ok(Wire::encrypted(tls.into(), &arrival, None, Some(name)));
             }
             Err(error) => error,
@@ -192,6 +196,35 @@ impl Context {
                  address. An insecure cluster is used without a token and without --security_dir",
             )),
             _ => Err(error),
+        }
+    }
+
+    fn connector(&self, server: SocketAddr, protocol: Protocol) -> TlsConnector {
+        let mut config = self.client.clone();
+        config.alpn_protocols = vec![protocol.name().to_vec()];
+        if protocol == Protocol::Http {
+            let tickets = Arc::clone(&self.tickets);
+            config.resumption = Resumption::store(Arc::new(TicketsFor { server, tickets }));
+            config.send_ticket_request = Some(TicketRequest {
+                new_session_count: 1,
+                resumption_count: 1,
+            });
+        }
+        Arc::new(config).into()
+    }
+
+    /// Returns the server's name. Fails unless its certificate is valid, and `expect` admits it.
+    fn expected(&self, connection: &ClientConnection, expect: &Expect) -> io::Result<Name> {
+        // A resumed handshake verifies no certificate, and the server's may have expired since.
+        let chain = connection.peer_certificates().unwrap_or_default();
+        let verified = self.trust.verify(chain, UnixTime::now().as_secs());
+        match verified.map_err(|why| denied(why.0))? {
+            name if expect.admits(&name) => Ok(name),
+            name => Err(denied(format!(
+                "it is not {expect}: its certificate is that of {}. Nothing was sent to it. Check \
+                 the address and the port",
+                name.uri()
+            ))),
         }
     }
 
@@ -265,24 +298,11 @@ fn server_config(
         .with_cert_resolver(own);
     let protocols = [Protocol::Native.name(), Protocol::Http.name(), b"http/1.0"];
     config.alpn_protocols = protocols.map(<[u8]>::to_vec).into();
-    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.session_storage = Arc::new(ServerTickets::new());
+    // Only a client that asks for a ticket gets one (RFC 9149). Most others would never use it.
     config.send_tls13_tickets = 0;
+    config.max_tls13_tickets = 1;
     Ok(Arc::new(config))
-}
-
-/// Returns the peer's name from its certificate chain, which the TLS handshake has already
-/// verified. Fails unless `expect` admits that name.
-fn expected(chain: Option<&[CertificateDer<'_>]>, expect: &Expect) -> io::Result<Name> {
-    let own = chain.and_then(|chain| EndEntityCert::try_from(chain.first()?).ok());
-    let name = own.and_then(|own| own.valid_uri_names().find_map(Name::from_uri));
-    match name.ok_or_else(|| denied("its certificate has no name"))? {
-        name if expect.admits(&name) => Ok(name),
-        name => Err(denied(format!(
-            "it is not {expect}: its certificate is that of {}. Nothing was sent to it. Check the \
-             address and the port",
-            name.uri()
-        ))),
-    }
 }
 
 fn handshake_timeout() -> io::Error {

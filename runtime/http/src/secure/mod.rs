@@ -8,12 +8,14 @@
 //! programs. A server completes the handshake with any client, and reports the result in an
 //! [`Arrival`], so that it can reject the client with a readable message instead of a TLS alert.
 //!
-//! Sessions are not resumed. Resumption would save no round trip, and would not help after a
-//! failover, when clients connect to a master that has not seen them.
+//! A client resumes its HTTP sessions, which saves the signatures. A resumed handshake still has a
+//! new key exchange, and both sides verify the peer's certificate again. Native connections are not
+//! resumed: they reconnect after a failover, to a master that has not seen them.
 
 mod context;
 mod name;
 mod pem;
+mod sessions;
 pub mod token;
 mod trust;
 mod turns;

@@ -2,12 +2,14 @@
 
 use super::{Name, SetupError, Unverified};
 use crate::tls::provider;
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+use std::collections::VecDeque;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -16,6 +18,9 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert, spki_for_anchor}
 
 /// The maximum length of a chain. Further certificates are ignored.
 const CHAIN_MAX: usize = 8;
+
+/// The maximum number of cached verifications. A new one replaces the oldest.
+const VERIFIED_MAX: usize = 16;
 
 /// Identifies a CA: the first half of the SHA-256 of its public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,6 +92,18 @@ pub struct Trust {
     /// unrelated client certificate.
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
+    /// The latest successful verifications, oldest first.
+    verified: Mutex<VecDeque<Verified>>,
+}
+
+/// A chain that is valid in one second. The result of a verification depends on nothing else, so a
+/// peer that connects often costs one verification per second.
+#[derive(Debug)]
+struct Verified {
+    second: u64,
+    chain: Vec<CertificateDer<'static>>,
+    name: Name,
+    signers: Vec<Pin>,
 }
 
 impl Trust {
@@ -105,6 +122,7 @@ impl Trust {
             authorities,
             pin,
             algorithms: provider().signature_verification_algorithms,
+            verified: Mutex::default(),
         })
     }
 
@@ -133,6 +151,29 @@ impl Trust {
             .take(CHAIN_MAX)
             .map(|der| der.as_ref().into())
             .collect();
+        let is_same = |one: &&Verified| one.second == now && one.chain == chain;
+        if let Some(cached) = self.verified.lock().iter().find(is_same) {
+            return Ok((cached.name.clone(), cached.signers.clone()));
+        }
+        let (name, signers) = self.build_path(&chain, now)?;
+        let mut verified = self.verified.lock();
+        if verified.len() == VERIFIED_MAX {
+            verified.pop_front();
+        }
+        verified.push_back(Verified {
+            second: now,
+            chain: chain.into_iter().map(CertificateDer::into_owned).collect(),
+            name: name.clone(),
+            signers: signers.clone(),
+        });
+        Ok((name, signers))
+    }
+
+    fn build_path(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: u64,
+    ) -> Result<(Name, Vec<Pin>), Unverified> {
         let invalid = |error| explain(&error, self.pin.is_some());
         let (own, rest) = chain.split_first().ok_or(invalid(webpki::Error::BadDer))?;
         let own = EndEntityCert::try_from(own).map_err(invalid)?;

@@ -1,6 +1,7 @@
 //! A connection inside the cluster, with or without TLS.
 
 use super::{Arrival, Name, Peer, Protocol};
+use rustls::HandshakeKind;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -85,6 +86,15 @@ impl Wire {
         } else {
             Protocol::Http
         })
+    }
+
+    /// Whether the TLS handshake has resumed an earlier session.
+    #[must_use]
+    pub fn is_resumed(&self) -> bool {
+        match &self.stream {
+            Stream::Plain(_) => false,
+            Stream::Tls(tls) => tls.get_ref().1.handshake_kind() == Some(HandshakeKind::Resumed),
+        }
     }
 
     /// Returns the underlying TCP socket, so that the caller can access its socket options.

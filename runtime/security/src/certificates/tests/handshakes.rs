@@ -2,6 +2,7 @@
 
 use super::*;
 use std::io;
+use std::time::Duration;
 use tepui_http::secure::{Context, Expect, Protocol, Setup, Wire};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -20,9 +21,86 @@ fn host(authority: &Authority, name: &Name, issued_at: u64) -> Setup {
 async fn meet(client: &Setup, server: &Setup, expect: &Expect) -> [io::Result<Wire>; 2] {
     let [client, server] = [client, server].map(|setup| Context::new(setup.clone()).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    meet_at(&listener, [&client, &server], expect, Protocol::Native).await
+}
+
+async fn meet_at(
+    listener: &TcpListener,
+    [client, server]: [&Context; 2],
+    expect: &Expect,
+    protocol: Protocol,
+) -> [io::Result<Wire>; 2] {
+    let dial = || tepui_http::dial(listener.local_addr().unwrap());
     let accepted = async { server.accept(listener.accept().await?.0.into()).await };
-    tokio::join!(client.connect(&address, expect), accepted).into()
+    tokio::join!(client.open(dial, expect, protocol, true), accepted).into()
+}
+
+/// Opens an HTTP connection, on which the client reads a response, and with it any ticket. Returns
+/// the server's end.
+async fn request(listener: &TcpListener, contexts: [&Context; 2]) -> Wire {
+    let ends = meet_at(listener, contexts, &Expect::Master, Protocol::Http).await;
+    let [mut near, mut far] = ends.map(Result::unwrap);
+    far.write_u8(1).await.unwrap();
+    far.flush().await.unwrap();
+    near.read_u8().await.unwrap();
+    assert_eq!(near.server(), Some(&MASTER));
+    far
+}
+
+#[tokio::test]
+async fn http_sessions_are_resumed_with_the_same_names_until_a_setup_changes() {
+    let setup = host(&Authority::new(now()).unwrap(), &MASTER, now());
+    let [client, server, renewed] = [0; 3].map(|_| Context::new(setup.clone()).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let first = request(&listener, [&client, &server]).await;
+    assert!(!first.is_resumed());
+
+    // Neither another port of the host nor a native connection uses up the ticket.
+    let other_port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    assert!(!request(&other_port, [&client, &server]).await.is_resumed());
+    let contexts = [&client, &server];
+    let [native, _far] = meet_at(&listener, contexts, &Expect::Master, Protocol::Native).await;
+    assert!(!native.unwrap().is_resumed());
+
+    for _ in 0..2 {
+        let again = request(&listener, contexts).await;
+        assert!(again.is_resumed());
+        assert_eq!(again.arrival().peer, first.arrival().peer);
+    }
+    assert!(!request(&listener, [&renewed, &server]).await.is_resumed());
+    assert!(!request(&listener, [&client, &renewed]).await.is_resumed());
+}
+
+#[tokio::test]
+async fn a_resumed_session_ends_with_its_certificates() {
+    let authority = Authority::new(now() - LIFETIME.as_secs()).unwrap();
+    let end = now() + 3;
+    let setup = host(&authority, &MASTER, end - LIFETIME.as_secs());
+    let [client, server] = [0; 2].map(|_| Context::new(setup.clone()).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    request(&listener, [&client, &server]).await;
+    while now() <= end {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let contexts = [&client, &server];
+    let [near, far] = meet_at(&listener, contexts, &Expect::Master, Protocol::Http).await;
+    assert_fails(near, &["expired at"]);
+    let far = far.unwrap();
+    assert!(far.is_resumed());
+    assert_fails(far.arrival().peer.clone().unwrap().name, &["expired at"]);
+}
+
+#[test]
+fn a_verified_chain_vouches_for_no_other_time_or_chain() {
+    let [own, other] = [0, 1].map(|_| Authority::new(now()).unwrap());
+    let [good, bad] = [&own, &other].map(|one| host(one, &MASTER, now()).own.unwrap().0);
+    let trust = trusting(&own);
+    let second = now();
+    for _ in 0..2 {
+        assert_eq!(trust.verify(&good, second), Ok(MASTER));
+        assert_fails(trust.verify(&good, second + 365 * DAY), &["expired at"]);
+        assert_fails(trust.verify(&bad, second), &["another cluster"]);
+    }
 }
 
 #[tokio::test]
