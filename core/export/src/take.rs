@@ -95,7 +95,7 @@ impl Source {
             settings: leading.config().clone(),
             operator: registry.operator().clone(),
             schedulers: registry.schedulers().clone(),
-            secrets: registry.access().secrets.clone(),
+            secrets: SharedMap::clone(&registry.access().secrets),
             recorded: None,
         })
     }

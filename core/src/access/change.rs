@@ -406,7 +406,7 @@ impl Access {
         }
         let cutoff = Wall(token.created.0.saturating_sub(EXPIRED_TOKEN_RETENTION_MS));
         let tokens = &mut self.tokens;
-        tokens.retain(|_, one| one.expires.is_none_or(|end| end > cutoff));
+        tokens.remove_expired(cutoff);
         check_limit(tokens.len(), TOKENS_MAX, "tokens")?;
         let previous = tokens.insert(id, Arc::new(token));
         require(previous.is_none(), || format!("token {id} exists already"))
@@ -427,17 +427,18 @@ impl Access {
         // A child token can sort before its parent token, so repeat until a pass deletes nothing.
         loop {
             let deleted_before = deleted.len();
-            self.tokens.retain(|id, token| {
+            for (id, token) in self.tokens.iter() {
                 let is_orphan = token.parent.is_some_and(|parent| deleted.contains(&parent));
                 if is_orphan || should_delete(id, token) {
                     deleted.insert(*id);
-                    return false;
                 }
-                true
-            });
+            }
             if deleted.len() == deleted_before {
                 break;
             }
+        }
+        for id in &deleted {
+            self.tokens.remove(id);
         }
     }
 
@@ -463,16 +464,9 @@ impl Access {
             },
         );
         check_limit(self.secrets.len() - 1, SECRETS_MAX, "secrets")?;
-        let mut current_bytes = 0;
-        let mut previous_bytes = 0;
-        for secret in self.secrets.values() {
-            current_bytes += secret.value.bytes.0.len();
-            for previous in secret.history.values() {
-                previous_bytes += previous.bytes.0.len();
-            }
-        }
+        let current_bytes = self.secrets.current_bytes();
         check_limit(current_bytes, SECRETS_BYTES_MAX, "bytes of secrets")?;
-        self.trim_histories(previous_bytes, SECRETS_BYTES_MAX - current_bytes);
+        self.trim_histories(SECRETS_BYTES_MAX - current_bytes);
         Ok(())
     }
 }

@@ -24,9 +24,9 @@ impl Access {
     }
 
     /// Erases the oldest previous values of all secrets until the rest fits in `available` bytes,
-    /// so that a history never causes a new value to be rejected. `bytes` is their current size.
-    pub(super) fn trim_histories(&mut self, mut bytes: usize, available: usize) {
-        if bytes <= available {
+    /// so that a history never causes a new value to be rejected.
+    pub(super) fn trim_histories(&mut self, available: usize) {
+        if self.secrets.previous_bytes() <= available {
             return;
         }
         let mut oldest_first: Vec<(u64, String)> = Vec::new();
@@ -36,20 +36,18 @@ impl Access {
         }
         oldest_first.sort();
         for (version, name) in oldest_first {
-            if bytes <= available {
+            let mut secret = self.secrets[&name].clone();
+            secret.history.remove(&version);
+            self.secrets.insert(name, secret);
+            if self.secrets.previous_bytes() <= available {
                 return;
             }
-            if let Some(secret) = self.secrets.get_mut(&name)
-                && let Some(value) = secret.history.remove(&version)
-            {
-                bytes -= value.bytes.0.len();
-            }
         }
-        assert!(bytes <= available, "an empty history always fits");
+        unreachable!("an empty history always fits");
     }
 
     pub(super) fn reseal(&mut self, name: &str, version: u64, value: &Sealed) {
-        let Some(secret) = self.secrets.get_mut(name) else {
+        let Some(mut secret) = self.secrets.get(name).cloned() else {
             return;
         };
         if secret.version == version {
@@ -57,5 +55,6 @@ impl Access {
         } else if let Some(previous) = secret.history.get_mut(&version) {
             *previous = value.clone();
         }
+        self.secrets.insert(name.into(), secret);
     }
 }

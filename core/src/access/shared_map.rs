@@ -148,6 +148,22 @@ impl<K, V> Default for SharedMap<K, V> {
     }
 }
 
+impl<K: Ord + Clone, V: Clone> Extend<(K, V)> for SharedMap<K, V> {
+    fn extend<T: IntoIterator<Item = (K, V)>>(&mut self, entries: T) {
+        for (key, value) in entries {
+            self.insert(key, value);
+        }
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
+    fn from_iter<T: IntoIterator<Item = (K, V)>>(entries: T) -> SharedMap<K, V> {
+        let mut map = SharedMap::default();
+        map.extend(entries);
+        map
+    }
+}
+
 impl<K: Ord + Clone + Borrow<Q>, Q: Ord + ?Sized, V: Clone> Index<&Q> for SharedMap<K, V> {
     type Output = V;
 
@@ -186,11 +202,8 @@ where
     V: Deserialize<'de> + Clone,
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<SharedMap<K, V>, D::Error> {
-        let mut map = SharedMap::default();
-        for (key, value) in BTreeMap::<K, V>::deserialize(deserializer)? {
-            map.insert(key, value);
-        }
-        Ok(map)
+        let entries = BTreeMap::<K, V>::deserialize(deserializer)?;
+        Ok(entries.into_iter().collect())
     }
 }
 

@@ -1,6 +1,6 @@
 //! What the registry stores about hosts, principals, tokens and secrets.
 
-use super::{Rights, SharedMap};
+use super::{Rights, SecretTable, SharedMap, TokenTable};
 use crate::ids::MasterId;
 use crate::time::Wall;
 use alloc::collections::BTreeMap;
@@ -219,9 +219,9 @@ pub struct Access {
     /// The principals by their names.
     pub principals: SharedMap<String, Arc<Principal>>,
     /// The tokens. Expired tokens are kept for a week, so that errors can report them as expired.
-    pub tokens: SharedMap<TokenId, Arc<Token>>,
+    pub tokens: TokenTable,
     /// The secrets by their names.
-    pub secrets: SharedMap<String, Secret>,
+    pub secrets: SecretTable,
     /// The networks from which principals may call without TLS, as `ADDRESS/BITS`.
     pub plain_networks: Arc<Vec<String>>,
 }

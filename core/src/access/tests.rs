@@ -281,3 +281,79 @@ fn run_includes_deploy_and_set_secrets_and_deploy_deletes_nothing() {
     let expected = "kill_tasks run_jobs update_apps update_jobs use_secrets";
     assert_eq!(changes.join(" "), expected);
 }
+
+/// A change of a secret or a token, which the state may reject.
+fn scattered_change(step: u64, access: &Access) -> Change {
+    // Multiples of a prime give a scattered order.
+    let draw = step * 7_919 % 1_009;
+    let name = alloc::format!("secret-{}", draw % 7);
+    let sealed = |key| Sealed {
+        key,
+        bytes: Bytes::from(&vec![0; (draw % 13) as usize][..]),
+    };
+    let at = Wall(i64::try_from(step).unwrap() * 24 * 3_600_000);
+    match draw % 6 {
+        0 => Change::DeleteSecret { name },
+        1 => Change::Reseal {
+            version: access.secrets.get(&name).map_or(0, |one| one.version),
+            name,
+            value: sealed(2 + step % 3),
+        },
+        2 => Change::DeleteToken {
+            id: TokenId(step.saturating_sub(draw % 5)),
+        },
+        3 => Change::AddToken {
+            id: TokenId(step),
+            token: Token {
+                digest: Bytes::default(),
+                grant: Grant::Agent,
+                created: at,
+                expires: (draw % 4 == 1).then_some(at),
+                uses: None,
+                parent: None,
+                note: String::new(),
+            },
+        },
+        _ => Change::ReplaceSecret {
+            name,
+            value: sealed(1),
+            at,
+            keep: 2,
+        },
+    }
+}
+
+#[test]
+fn the_indexes_of_secrets_and_tokens_match_their_tables() {
+    let mut access = Access {
+        key: Some(1),
+        ..Access::default()
+    };
+    for step in 0..600 {
+        let change = scattered_change(step, &access);
+        if access.apply(core::slice::from_ref(&change)).is_err() {
+            continue;
+        }
+        // Decoding builds the indexes from scratch.
+        let decoded: Access = crate::wire::decode(&crate::wire::encode(&access)).unwrap();
+        assert_eq!(decoded, access);
+
+        let secrets = &access.secrets;
+        let values = || secrets.values().flat_map(Secret::values);
+        assert_eq!(secrets.value_count(), values().count());
+        let keys = values().map(|(_, value)| value.key);
+        assert_eq!(secrets.cluster_keys(), keys.collect());
+        let bytes: usize = values().map(|(_, value)| value.bytes.0.len()).sum();
+        assert_eq!(secrets.current_bytes() + secrets.previous_bytes(), bytes);
+        let versions: Vec<u64> = secrets.newest_first().map(|(_, one)| one.version).collect();
+        assert_eq!(versions.len(), secrets.len());
+        assert!(versions.is_sorted_by(|newer, older| newer >= older));
+
+        if let Change::AddToken { token, .. } = change {
+            let week_ago = Wall(token.created.0 - 7 * 24 * 3_600_000);
+            let mut ends = access.tokens.values().filter_map(|one| one.expires);
+            assert!(ends.all(|end| end > week_ago));
+        }
+    }
+    assert!(!access.tokens.is_empty());
+}

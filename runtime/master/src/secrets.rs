@@ -13,7 +13,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use serde::de::DeserializeOwned;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
 use tepui_core::access::{
@@ -114,13 +114,38 @@ fn listing<'a>(access: &Access, shown: impl Iterator<Item = (&'a str, &'a Secret
         history: secret.history.keys().copied().collect(),
     });
     let secrets: Vec<Listed> = listed.collect();
-    // Every new value gets a higher version than all before it. So the number of secrets and the
-    // highest version together identify the state of the list.
     let newest = secrets.iter().map(|one| one.version).max().unwrap_or(0);
     List {
-        stamp: format!("{}-{newest}", secrets.len()),
+        stamp: stamp(secrets.len(), newest),
         is_open: access.mode != Mode::Secure,
         secrets,
+        total_values: None,
+    }
+}
+
+/// Every new value gets a higher version than all before it. So the number of secrets and the
+/// highest version together identify the state of a list.
+fn stamp(count: usize, newest: u64) -> String {
+    format!("{count}-{newest}")
+}
+
+fn newest_in(stamp: &str) -> Option<u64> {
+    stamp.split_once('-')?.1.parse().ok()
+}
+
+/// The partial list of the secrets with a higher version than `known`, for a caller that sees all.
+fn changes_after(access: &Access, known: u64) -> List {
+    let secrets = &access.secrets;
+    let changed = (secrets.newest_first()).take_while(|(_, secret)| secret.version > known);
+    let by_name: BTreeMap<&str, &Secret> = changed.collect();
+    let newest = secrets.newest_first().next();
+    List {
+        stamp: stamp(
+            secrets.len(),
+            newest.map_or(0, |(_, secret)| secret.version),
+        ),
+        total_values: Some(secrets.value_count()),
+        ..listing(access, by_name.into_iter())
     }
 }
 
@@ -134,12 +159,21 @@ async fn list(State(master): State<MasterHttp>, caller: Caller, uri: Uri) -> Ans
     let is_shown =
         |name: &str| is_instance || caller.may(Action::ViewSecrets, &Object::secret(name));
     let asked = Parameters::of(uri.query());
+    let sees_all = is_instance || caller.rights().is_admin();
+    let known = match asked.get("after") {
+        Some(stamp) if sees_all && asked.get("changes") == Some("true") => newest_in(stamp),
+        _ => None,
+    };
     let mut changes = master.security.subscribe();
     let end = tokio::time::Instant::now() + WAIT_MAX;
     loop {
         let access = master.security.access();
-        let all = access.secrets.iter().map(|(name, one)| (&**name, one));
-        let list = listing(&access, all.filter(|(name, _)| is_shown(name)));
+        let list = if let Some(known) = known {
+            changes_after(&access, known)
+        } else {
+            let all = access.secrets.iter().map(|(name, one)| (&**name, one));
+            listing(&access, all.filter(|(name, _)| is_shown(name)))
+        };
         if asked.get("after") != Some(&list.stamp) {
             return Ok(json(&list, None));
         }
@@ -342,6 +376,32 @@ async fn fetch(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partial_list_has_only_newer_secrets_and_the_stamp_of_the_whole_list() {
+        let mut access = Access {
+            key: Some(1),
+            ..Access::default()
+        };
+        for name in ["a", "b", "c", "a"] {
+            let change = Change::ReplaceSecret {
+                name: name.into(),
+                value: Sealed {
+                    key: 1,
+                    bytes: tepui_core::access::Bytes::default(),
+                },
+                at: tepui_core::time::Wall(0),
+                keep: 1,
+            };
+            access.apply(&[change]).unwrap();
+        }
+        let partial = changes_after(&access, newest_in("2-2").unwrap());
+        let names: Vec<&str> = partial.secrets.iter().map(|one| &*one.name).collect();
+        assert_eq!(names, ["a", "c"]);
+        assert_eq!(partial.total_values, Some(4));
+        let whole = listing(&access, access.secrets.newest_first());
+        assert_eq!(partial.stamp, whole.stamp);
+    }
 
     #[test]
     fn each_gang_of_each_framework_has_its_own_key() {

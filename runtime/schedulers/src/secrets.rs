@@ -13,7 +13,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The pause after receiving a new list of secrets. It limits the work when many secrets are set in
 /// quick succession.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Each change transfers the whole list. So during a long series of changes, the pause is this time
+/// A deletion transfers the whole list. So during a long series of changes, the pause is this time
 /// for each listed secret, which keeps the work per second constant.
 const PAUSE_PER_SECRET: Duration = Duration::from_micros(200);
 /// The sum of such pauses that is skipped after a quiet time, so that single changes are not
@@ -40,9 +40,47 @@ impl Pace {
     }
 }
 
+/// The constructors of a scheduler's requests that carry secrets.
+pub struct Requests<R> {
+    /// For the whole list.
+    pub all: fn(SecretVersions) -> R,
+    /// For the secrets that were set since the previous list.
+    pub changed: fn(SecretVersions) -> R,
+}
+
+/// What the scheduler has received so far.
+#[derive(Default)]
+struct Sent {
+    stamp: String,
+    /// The number of current and previous values of each secret.
+    values: BTreeMap<String, usize>,
+    total_values: usize,
+}
+
+impl Sent {
+    /// Adds a whole or a partial list. Returns `None` if the masters have deleted values, which a
+    /// partial list cannot express.
+    fn after(previous: Option<Sent>, list: &List) -> Option<Sent> {
+        let mut sent = match list.total_values {
+            Some(_) => previous?,
+            None => Sent::default(),
+        };
+        sent.stamp.clone_from(&list.stamp);
+        for secret in &list.secrets {
+            let count = 1 + secret.history.len();
+            sent.total_values += count;
+            sent.total_values -= sent.values.insert(secret.name.clone(), count).unwrap_or(0);
+        }
+        match list.total_values {
+            Some(total) if total != sent.total_values => None,
+            _ => Some(sent),
+        }
+    }
+}
+
 /// Starts a tokio task that fetches the current versions of the secrets from the master and passes
 /// them to the scheduler, for as long as this replica (`instance`) is the leader.
-pub fn follow<L: Hosted>(instance: &Instance<L>, request: fn(SecretVersions) -> L::Request) {
+pub fn follow<L: Hosted>(instance: &Instance<L>, requests: Requests<L::Request>) {
     let (instance, mut statuses) = (instance.clone(), instance.statuses());
     tokio::spawn(async move {
         loop {
@@ -50,7 +88,7 @@ pub fn follow<L: Hosted>(instance: &Instance<L>, request: fn(SecretVersions) -> 
             let is_leader = matches!(leader, Leader::This { .. });
             let feeding = async {
                 match master {
-                    Some(master) if is_leader => feed(&instance, &master, request).await,
+                    Some(master) if is_leader => feed(&instance, &master, &requests).await,
                     _ => std::future::pending().await,
                 }
             };
@@ -64,34 +102,39 @@ pub fn follow<L: Hosted>(instance: &Instance<L>, request: fn(SecretVersions) -> 
     });
 }
 
-async fn feed<L: Hosted>(
-    instance: &Instance<L>,
-    master: &str,
-    request: fn(SecretVersions) -> L::Request,
-) {
-    let mut sent = None::<String>;
+async fn feed<L: Hosted>(instance: &Instance<L>, master: &str, requests: &Requests<L::Request>) {
+    let mut sent = None::<Sent>;
     let mut logged = String::new();
     let mut pace = Pace {
         credit: BURST,
         since: Instant::now(),
     };
     loop {
-        let pause = match list(master, sent.as_deref()).await {
+        let stamp = sent.as_ref().map(|sent| sent.stamp.as_str());
+        let pause = match list(master, stamp).await {
             // A master of an earlier release responds immediately instead of waiting for a change,
             // and sends no version stamp.
-            Ok(list) if sent.as_ref() == Some(&list.stamp) && list.stamp.is_empty() => RETRY,
-            Ok(list) if sent.as_ref() == Some(&list.stamp) => Duration::ZERO,
-            Ok(List { stamp, secrets, .. }) => {
-                let pause = pace.pause(secrets.len(), Instant::now());
-                let versions = versions(secrets);
-                sent = instance
-                    .ask(request(versions))
-                    .await
-                    .is_ok()
-                    .then_some(stamp);
+            Ok(list) if stamp == Some(&list.stamp) && list.stamp.is_empty() => RETRY,
+            Ok(list) if stamp == Some(&list.stamp) => Duration::ZERO,
+            Ok(list) => {
+                sent = Sent::after(sent, &list);
+                if sent.is_none() {
+                    // Without a stamp, the next request returns the whole list.
+                    continue;
+                }
+                let pause = pace.pause(list.secrets.len(), Instant::now());
+                let request = match list.total_values {
+                    Some(_) => (requests.changed)(versions(list.secrets)),
+                    None => (requests.all)(versions(list.secrets)),
+                };
+                if instance.ask(request).await.is_err() {
+                    sent = None;
+                }
                 pause
             }
             Err(why) => {
+                // The master may come back with an older state, from a backup.
+                sent = None;
                 if why != logged {
                     tracing::info!("cannot list the secrets: {why}");
                 }
@@ -117,7 +160,7 @@ fn versions(secrets: Vec<Listed>) -> SecretVersions {
 
 async fn list(master: &str, after: Option<&str>) -> Result<List, String> {
     let after = tepui_http::encoded(after.unwrap_or_default());
-    let answer = cluster::get(master, &format!("{LIST}?after={after}")).await;
+    let answer = cluster::get(master, &format!("{LIST}?after={after}&changes=true")).await;
     let answer = answer.map_err(|error| error.to_string())?;
     match answer.status {
         StatusCode::OK => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
@@ -130,6 +173,27 @@ async fn list(master: &str, after: Option<&str>) -> Result<List, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partial_list_is_accepted_unless_values_were_deleted() {
+        let list = |name: &str, history: &[u64], total_values| List {
+            secrets: vec![Listed {
+                name: name.to_owned(),
+                version: 9,
+                changed: tepui_core::time::Wall(0),
+                history: history.to_vec(),
+            }],
+            total_values,
+            ..List::default()
+        };
+        let first = || Sent::after(None, &list("a", &[1], None));
+        assert!(Sent::after(first(), &list("b", &[], Some(3))).is_some());
+        assert!(Sent::after(first(), &list("a", &[], Some(1))).is_some());
+        // The secret "a" was deleted, or its history was erased to make room.
+        assert!(Sent::after(first(), &list("b", &[], Some(1))).is_none());
+        assert!(Sent::after(first(), &list("b", &[], Some(2))).is_none());
+        assert!(Sent::after(None, &list("b", &[], Some(1))).is_none());
+    }
 
     #[test]
     fn only_a_long_series_of_changes_slows_down_the_requests() {

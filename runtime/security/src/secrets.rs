@@ -9,6 +9,7 @@ use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
 use tepui_core::time::Wall;
 
 /// `GET` returns a [`List`]. With `?after=STAMP`, it waits a few seconds for the stamp to change.
+/// With `&changes=true`, the list may be [partial](List::total_values).
 pub const LIST: &str = "/security/secrets";
 /// `POST` takes a [`Set`], and returns a [`List`] with that secret.
 pub const SET: &str = "/security/secrets/set";
@@ -39,6 +40,11 @@ pub struct List {
     pub is_open: bool,
     /// The secrets without their values, ordered by name.
     pub secrets: Vec<Listed>,
+    /// Present only in a partial list, which has just the secrets that were set after the caller's
+    /// stamp. It counts the current and previous values of all secrets. If the caller then counts
+    /// more, values were deleted, and it needs the whole list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total_values: Option<usize>,
 }
 
 /// A secret without its value.

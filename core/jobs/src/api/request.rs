@@ -38,13 +38,16 @@ pub enum Request {
     /// Adds to the number of elements that a data processing job's attempt has processed.
     Progress { task_id: TaskId, elements: u64 },
     /// The versions of the masters' secrets. The driver sends them to each new leader, and after
-    /// each change.
+    /// a deletion.
     Secrets(SecretVersions),
     /// Stores the flags of the leader of `term`, so that the masters can export them. The driver
     /// sends this to each new leader.
     StoreSettings { term: u64, size: DefaultSize },
     /// A request to the queue of submitted work.
     Queue(tepui_queue::Request),
+    /// Only the secrets that were set since the previous list. It is ignored before the first
+    /// [`Request::Secrets`].
+    ChangedSecrets(SecretVersions),
 }
 
 impl Request {

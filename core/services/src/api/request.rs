@@ -52,7 +52,7 @@ pub enum Request {
     /// The result of a [`super::Probe`].
     Probed(ProbeResult),
     /// The versions of the masters' secrets. The driver sends them to each new leader, and after
-    /// each change.
+    /// a deletion.
     Secrets(SecretVersions),
     /// Like [`Request::Change`], for a caller with limited permissions. The driver must check them
     /// against [`crate::Services::affected`] immediately before this step.
@@ -111,6 +111,9 @@ pub enum Request {
     Routing(super::RoutingRequest),
     /// A request about backups of volumes.
     Backups(super::BackupRequest),
+    /// Only the secrets that were set since the previous list. It is ignored before the first
+    /// [`Request::Secrets`].
+    ChangedSecrets(SecretVersions),
 }
 
 /// A change to the desired state. It is applied atomically.

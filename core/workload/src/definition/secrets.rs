@@ -4,10 +4,9 @@ use super::{Container, ContainerKind};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use tepui_core::access::check_secret_name;
+use tepui_core::access::{SharedMap, check_secret_name};
 
 /// The maximum number of secrets in one definition.
 const SOURCES_MAX: usize = 100;
@@ -159,9 +158,9 @@ impl Secrets {
 /// have this list until the masters send it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretVersions {
-    current: Option<Arc<BTreeMap<String, u64>>>,
+    current: Option<SharedMap<String, u64>>,
     /// The versions of the previous values that the masters keep.
-    history: Arc<BTreeMap<String, Vec<u64>>>,
+    history: SharedMap<String, Vec<u64>>,
 }
 
 impl SecretVersions {
@@ -170,23 +169,47 @@ impl SecretVersions {
     #[must_use]
     pub fn new(versions: BTreeMap<String, u64>) -> SecretVersions {
         SecretVersions {
-            current: Some(Arc::new(versions)),
-            history: Arc::default(),
+            current: Some(versions.into_iter().collect()),
+            history: SharedMap::default(),
         }
     }
 
     /// Adds the versions of the previous values that the masters keep.
     #[must_use]
     pub fn with_history(mut self, history: BTreeMap<String, Vec<u64>>) -> SecretVersions {
-        self.history = Arc::new(history);
+        self.history = history.into_iter().collect();
         self
     }
 
     /// Adds secrets, each with its version.
     #[must_use]
     pub fn with_more(mut self, secrets: Vec<(String, u64)>) -> SecretVersions {
-        Arc::make_mut(self.current.get_or_insert_default()).extend(secrets);
+        self.current.get_or_insert_default().extend(secrets);
         self
+    }
+
+    /// Returns this list with the secrets in `changes` added or replaced. A list that has not
+    /// arrived stays unknown, because all other secrets would appear to be missing.
+    #[must_use]
+    pub fn updated(&self, changes: &SecretVersions) -> SecretVersions {
+        let mut updated = self.clone();
+        let (Some(current), Some(changed)) = (&mut updated.current, &changes.current) else {
+            return updated;
+        };
+        for (name, version) in changed.iter() {
+            current.insert(name.clone(), *version);
+            match changes.history.get(name) {
+                Some(previous) => updated.history.insert(name.clone(), previous.clone()),
+                None => updated.history.remove(name),
+            };
+        }
+        updated
+    }
+
+    /// The names of the listed secrets.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let names = self.current.iter().flat_map(SharedMap::keys);
+        names.map(String::as_str)
     }
 
     /// Whether the masters still store the previous value with this `version` of the secret `name`.
@@ -243,5 +266,26 @@ impl SecretVersions {
     pub fn hint_for(&self, owner: &str, names: BTreeSet<&str>) -> Option<String> {
         let why = self.current.as_ref().and(self.why_waiting(names))?;
         Some(format!("{owner}: i{}", &why[1..]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_replace_versions_and_histories_only_in_a_known_list() {
+        let list = |current: &[(&str, u64)], history: &[(&str, u64)]| {
+            let current = current
+                .iter()
+                .map(|&(name, version)| (name.into(), version));
+            let history = (history.iter()).map(|&(name, version)| (name.into(), [version].into()));
+            SecretVersions::new(current.collect()).with_history(history.collect())
+        };
+        let before = list(&[("a", 2), ("b", 4)], &[("a", 1), ("b", 3)]);
+        let changes = list(&[("b", 5), ("c", 7)], &[("c", 6)]);
+        let after = list(&[("a", 2), ("b", 5), ("c", 7)], &[("a", 1), ("c", 6)]);
+        assert_eq!(before.updated(&changes), after);
+        assert!(!SecretVersions::default().updated(&changes).is_known());
     }
 }

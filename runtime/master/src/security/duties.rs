@@ -91,6 +91,7 @@ async fn sync_keys_and_identity(
                 let stored = manager.parts.directory.identity().map_err(local_failure)?;
                 if stored.is_none() {
                     hosts::certify_leader(manager).await?;
+                    security::nudge();
                 }
             }
             (None, LeaderView::ThisMaster) => enrol(manager, &manager.parts.me.address).await?,
@@ -224,6 +225,10 @@ async fn store_renewals(manager: &AccessManager) -> Result<(), Refusal> {
 
 /// Reseals with the current key all secrets that are still sealed with a previous key.
 async fn reseal(manager: &AccessManager, access: &Access) -> Result<(), Refusal> {
+    let keys = access.secrets.cluster_keys();
+    if keys.iter().all(|key| Some(*key) == access.key) {
+        return Ok(());
+    }
     let mut changes = Vec::new();
     let mut bytes = 0;
     let values = access.secrets.iter().flat_map(|(name, secret)| {

@@ -8,7 +8,7 @@ use hyper::body::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tepui_core::access::{Access, Change, HostId, Mode, Secret};
+use tepui_core::access::{Access, Change, HostId, Mode};
 use tepui_core::message::operator::Refusal;
 use tepui_core::model::MasterInfo;
 use tepui_core::wire;
@@ -38,9 +38,9 @@ pub(super) struct Keyring {
 
 /// The IDs of the cluster keys that are needed to unseal the values in `access`.
 pub(super) fn needed(access: &Access) -> BTreeSet<u64> {
-    let values = access.secrets.values().flat_map(Secret::values);
-    let keys = values.map(|(_, value)| value.key);
-    keys.chain(access.key).collect()
+    let mut keys = access.secrets.cluster_keys();
+    keys.extend(access.key);
+    keys
 }
 
 impl Keyring {

@@ -186,9 +186,10 @@ impl Api {
             }
             Request::KillAll => whole(Action::RunJobs),
             // The routes of the queue check their own requests.
-            Request::Secrets(_) | Request::StoreSettings { .. } | Request::Queue(_) => {
-                whole(Action::Administer)
-            }
+            Request::Secrets(_)
+            | Request::ChangedSecrets(_)
+            | Request::StoreSettings { .. }
+            | Request::Queue(_) => whole(Action::Administer),
         }
     }
 }

@@ -118,7 +118,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         receivers: flags.receivers()?,
     };
     let router = |instance, _| {
-        crate::secrets::follow(&instance, Request::Secrets);
+        let secrets = crate::secrets::Requests {
+            all: Request::Secrets,
+            changed: Request::ChangedSecrets,
+        };
+        crate::secrets::follow(&instance, secrets);
         let size = settings.defaults.size();
         crate::settings::store(&instance, move |term| Request::StoreSettings { term, size });
         crate::chronos::start(&instance, settings)

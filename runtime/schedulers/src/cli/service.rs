@@ -175,7 +175,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             usage.load(work_dir);
         }
         crate::marathon::audit_deletions(&instance, audit);
-        crate::secrets::follow(&instance, tepui_services::Request::Secrets);
+        let secrets = crate::secrets::Requests {
+            all: tepui_services::Request::Secrets,
+            changed: tepui_services::Request::ChangedSecrets,
+        };
+        crate::secrets::follow(&instance, secrets);
         crate::revocations::follow(&instance);
         crate::settings::store(&instance, |_| tepui_services::Request::StoreSettings);
         crate::settings::store_moves(&instance);

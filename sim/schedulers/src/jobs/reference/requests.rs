@@ -87,6 +87,7 @@ impl Reference {
             | Request::Kill { .. }
             | Request::KillAll
             | Request::Secrets(_)
+            | Request::ChangedSecrets(_)
             | Request::StoreSettings { .. }
             | Request::Queue(_) => {}
         }
@@ -174,6 +175,7 @@ impl Reference {
                 });
             }
             Request::Secrets(versions) => self.secrets = versions.clone(),
+            Request::ChangedSecrets(changes) => self.secrets = self.secrets.updated(changes),
             Request::StoreSettings { .. } => {}
             Request::Queue(_) => unreachable!("the reference has no queue"),
         }
