@@ -174,14 +174,18 @@ impl PeerGuard {
     pub async fn run(mut self) {
         let shared = Arc::clone(&self.connections.0);
         let mut checked = None;
+        let mut checked_hosts = Arc::default();
         loop {
+            let identity = security::identity();
             let mode = self.gate.mode();
             let access = self.access.borrow_and_update().clone();
             // Also watch the identity: this process learns of a retired CA later than the registry
             // does.
-            let now = Some((mode, access.revision, security::identity()));
-            if checked != now {
+            let now = Some((mode, identity.clone()));
+            // Changes of secrets, principals and tokens disconnect no host.
+            if checked != now || !Arc::ptr_eq(&checked_hosts, &access.hosts) {
                 checked = now;
+                checked_hosts = Arc::clone(&access.hosts);
                 let mut cut = Vec::new();
                 shared.open.lock().retain(|_, entry| {
                     let Some(why) = entry.disconnect_reason(mode, &access) else {
@@ -213,7 +217,8 @@ impl PeerGuard {
             tokio::select! {
                 changed = self.access.changed() => if changed.is_err() { return },
                 () = shared.has_denials.notified() => {}
-                () = tokio::time::sleep(CHECK_EVERY) => {}
+                () = tokio::time::sleep(CHECK_EVERY), if identity.is_some() => {}
+                () = security::identified(), if identity.is_none() => {}
             }
         }
     }

@@ -22,10 +22,16 @@ use std::sync::Arc;
 const CALLBACK_BYTES_MAX: usize = 128;
 
 /// Pages may load content only from this node, and no site may embed them in a frame.
-const POLICY: &str = "default-src 'self'; frame-ancestors 'none'";
+const POLICY: HeaderValue = HeaderValue::from_static("default-src 'self'; frame-ancestors 'none'");
 
 /// A weaker policy for Mesos' own web UI, which evaluates templates and loads scripts from agents.
-const INTERFACE_POLICY: &str = "frame-ancestors 'none'";
+const INTERFACE_POLICY: HeaderValue = HeaderValue::from_static("frame-ancestors 'none'");
+
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+const CROSS_ORIGIN: HeaderValue = HeaderValue::from_static("cross-origin");
+const SAME_ORIGIN: HeaderValue = HeaderValue::from_static("same-origin");
+const NO_SNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
 /// Decides which requests from browsers a node accepts.
 #[derive(Clone, Debug)]
@@ -105,7 +111,7 @@ impl Guard {
             .extensions
             .get::<Arrival>()
             .is_some_and(|arrival| arrival.is_tls);
-        let site = value(headers, &HeaderName::from_static("sec-fetch-site"));
+        let site = value(headers, &FETCH_SITE);
         let elsewhere = matches!(site, Some("cross-site" | "same-site"));
         let origin = value(headers, &header::ORIGIN);
         let foreign = origin.is_some_and(|origin| {
@@ -157,25 +163,22 @@ impl Guard {
 impl Passed {
     /// Adds the headers that tell browsers what they may do with the answer.
     pub fn add_security_headers(self, headers: &mut HeaderMap) {
-        let mut set = |name: &'static str, value: &'static str| {
-            let name = HeaderName::from_static(name);
-            headers
-                .entry(name)
-                .or_insert(HeaderValue::from_static(value));
+        let mut set = |name: HeaderName, value: HeaderValue| {
+            headers.entry(name).or_insert(value);
         };
-        set("x-content-type-options", "nosniff");
+        set(header::X_CONTENT_TYPE_OPTIONS, NO_SNIFF);
         set(
-            "content-security-policy",
+            header::CONTENT_SECURITY_POLICY,
             match self.is_interface {
                 true => INTERFACE_POLICY,
                 false => POLICY,
             },
         );
         set(
-            "cross-origin-resource-policy",
+            RESOURCE_POLICY,
             match self.is_script {
-                true => "cross-origin",
-                false => "same-origin",
+                true => CROSS_ORIGIN,
+                false => SAME_ORIGIN,
             },
         );
     }

@@ -262,7 +262,6 @@ impl Gate {
                 "The connection has ended.",
             );
         };
-        let request_line = format!("{} {}", head.method, head.uri.path());
         let need = match head.uri.path() {
             AUDIT | ROUTES => None,
             _ => needs(&head),
@@ -275,24 +274,24 @@ impl Gate {
                 status,
                 reason,
             }) => {
-                self.audit(&caller, &request_line, status, Some(&reason));
+                self.audit(&caller, &request_line(&head), status, Some(&reason));
                 return self.refusal(&head, &arrival, status, &reason);
             }
         };
         head.extensions.insert(admitted.caller.clone());
         let hangup = head.extensions.get().cloned();
-        let request = Request::from_parts(head, body);
         let mut response = if admitted.caller.is_open() {
-            next.run(request).await
+            next.run(Request::from_parts(head, body)).await
         } else {
+            let request = request_line(&head);
             let mut audit = AuditOnDrop {
                 gate: &self,
                 caller: &admitted.caller,
-                request: &request_line,
+                request: &request,
                 // This status is logged if the client disconnects before the handler returns.
                 status: StatusCode::REQUEST_TIMEOUT,
             };
-            let response = next.run(request).await;
+            let response = next.run(Request::from_parts(head, body)).await;
             audit.status = response.status();
             response
         };
@@ -484,6 +483,10 @@ impl Drop for AuditOnDrop<'_> {
             is_refused.then_some("The request was refused."),
         );
     }
+}
+
+fn request_line(head: &Parts) -> String {
+    format!("{} {}", head.method, head.uri.path())
 }
 
 fn ca_pin_header() -> Option<(HeaderName, HeaderValue)> {

@@ -23,6 +23,8 @@ use tokio::sync::Notify;
 /// The identity that TLS currently uses. Like the TLS context, it is global to the process.
 static INSTALLED: RwLock<Option<Arc<HostIdentity>>> = RwLock::new(None);
 static NUDGE: Notify = Notify::const_new();
+/// Notified after each change of [`INSTALLED`].
+static HAS_INSTALLED: Notify = Notify::const_new();
 
 /// Where a master, an agent or a scheduler gets its identity.
 #[derive(Clone, Debug, Args)]
@@ -230,7 +232,9 @@ pub fn nudge() {
 
 /// Waits until this process has an identity.
 pub async fn identified() {
-    while identity().is_none() {
-        tokio::time::sleep(renewal::TICK).await;
+    // Subscribe before the check, so that an installation in between is not missed.
+    let installed = HAS_INSTALLED.notified();
+    if identity().is_none() {
+        installed.await;
     }
 }

@@ -13,7 +13,9 @@ use tepui_security::token::Token;
 
 /// How often the host's security directory and the age of its certificate are checked. This is also
 /// the minimum time between two renewal requests.
-pub(super) const TICK: Duration = Duration::from_millis(500);
+const TICK: Duration = Duration::from_millis(500);
+/// How often an insecure process checks whether another process of its host has stored an identity.
+const TICK_INSECURE: Duration = Duration::from_secs(2);
 
 /// `RETRY_MAX` is the longest pause before a failed certificate request is repeated.
 /// `RETRY_REFUSED` is the pause after a request that was refused.
@@ -63,6 +65,7 @@ fn install(identity: HostIdentity, key: &Key) -> Result<(), CertificateError> {
         "this process has the certificate of {name}, valid until {until}"
     );
     *INSTALLED.write() = Some(Arc::new(identity));
+    super::HAS_INSTALLED.notify_waiters();
     Ok(())
 }
 
@@ -189,7 +192,11 @@ impl Renewal {
                 tracing::warn!("cannot renew the certificate: {why}");
                 logged = why;
             }
-            if tokio::time::timeout(TICK, NUDGE.notified()).await.is_ok() {
+            let tick = match identity() {
+                Some(_) => TICK,
+                None => TICK_INSECURE,
+            };
+            if tokio::time::timeout(tick, NUDGE.notified()).await.is_ok() {
                 check_at = Instant::now();
             }
         }
