@@ -38,6 +38,8 @@ impl Allocator {
             return Err(AllocatorError::Quota(role.clone()));
         }
         let was_on = self.quota.is_on();
+        let minimums = self.options.min_allocatable.len();
+        self.quota.exhausted.resize(minimums, Bits::new());
         for (role, quota) in changes {
             if quota.is_default() {
                 self.remove_bound(role);
@@ -134,19 +136,22 @@ impl Allocator {
         }
         let entry = &self.quota.bounds[bound as usize];
         let consumed = self.consumed_by(&entry.role);
-        let is_exhausted = self.is_exhausted(&entry.quota.limits, &consumed);
-        self.quota.set_exhausted(bound as usize, is_exhausted);
+        let exhausted = self.minimums_beyond(&entry.quota.limits, &consumed);
+        self.quota.set_exhausted(bound as usize, exhausted);
         self.quota.update_bound(bound as usize, consumed);
     }
 
-    /// Whether `limits` leave less than the cluster-wide minimum for offers.
-    fn is_exhausted(&self, limits: &Limits, consumed: &Quantities) -> bool {
+    /// The indices of the cluster-wide minimums for offers that `limits` leave no room for.
+    fn minimums_beyond(&self, limits: &Limits, consumed: &Quantities) -> Bits {
         let exceeds = |(name, milli): (&str, i64)| {
             let limit = limits.milli(name);
             limit.is_some_and(|limit| limit - consumed.milli(name) < milli)
         };
-        let mut minimums = self.options.min_allocatable.iter();
-        minimums.all(|least| least.iter().any(exceeds))
+        let mut beyond = Bits::new();
+        for (least, minimum) in self.options.min_allocatable.iter().zip(0..) {
+            beyond.put(minimum, least.iter().any(exceeds));
+        }
+        beyond
     }
 
     /// The consumption of a top-level role. Valid only while a role has a quota, since the sums are
@@ -223,19 +228,19 @@ impl Allocator {
     pub(super) fn bounds_are_current(&self) -> Result<(), String> {
         let quota = &self.quota;
         let outdated = self.outdated_bounds();
-        let mut exhausted = Bits::new();
+        let mut exhausted = alloc::vec![Bits::new(); quota.exhausted.len()];
         let mut lacking = Bits::new();
         for (bound, at) in quota.bounds.iter().zip(0..) {
             let limits = &bound.quota.limits;
             let is_current = outdated.has(at)
                 || (bound.consumed == self.consumed_by(&bound.role)
                     && quota.beyond.has(at) != limits.contains(&bound.consumed)
-                    && bound.is_exhausted == self.is_exhausted(limits, &bound.consumed));
+                    && bound.exhausted == self.minimums_beyond(limits, &bound.consumed));
             if !is_current || quota.bound_of(&bound.role) != at {
                 return Err(format!("the quota of {} has outdated sums", bound.role));
             }
-            if bound.is_exhausted {
-                exhausted.add_all(&bound.clients);
+            for minimum in bound.exhausted.iter() {
+                exhausted[minimum as usize].add_all(&bound.clients);
             }
             if !bound.unmet.is_zero() {
                 lacking.add_all(&bound.clients);

@@ -126,12 +126,10 @@ impl Allocator {
         let agent = self.agents.at(slot);
         let conditional = !self.conditional.clients.is_empty();
         let plain = agent.reserved.is_empty() && !agent.traits.items && !conditional;
-        if plain && eligible.meets(&self.quota.exhausted) {
-            // No part of this agent is both large enough and within their limits.
-            eligible.remove_all(&self.quota.exhausted);
-            *held_back = true;
-        }
         let surplus = self.quota.surplus();
+        if agent.reserved.is_empty() && !agent.traits.items {
+            *held_back |= self.remove_exhausted(slot, stage, &surplus, eligible);
+        }
         let candidates = eligible.count();
         for _ in 0..candidates {
             let client = self.tree.first_of(eligible)?;
@@ -159,6 +157,30 @@ impl Allocator {
             }
         }
         None
+    }
+
+    /// Removes the clients whom the quotas allow less than the cluster-wide minimum of an agent
+    /// with only ordinary resources. Returns whether there were any. Trying them one at a time
+    /// would take quadratic time in the number of roles.
+    fn remove_exhausted(
+        &self,
+        slot: u32,
+        stage: Stage,
+        surplus: &Quantities,
+        eligible: &mut Bits,
+    ) -> bool {
+        let free = &self.agents.at(slot).free_quantities;
+        let mut blocked = eligible.clone();
+        // These may have a smaller minimum of their own.
+        blocked.remove_all(&self.conditional.clients);
+        let minimums = self.options.min_allocatable.iter();
+        for (least, exhausted) in minimums.zip(&self.quota.exhausted) {
+            if free.contains(least) && (stage == Stage::Guarantees || surplus.contains(least)) {
+                blocked.retain_all(exhausted);
+            }
+        }
+        eligible.remove_all(&blocked);
+        !blocked.is_empty()
     }
 
     /// The part of an agent's free resources that a client may receive, reduced to what the quotas

@@ -23,8 +23,9 @@ pub(super) struct Bound {
     pub(super) consumed: Quantities,
     /// The part of the role's guarantees that was unmet when `consumed` was last computed.
     pub(super) unmet: Quantities,
-    /// Whether the limits left too little for any offer when `consumed` was last computed.
-    pub(super) is_exhausted: bool,
+    /// The indices of the cluster-wide minimums for offers that the limits left no room for when
+    /// `consumed` was last computed.
+    pub(super) exhausted: Bits,
     /// The role's consumption at the end of the last cycle.
     settled: Quantities,
 }
@@ -42,8 +43,8 @@ pub(super) struct Quotas {
     pub(super) beyond: Bits,
     /// Indices in `bounds` whose `consumed` may differ from their `settled`.
     unsettled: Bits,
-    /// Clients of roles whose limits are exhausted.
-    pub(super) exhausted: Bits,
+    /// For each cluster-wide minimum for offers, the clients whose limits leave no room for it.
+    pub(super) exhausted: Vec<Bits>,
     /// All clients to which a quota applies.
     pub(super) bound_clients: Bits,
     /// The free unreserved scalars of active agents.
@@ -108,7 +109,7 @@ impl Quotas {
             clients: Bits::new(),
             consumed: Quantities::ZERO,
             unmet: Quantities::ZERO,
-            is_exhausted: false,
+            exhausted: Bits::new(),
             settled: Quantities::ZERO,
         });
         true
@@ -119,11 +120,8 @@ impl Quotas {
         let removed = self.bounds.swap_remove(at as usize);
         self.by_role.remove(&removed.role);
         self.required.sub(&removed.unmet);
-        for clients in [
-            &mut self.bound_clients,
-            &mut self.lacking,
-            &mut self.exhausted,
-        ] {
+        let sets = [&mut self.bound_clients, &mut self.lacking];
+        for clients in sets.into_iter().chain(&mut self.exhausted) {
             clients.remove_all(&removed.clients);
         }
         let last = self.bounds.len() as u32;
@@ -146,8 +144,8 @@ impl Quotas {
             if !self.bounds[bound as usize].unmet.is_zero() {
                 self.lacking.set(client);
             }
-            if self.bounds[bound as usize].is_exhausted {
-                self.exhausted.set(client);
+            for minimum in self.bounds[bound as usize].exhausted.iter() {
+                self.exhausted[minimum as usize].set(client);
             }
         }
         bound
@@ -159,19 +157,24 @@ impl Quotas {
             self.bounds[bound as usize].clients.unset(client);
             self.bound_clients.unset(client);
             self.lacking.unset(client);
-            self.exhausted.unset(client);
+            for clients in &mut self.exhausted {
+                clients.unset(client);
+            }
             self.stale.set(bound);
         }
     }
 
-    pub(super) fn set_exhausted(&mut self, bound: usize, is_exhausted: bool) {
+    /// Replaces [`Bound::exhausted`], and updates the sets of clients.
+    pub(super) fn set_exhausted(&mut self, bound: usize, minimums: Bits) {
         let entry = &mut self.bounds[bound];
-        if is_exhausted && !entry.is_exhausted {
-            self.exhausted.add_all(&entry.clients);
-        } else if entry.is_exhausted && !is_exhausted {
-            self.exhausted.remove_all(&entry.clients);
+        for (clients, minimum) in self.exhausted.iter_mut().zip(0..) {
+            match (entry.exhausted.has(minimum), minimums.has(minimum)) {
+                (false, true) => clients.add_all(&entry.clients),
+                (true, false) => clients.remove_all(&entry.clients),
+                _ => {}
+            }
         }
-        entry.is_exhausted = is_exhausted;
+        entry.exhausted = minimums;
     }
 
     /// Updates the quota with the index `bound`: stores how much its role currently consumes, and

@@ -479,7 +479,7 @@ fn a_change_outdates_only_the_quota_of_its_role() {
     }
     let offers = cluster.allocate();
     assert_eq!(offers.len(), 20);
-    assert_eq!(cluster.allocator.quota.exhausted.count(), 20);
+    assert_eq!(cluster.allocator.quota.exhausted[0].count(), 20);
     cluster.decline(&offers[0], 0);
     assert_eq!(cluster.allocator.outdated_bounds().count(), 1);
     // The last quota takes the index of the removed one.
