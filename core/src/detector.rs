@@ -92,7 +92,7 @@ impl Detector {
     /// to the configured ones, so that a node finds the leader even if its own list is incomplete
     /// or outdated.
     pub fn learn(&mut self, masters: &Arc<[MasterInfo]>) {
-        if self.named == *masters {
+        if Arc::ptr_eq(&self.named, masters) || self.named == *masters {
             return;
         }
         self.named = Arc::clone(masters);

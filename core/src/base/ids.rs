@@ -3,8 +3,10 @@
 
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
-use core::fmt;
-use serde::{Deserialize, Serialize, Serializer};
+use core::cmp::Ordering;
+use core::fmt::{self, Write as _};
+use core::hash::{Hash, Hasher};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use thiserror::Error;
 
 /// The longest identifier, in bytes, as in Mesos (it must fit a file name).
@@ -38,6 +40,10 @@ pub(crate) fn validate(text: &str) -> Result<(), IdError> {
     if text == "." || text == ".." {
         return Err(IdError::Directory(text.to_string()));
     }
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/' && byte != b'\\';
+    if text.bytes().all(is_plain) {
+        return Ok(());
+    }
     match text
         .chars()
         .find(|c| c.is_control() || *c == '/' || *c == '\\')
@@ -47,16 +53,112 @@ pub(crate) fn validate(text: &str) -> Result<(), IdError> {
     }
 }
 
+/// Deserializes a string, and passes it to `parse` without a copy.
+pub(crate) fn deserialize_parsed<'de, D: Deserializer<'de>, T, E: fmt::Display>(
+    deserializer: D,
+    parse: fn(&str) -> Result<T, E>,
+) -> Result<T, D::Error> {
+    struct Parser<T, E>(fn(&str) -> Result<T, E>);
+
+    impl<T, E: fmt::Display> de::Visitor<'_> for Parser<T, E> {
+        type Value = T;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a string")
+        }
+
+        fn visit_str<F: de::Error>(self, text: &str) -> Result<T, F> {
+            (self.0)(text).map_err(F::custom)
+        }
+    }
+
+    deserializer.deserialize_string(Parser(parse))
+}
+
+/// A valid id. It compares as a string, but faster: equal ids are usually clones of one another,
+/// and ids are too short to gain from a call of `memcmp`.
+#[derive(Clone)]
+struct Text(Arc<str>);
+
+impl Text {
+    fn new(text: &str) -> Result<Text, IdError> {
+        validate(text)?;
+        Ok(Text(Arc::from(text)))
+    }
+
+    fn format(arguments: fmt::Arguments<'_>) -> Result<Text, IdError> {
+        let mut text = String::with_capacity(ID_BYTES_MAX);
+        text.write_fmt(arguments).expect("a string takes any text");
+        Text::new(&text)
+    }
+}
+
+impl PartialEq for Text {
+    #[inline]
+    fn eq(&self, other: &Text) -> bool {
+        self.0.len() == other.0.len() && (Arc::ptr_eq(&self.0, &other.0) || self.cmp(other).is_eq())
+    }
+}
+
+impl Eq for Text {}
+
+impl PartialOrd for Text {
+    #[inline]
+    fn partial_cmp(&self, other: &Text) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Text {
+    fn cmp(&self, other: &Text) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) {
+            return Ordering::Equal;
+        }
+        compare(self.0.as_bytes(), other.0.as_bytes())
+    }
+}
+
+impl Hash for Text {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
+    }
+}
+
+/// The same as `left.cmp(right)`, eight bytes at a time.
+#[inline]
+fn compare(left: &[u8], right: &[u8]) -> Ordering {
+    let common = left.len().min(right.len());
+    let Some(last) = common.checked_sub(8) else {
+        return left.iter().cmp(right);
+    };
+    let word = |bytes: &[u8], at: usize| {
+        u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
+    };
+    let mut at = 0;
+    while at < last && word(left, at) == word(right, at) {
+        at += 8;
+    }
+    // The last word may overlap the one before it, which is equal.
+    let at = at.min(last);
+    let order = word(left, at).cmp(&word(right, at));
+    order.then(left.len().cmp(&right.len()))
+}
+
 macro_rules! string_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
-        #[serde(try_from = "String")]
-        pub struct $name(Arc<str>);
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $name(Text);
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<$name, D::Error> {
+                deserialize_parsed(deserializer, $name::new)
+            }
+        }
 
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.serialize_str(&self.0)
+                serializer.serialize_str(self.as_str())
             }
         }
 
@@ -66,14 +168,22 @@ macro_rules! string_id {
             /// # Errors
             /// When it is empty, too long, or could be mistaken for a path.
             pub fn new(text: &str) -> Result<$name, IdError> {
-                validate(text)?;
-                Ok($name(Arc::from(text)))
+                Text::new(text).map($name)
+            }
+
+            /// Makes an id from the result of `format_args!`.
+            ///
+            /// # Errors
+            /// As [`Self::new`].
+            pub fn format(arguments: fmt::Arguments<'_>) -> Result<$name, IdError> {
+                Text::format(arguments).map($name)
             }
 
             /// The id as a string.
             #[must_use]
+            #[inline]
             pub fn as_str(&self) -> &str {
-                &self.0
+                &self.0.0
             }
         }
 
@@ -86,19 +196,19 @@ macro_rules! string_id {
 
         impl From<$name> for String {
             fn from(id: $name) -> String {
-                id.0.to_string()
+                id.as_str().to_string()
             }
         }
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.0)
+                f.write_str(self.as_str())
             }
         }
 
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.0)
+                f.write_str(self.as_str())
             }
         }
     };
@@ -169,13 +279,15 @@ impl UpdateId {
 
 impl fmt::Display for UpdateId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, byte) in self.0.iter().enumerate() {
-            if matches!(i, 4 | 6 | 8 | 10) {
-                f.write_str("-")?;
-            }
-            write!(f, "{byte:02x}")?;
+        const DIGITS: &[u8; 16] = b"0123456789abcdef";
+        /// Where the two digits of each byte start. The gaps are the hyphens.
+        const PLACES: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+        let mut text = [b'-'; 36];
+        for (byte, at) in self.0.into_iter().zip(PLACES) {
+            text[at] = DIGITS[usize::from(byte >> 4)];
+            text[at + 1] = DIGITS[usize::from(byte & 0x0f)];
         }
-        Ok(())
+        f.write_str(str::from_utf8(&text).expect("the digits are ASCII"))
     }
 }
 
@@ -246,5 +358,17 @@ mod tests {
     fn an_update_id_reads_as_a_version_4_uuid() {
         let text = UpdateId::draw(&mut crate::rng::Rng::from_seed(1, "x")).to_string();
         assert_eq!((text.len(), text.as_bytes()[14]), (36, b'4'));
+        let id = UpdateId(0x0011_2233_4455_6677_8899_aabb_ccdd_ee0f_u128.to_be_bytes());
+        assert_eq!(id.to_string(), "00112233-4455-6677-8899-aabbccddee0f");
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn ids_compare_as_strings(start in "[ab]{0,20}", a in "[abü]{1,10}", b in "[abü]{1,10}") {
+            let left = TaskId::format(format_args!("{start}{a}")).unwrap();
+            let right = TaskId::format(format_args!("{start}{b}")).unwrap();
+            assert_eq!(left.cmp(&right), a.cmp(&b));
+            assert_eq!(left == right, a == b);
+        }
     }
 }

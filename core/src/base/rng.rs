@@ -67,20 +67,26 @@ impl Rng {
 
     /// A uniform `u64`.
     pub fn next_u64(&mut self) -> u64 {
-        let key = self.key;
-        let stream = self
-            .stream
-            .get_or_insert_with(|| Box::new(ChaCha8Rng::from_seed(key)));
-        stream.next_u64()
+        match &mut self.stream {
+            Some(stream) => stream.next_u64(),
+            None => self.start().next_u64(),
+        }
+    }
+
+    #[cold]
+    fn start(&mut self) -> &mut ChaCha8Rng {
+        self.stream
+            .insert(Box::new(ChaCha8Rng::from_seed(self.key)))
     }
 
     /// Uniform in `[0, bound)`; `bound` must not be 0. Lemire's multiplication, with rejection.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "cannot draw from an empty range");
-        let reject_below = bound.wrapping_neg() % bound;
         loop {
             let product = u128::from(self.next_u64()) * u128::from(bound);
-            if product as u64 >= reject_below {
+            let low = product as u64;
+            // The remainder is below `bound`, so the slow division is rarely needed.
+            if low >= bound || low >= bound.wrapping_neg() % bound {
                 return (product >> 64) as u64;
             }
         }
