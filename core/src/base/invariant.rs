@@ -39,14 +39,16 @@ pub struct Violation {
 
 /// Checks the invariants in `table` that cost at most `cost`.
 pub fn check<S: ?Sized>(table: &[Invariant<S>], state: &S, cost: Cost) -> Vec<Violation> {
-    table
-        .iter()
-        .filter(|invariant| cost == Cost::Linear || invariant.cost == Cost::Constant)
-        .filter_map(|invariant| {
-            (invariant.holds)(state).err().map(|found| Violation {
+    let mut violations = Vec::new();
+    for invariant in table {
+        if (cost == Cost::Linear || invariant.cost == Cost::Constant)
+            && let Err(found) = (invariant.holds)(state)
+        {
+            violations.push(Violation {
                 invariant: invariant.id,
                 found,
-            })
-        })
-        .collect()
+            });
+        }
+    }
+    violations
 }

@@ -8,7 +8,7 @@ use super::handover::Handover;
 use super::history::History;
 use super::input::Input;
 use super::invariants::INVARIANTS;
-use super::leading::{self, Leading, Whitelist};
+use super::leading::{self, Checked, Leading, Whitelist};
 use super::opaque::{Opaque, Reader};
 use super::out::Out;
 use super::state::MasterState;
@@ -202,13 +202,28 @@ impl MasterNode {
     /// violated ones.
     #[must_use]
     pub fn check(&self, cost: Cost) -> Vec<Violation> {
-        let mut violations = self.check_composition(cost);
+        let mut violations = self.check_composition(cost, |leading| leading.check(cost));
         let table = log::invariants::INVARIANTS;
         violations.extend(invariant::check(table, &self.log, cost));
         violations
     }
 
-    fn check_composition(&self, cost: Cost) -> Vec<Violation> {
+    /// The same result as [`Self::check`] with [`Cost::Linear`]. It is faster if few agents have
+    /// changed since the previous call with `checked`.
+    #[must_use]
+    pub fn check_changes(&self, checked: &mut Checked) -> Vec<Violation> {
+        let cost = Cost::Linear;
+        let mut violations = self.check_composition(cost, |leading| leading.check_changes(checked));
+        let table = log::invariants::INVARIANTS;
+        violations.extend(invariant::check(table, &self.log, cost));
+        violations
+    }
+
+    fn check_composition(
+        &self,
+        cost: Cost,
+        check_leader: impl FnOnce(&Leading) -> Vec<Violation>,
+    ) -> Vec<Violation> {
         let mut violations = invariant::check(INVARIANTS, self, cost);
         violations.extend(invariant::check(registry::INVARIANTS, &self.registry, cost));
         if let Some(registrar) = self.registrar() {
@@ -216,7 +231,7 @@ impl MasterNode {
             violations.extend(invariant::check(table, registrar, cost));
         }
         if let Some(leading) = self.leading() {
-            violations.extend(leading.check(cost));
+            violations.extend(check_leader(leading));
         }
         violations
     }
@@ -224,7 +239,8 @@ impl MasterNode {
     /// Panics if a cheap invariant is violated. The log is left out, because it checks its own
     /// invariants after every input.
     fn assert_invariants(&self) {
-        let violations = self.check_composition(Cost::Constant);
+        let cost = Cost::Constant;
+        let violations = self.check_composition(cost, |leading| leading.check(cost));
         if let Some(Violation { invariant, found }) = violations.first() {
             panic!("{} broke {invariant}: {found}", self.log.me());
         }

@@ -83,21 +83,19 @@ fn books_balance(allocator: &Allocator) -> Result<(), String> {
     for (_, agent) in allocator.agents.iter() {
         let total = agent.ledger.total.exclusive();
         let all = total.checked_add(&agent.ledger.deficit);
-        let allocated = all
-            .and_then(|all| all.checked_sub(&agent.free.exclusive()))
-            .map_err(|error| format!("agent {}: {error}", agent.ledger.id))?;
+        let all = all.map_err(|error| format!("agent {}: {error}", agent.ledger.id))?;
+        let free = agent.free.exclusive();
         let mut held = Quantities::ZERO;
         for holder in &agent.holders {
             held.add(&holder.held);
         }
-        require(allocated.quantities() == held, || {
-            format!(
-                "agent {}: {held} held, but {allocated} allocated",
-                agent.ledger.id
-            )
+        let mut sum = free.quantities();
+        sum.add(&held);
+        require(all.contains(&free) && sum == all.quantities(), || {
+            let id = &agent.ledger.id;
+            format!("agent {id}: {held} held and {free} free, but it has {all}")
         })?;
         let cached = (&agent.free_quantities, &agent.ledger.total_quantities);
-        let free = agent.free.exclusive();
         let fresh = (free.quantities(), agent.ledger.total.quantities());
         require(cached == (&fresh.0, &fresh.1), || {
             format!(
@@ -258,6 +256,7 @@ fn quota_books_are_recounts(allocator: &Allocator) -> Result<(), String> {
     require((&quota.free, &quota.reserved) == (&free, &reserved), || {
         format!("{} is free, recounted {free}", quota.free)
     })?;
+    allocator.bounds_are_current()?;
     let mut required = Quantities::ZERO;
     for (at, bound) in quota.bounds.iter().enumerate() {
         required.add(&bound.unmet);

@@ -1,5 +1,9 @@
 //! The invariants of a leader. They hold after every input.
 
+mod changes;
+
+pub use changes::Checked;
+
 use super::agents::Agent;
 use super::{Leading, Owner, Timer};
 use crate::allocator;
@@ -8,10 +12,11 @@ use crate::master::arena::AgentIndex;
 use crate::placement::{Mix, Shape};
 use crate::registry::Registry;
 use crate::resources::Resources;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+
+const NO_DOUBLE_OFFER: &str = "master.no-double-offer";
 
 /// The invariants of a leader. They hold after every input.
 pub const INVARIANTS: &[Invariant<Leading>] = &[
@@ -63,7 +68,7 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
         holds: offers_name_the_living,
     },
     Invariant {
-        id: "master.no-double-offer",
+        id: NO_DOUBLE_OFFER,
         why: "For each agent, total == free + held + offered + used, so nothing is offered or used \
               twice.",
         cost: Cost::Linear,
@@ -295,30 +300,34 @@ fn mix_is_a_recount(leading: &Leading) -> Result<(), String> {
 }
 
 fn presence_is_a_recount(leading: &Leading) -> Result<(), String> {
-    let mut counts = BTreeMap::new();
+    let mut recounted = 0;
+    let mut owners = Vec::new();
     for (index, agent) in leading.agents.iter() {
-        let tasks = leading
-            .tasks
-            .on_agent(index)
-            .iter()
-            .map(|task| leading.tasks[*task].framework);
-        let executors = agent.executors.keys().map(|key| key.0);
-        for framework in tasks.chain(executors) {
-            *counts.entry((framework, index)).or_insert(0_u32) += 1;
-        }
-    }
-    for (index, framework) in leading.frameworks.iter() {
-        for (agent, count) in &framework.presence {
-            let recount = counts.remove(&(index, *agent)).unwrap_or(0);
-            require(recount == *count, || {
+        let tasks = leading.tasks.on_agent(index).iter();
+        owners.clear();
+        owners.extend(tasks.map(|task| leading.tasks[*task].framework));
+        owners.extend(agent.executors.keys().map(|key| key.0));
+        owners.sort_unstable();
+        for same in owners.chunk_by(|one, other| one == other) {
+            let framework = leading.frameworks.get(same[0]);
+            let count = framework.and_then(|framework| framework.presence.get(&index));
+            let count = count.map_or(0, |count| *count as usize);
+            require(count == same.len(), || {
+                let recount = same.len();
                 format!(
-                    "{}: {count} on {agent:?}, recounted {recount}",
-                    framework.id
+                    "{:?}: {count} on {}, recounted {recount}",
+                    same[0], agent.id
                 )
             })?;
+            recounted += count;
         }
     }
-    require(counts.is_empty(), || format!("uncounted: {counts:?}"))
+    let frameworks = leading.frameworks.iter();
+    let counts = frameworks.flat_map(|(_, framework)| framework.presence.values());
+    let counted: usize = counts.map(|count| *count as usize).sum();
+    require(counted == recounted, || {
+        format!("{counted} tasks and executors, recounted {recounted}")
+    })
 }
 
 fn set_aside_agents_are_not_offered(leading: &Leading) -> Result<(), String> {
@@ -398,7 +407,10 @@ fn tasks_sit_on_agents(leading: &Leading) -> Result<(), String> {
     for (_, task) in leading.tasks.iter() {
         let id = &task.info.agent_id;
         let placed = match task.agent {
-            Some(agent) => leading.agents.find(id) == Some(agent),
+            Some(agent) => leading
+                .agents
+                .get(agent)
+                .is_some_and(|agent| agent.id == *id),
             None => leading.agents.unreachable().contains_key(id),
         };
         require(placed, || {

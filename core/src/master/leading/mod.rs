@@ -46,7 +46,7 @@ pub use agents::{AgentWait, Conflict, ConflictKind, WaitReason};
 pub use config::{Config, RateLimit};
 pub use effect::Effect;
 pub use input::Input;
-pub use invariants::INVARIANTS;
+pub use invariants::{Checked, INVARIANTS};
 pub use notice::{Notice, Probe};
 pub use offers::{OfferMemory, OfferOutcome, PAST_OFFERS_MAX, PastOffer};
 pub use operator::Whitelist;

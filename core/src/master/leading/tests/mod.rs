@@ -5,6 +5,7 @@ mod absence;
 mod agents;
 mod calls;
 mod capabilities;
+mod changes;
 mod claims;
 mod draining;
 mod duplicates;

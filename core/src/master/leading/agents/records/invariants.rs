@@ -1,9 +1,8 @@
 //! The invariants that involve only the leader's records of agents.
 
 use super::Agents;
-use crate::ids::AgentId;
 use crate::registry::Registry;
-use alloc::collections::BTreeMap;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 
@@ -21,16 +20,15 @@ impl Agents {
                 return Err(format!("{id} refers to another agent"));
             }
         }
-        let known = self.by_id.keys().chain(self.recovered.keys());
         let lost = self.unreachable.keys().chain(self.gone.keys());
-        let mut sets: BTreeMap<&AgentId, u32> = BTreeMap::new();
-        for id in known.chain(lost).chain(self.removed.iter()) {
-            *sets.entry(id).or_default() += 1;
+        // The registered agents are most, so look up only the others.
+        let mut others = BTreeSet::new();
+        for id in self.recovered.keys().chain(lost).chain(self.removed.iter()) {
+            if !others.insert(id) || self.by_id.contains_key(id) {
+                return Err(format!("agent {id} is in two sets"));
+            }
         }
-        match sets.iter().find(|(_, sets)| **sets > 1) {
-            Some((id, sets)) => Err(format!("agent {id} is in {sets} sets")),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Checks that the same agents are admitted, unreachable, gone and removed as in the registry.
