@@ -13,7 +13,7 @@ pub type Parts = &'static [(&'static str, &'static str)];
 
 /// The parts of the simulator to which the samples of a profile are attributed.
 pub const SIMULATOR: Parts = &[
-    ("check_node", "checks of the core's invariants"),
+    ("world::checks", "checks of the core's invariants"),
     ("TraceHash", "the trace hash"),
     ("tepui_sim::observe", "the observers"),
     ("tepui_core::master::allocator", "the master's allocator"),
@@ -143,7 +143,7 @@ mod tests {
             \n  1 malloc\n  2 tepui_core::master::allocator::cycle::allocate\n\
             \x20 3 tepui_core::master::x\n\
             \n  1 tepui_core::master::x\n  2 tepui_sim::world::World::run_until\n\
-            \n  1 tepui_core::master::log::x\n  2 tepui_sim::world::World::check_node\n\
+            \n  1 tepui_core::master::log::x\n  2 tepui_sim::world::checks::check_node\n\
             \n  1 tepui_sim::world::World::run_until\n\n";
         let profile = shares(stacks, SIMULATOR).unwrap();
         assert_eq!(profile.memory, 25.0);

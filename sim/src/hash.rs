@@ -32,15 +32,13 @@ impl TraceHash {
     /// Adds one number to the hash.
     #[inline]
     pub fn word(&mut self, word: u64) {
-        // Two independent lanes of multiply and rotate, as xxHash's rounds do.
-        self.low = (self.low ^ word)
+        // Multiply and rotate, as xxHash's rounds do. The two lanes take turns, so that the
+        // processor can work on two words at once.
+        let mixed = (self.low ^ word)
             .wrapping_mul(0x9e37_79b1_85eb_ca87)
             .rotate_left(31);
-        self.high = self
-            .high
-            .rotate_left(27)
-            .wrapping_add(word)
-            .wrapping_mul(0xc2b2_ae3d_27d4_eb4f);
+        self.low = self.high;
+        self.high = mixed;
     }
 
     /// Adds every field of `value` to the hash.
@@ -56,7 +54,10 @@ impl TraceHash {
             x = x.wrapping_mul(0xd6e8_feb8_6659_fd93);
             x ^ (x >> 29)
         };
-        (u128::from(mix(self.high)) << 64) | u128::from(mix(self.low))
+        // Each half of the result depends on both lanes.
+        let high = mix(self.high ^ mix(self.low));
+        let low = mix(self.low ^ high);
+        (u128::from(high) << 64) | u128::from(low)
     }
 }
 

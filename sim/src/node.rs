@@ -8,6 +8,7 @@ use crate::time::SimTime;
 use crate::world::Delivery;
 use std::collections::VecDeque;
 use tepui_core::ids::Peer;
+use tepui_core::time::Time;
 use tepui_core::wire::Format;
 pub use tepui_scenario::Role;
 
@@ -35,38 +36,43 @@ pub enum Process {
 }
 
 /// One simulated process.
+// The fields up to `outbound` are used for every input, and share two cache lines. In a large
+// cluster, a node has left the cache by the time of its next input.
 #[derive(Debug)]
+#[repr(C, align(64))]
 pub struct Node {
-    /// The node's name, such as `master-1`.
-    pub name: String,
-    /// The kind of process.
-    pub role: Role,
+    /// The state machine of the process; `None` while the process is dead.
+    pub machine: Option<SimNode>,
+    /// The time of the next tick. Queued ticks with any other time are stale, and are ignored.
+    pub tick_at: SimTime,
+    /// The state machine's deadline after its last input; `Time::MAX` if it has none.
+    pub(crate) deadline: Time,
+    /// How many times the process has started. Events that were scheduled for an earlier start of
+    /// the process are dropped.
+    pub run: u32,
     /// Whether the process runs, is stopped or is dead.
     pub process: Process,
     /// Whether the node's host has power. Without power, connections time out. With power, the
     /// connections of a dead process are reset.
     pub host_up: bool,
-    /// How many times the process has started. Events that were scheduled for an earlier start of
-    /// the process are dropped.
-    pub run: u32,
-    /// The state machine of the process; `None` while the process is dead.
-    pub machine: Option<SimNode>,
-    /// The configuration from which the process is built at each start.
-    pub spec: Spec,
+    /// The kind of process.
+    pub role: Role,
     /// The release of Tepui that the node runs. It decides the format of messages and files.
     pub format: Format,
     /// The node's monotonic clock and wall clock.
     pub clock: Clock,
+    /// Connections that this node opened. They are few, so a list is enough.
+    pub outbound: Vec<(Peer, crate::net::ConnectionKey)>,
+    /// The node's name, such as `master-1`.
+    pub name: String,
+    /// The configuration from which the process is built at each start.
+    pub spec: Spec,
     /// The node's disk.
     pub disk: Disk,
     /// The containers on an agent's host.
     pub host: Host,
-    /// The time of the next tick. Queued ticks with any other time are stale, and are ignored.
-    pub tick_at: SimTime,
     /// Inputs that arrived while the process was stopped.
     pub backlog: VecDeque<Delivery>,
-    /// Connections that this node opened. They are few, so a list is enough.
-    pub outbound: Vec<(Peer, crate::net::ConnectionKey)>,
     /// Connections that this node closed before its connection request reached the other side.
     pub cancelled: Vec<Peer>,
     /// Whether the node stays dead when all faults are healed at the end of a run, because the

@@ -1,20 +1,24 @@
 //! The event queue. Events are ordered by time, then by insertion order.
 //!
 //! It is a radix heap, which is fast because time never goes backwards. An event's bucket is given
-//! by the highest bit in which its time differs from the time of the last popped event. When the
-//! current bucket is empty, the events of the next nonempty bucket are redistributed over the lower
-//! buckets. So every event moves a few times through contiguous memory, and events with the same
-//! time keep their order.
+//! by the highest hexadecimal digit in which its time differs from the time of the last popped
+//! event: by the digit's place, then by its value. When no event is due, the events of the first
+//! nonempty bucket are redistributed over the lower buckets. So every event moves a few times
+//! through contiguous memory, and events with the same time keep their order.
 
 use crate::observe::Tracer;
 use crate::time::SimTime;
 use std::collections::VecDeque;
 
-/// The number of buckets: one for each bit of a time.
-const BUCKETS: usize = 64;
+/// The bits of one digit of a time.
+const DIGIT_BITS: u32 = 4;
+const DIGIT_VALUES: usize = 1 << DIGIT_BITS;
+
+/// The number of buckets: one for each value of each digit.
+const BUCKETS: usize = (u64::BITS / DIGIT_BITS) as usize * DIGIT_VALUES;
 
 /// The maximum capacity, in events, that an empty bucket keeps allocated.
-const KEPT_MAX: usize = 1 << 14;
+const KEPT_MAX: usize = 1 << 11;
 
 /// The event queue of one run.
 #[derive(Debug)]
@@ -23,9 +27,9 @@ pub struct Queue<E> {
     last: SimTime,
     /// The events that happen at the time `last`.
     due: VecDeque<E>,
-    buckets: [Bucket<E>; BUCKETS],
+    buckets: Box<[Bucket<E>; BUCKETS]>,
     /// A bit for each bucket that has events.
-    occupied: u64,
+    occupied: [u64; BUCKETS / 64],
     count: usize,
     tracer: Tracer,
 }
@@ -46,8 +50,8 @@ impl<E> Default for Queue<E> {
         Queue {
             last: SimTime::ZERO,
             due: VecDeque::new(),
-            buckets: std::array::from_fn(empty),
-            occupied: 0,
+            buckets: Box::new(std::array::from_fn(empty)),
+            occupied: [0; BUCKETS / 64],
             count: 0,
             tracer: Tracer::default(),
         }
@@ -75,38 +79,55 @@ impl<E> Queue<E> {
         self.tracer = tracer.clone();
     }
 
+    #[inline]
     fn sort_in(&mut self, at: SimTime, event: E) {
         let differs = at.0 ^ self.last.0;
         let Some(bit) = differs.checked_ilog2() else {
             return self.due.push_back(event);
         };
-        let bucket = &mut self.buckets[bit as usize];
+        let place = bit / DIGIT_BITS;
+        let digit = (at.0 >> (place * DIGIT_BITS)) as usize % DIGIT_VALUES;
+        let index = place as usize * DIGIT_VALUES + digit;
+        let bucket = &mut self.buckets[index];
         bucket.first = bucket.first.min(at);
         bucket.events.push((at, event));
-        self.occupied |= 1 << bit;
+        self.occupied[index / 64] |= 1 << (index % 64);
+    }
+
+    /// The bucket with the earliest events.
+    fn first_bucket(&self) -> Option<usize> {
+        let word = self.occupied.iter().position(|bits| *bits != 0)?;
+        Some(word * 64 + self.occupied[word].trailing_zeros() as usize)
     }
 
     /// Pops the next event, unless it happens after `until`.
     #[inline]
     pub fn pop_until(&mut self, until: SimTime) -> Option<(SimTime, E)> {
-        if self.next_at()? > until {
+        let event = if self.due.is_empty() {
+            let next = self.first_bucket()?;
+            if self.buckets[next].first > until {
+                return None;
+            }
+            self.advance(next)
+        } else if self.last > until {
             return None;
-        }
-        if self.due.is_empty() {
-            self.spread();
-        }
+        } else {
+            self.due.pop_front()
+        };
         self.count -= 1;
         self.tracer.with(|trace| trace.story.take());
-        self.due.pop_front().map(|event| (self.last, event))
+        event.map(|event| (self.last, event))
     }
 
-    /// Advances to the time of the next event, and redistributes the events of its bucket over the
-    /// lower buckets.
-    fn spread(&mut self) {
-        let next = self.occupied.trailing_zeros() as usize;
-        self.occupied &= !(1 << next);
+    /// Advances to the time of the first event in the bucket `next`, and returns that event.
+    /// Redistributes the bucket's other events over the lower buckets.
+    fn advance(&mut self, next: usize) -> Option<E> {
+        self.occupied[next / 64] &= !(1 << (next % 64));
         let bucket = &mut self.buckets[next];
         self.last = std::mem::replace(&mut bucket.first, SimTime::MAX);
+        if bucket.events.len() == 1 {
+            return bucket.events.pop().map(|(_, event)| event);
+        }
         let mut events = std::mem::take(&mut bucket.events);
         for (at, event) in events.drain(..) {
             self.sort_in(at, event);
@@ -116,6 +137,7 @@ impl<E> Queue<E> {
         if events.capacity() <= KEPT_MAX {
             self.buckets[next].events = events;
         }
+        self.due.pop_front()
     }
 
     /// The time of the next event.
@@ -124,8 +146,7 @@ impl<E> Queue<E> {
         if !self.due.is_empty() {
             return Some(self.last);
         }
-        let next = self.buckets.get(self.occupied.trailing_zeros() as usize);
-        next.map(|bucket| bucket.first)
+        Some(self.buckets[self.first_bucket()?].first)
     }
 
     /// How many events are planned.

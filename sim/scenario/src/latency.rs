@@ -80,7 +80,10 @@ impl Latency {
                 let draw = rng.next_u64();
                 let sum: i64 = (0..4).map(|i| ((draw >> (16 * i)) & 0xffff) as i64).sum();
                 let deviation = (sum - 2 * 0xffff) * 7_094 / 4_096;
-                let step = log2_percent(spread_percent);
+                let step = match LOG2_PERCENT.get(spread_percent as usize) {
+                    Some(step) => *step,
+                    None => log2_percent(spread_percent),
+                };
                 let exponent = deviation * step / 65_536;
                 scale_exp2(nanos(median), exponent)
             }
@@ -112,11 +115,13 @@ impl<'de> Deserialize<'de> for Latency {
     }
 }
 
+#[inline]
 fn nanos(span: Span) -> u64 {
     u64::try_from(span.0.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// `width * draw / 2^64`.
+#[inline]
 fn scale(width: u64, draw: u64) -> u64 {
     ((u128::from(width) * u128::from(draw)) >> 64) as u64
 }
@@ -125,6 +130,7 @@ fn scale(width: u64, draw: u64) -> u64 {
 const FRACTION_BITS: u32 = 16;
 
 /// -log2(u / 2^64), with 16 fractional bits, at least zero and at most 64.
+#[inline]
 fn minus_log2(u: u64) -> u64 {
     let u = u.max(1);
     let zeros = u.leading_zeros();
@@ -133,6 +139,7 @@ fn minus_log2(u: u64) -> u64 {
 }
 
 /// log2(m / 2^63) for m in [2^63, 2^64), with 16 fractional bits, by repeated squaring.
+#[inline]
 const fn log2_fraction(mantissa: u64) -> u64 {
     let mut m = mantissa as u128;
     let mut result = 0;
@@ -150,15 +157,28 @@ const fn log2_fraction(mantissa: u64) -> u64 {
 }
 
 /// log2(1 + percent/100), with 16 fractional bits.
-fn log2_percent(percent: u32) -> i64 {
-    let ratio = (u128::from(percent) + 100) << 56;
-    let ratio = u64::try_from(ratio / 100).expect("a spread is far below 2^8");
+const fn log2_percent(percent: u32) -> i64 {
+    let ratio = ((percent as u128 + 100) << 56) / 100;
+    assert!(ratio <= u64::MAX as u128, "a spread is far below 2^8");
+    let ratio = ratio as u64;
     let zeros = ratio.leading_zeros();
-    let whole = 63 - i64::from(zeros) - 56;
+    let whole = 63 - zeros as i64 - 56;
     (whole << FRACTION_BITS) + log2_fraction(ratio << zeros) as i64
 }
 
+/// [`log2_percent`] of the usual spreads. Every write to a disk needs it.
+static LOG2_PERCENT: [i64; 256] = {
+    let mut table = [0; 256];
+    let mut percent = 0;
+    while percent < table.len() {
+        table[percent] = log2_percent(percent as u32);
+        percent += 1;
+    }
+    table
+};
+
 /// `value * 2^(exponent / 2^16)`.
+#[inline]
 fn scale_exp2(value: u64, exponent: i64) -> u64 {
     let whole = exponent.div_euclid(1 << FRACTION_BITS);
     let index = (exponent.rem_euclid(1 << FRACTION_BITS) >> 8) as usize;

@@ -187,6 +187,7 @@ impl Chance {
     }
 
     /// Draws a random number, and returns `true` with this probability.
+    #[inline]
     pub fn draw(self, rng: &mut tepui_core::rng::Rng) -> bool {
         // With a probability of zero, do not consume a random number, so that later draws are not
         // affected.

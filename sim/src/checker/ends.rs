@@ -37,16 +37,15 @@ impl EndsChecker {
         let Some(agent_id) = &status.agent_id else {
             return Ok(());
         };
-        let standing = registry.standing(agent_id);
-        let is_over = matches!(standing, AgentStanding::Gone(_) | AgentStanding::Removed);
-        let is_stored = match status.reason {
-            Some(Reason::AgentRemovedByOperator) => is_over,
-            Some(Reason::AgentRemoved) if may_return(status) => {
-                is_over || matches!(standing, AgentStanding::Unreachable(_))
-            }
-            Some(Reason::AgentRemoved) => is_over,
+        let is_temporary = match status.reason {
+            Some(Reason::AgentRemovedByOperator) => false,
+            Some(Reason::AgentRemoved) => may_return(status),
             _ => return Ok(()),
         };
+        let standing = registry.standing(agent_id);
+        let is_over = matches!(standing, AgentStanding::Gone(_) | AgentStanding::Removed);
+        let is_unreachable = matches!(standing, AgentStanding::Unreachable(_));
+        let is_stored = is_over || (is_temporary && is_unreachable);
         if is_over && self.agents.insert(agent_id.clone()) {
             self.checked = None;
         }

@@ -24,16 +24,16 @@ impl MembershipChecker {
         let Some(agent) = &status.agent_id else {
             return Ok(());
         };
-        let standing = registry.standing(agent);
+        let standing = || registry.standing(agent);
         let is_registered = match status.state {
-            TaskState::Unreachable => matches!(standing, AgentStanding::Unreachable(_)),
-            TaskState::GoneByOperator => matches!(standing, AgentStanding::Gone(_)),
+            TaskState::Unreachable => matches!(standing(), AgentStanding::Unreachable(_)),
+            TaskState::GoneByOperator => matches!(standing(), AgentStanding::Gone(_)),
             _ => true,
         };
         Broken::unless(is_registered, "tasks.told-is-registered", || {
             let task = &status.task_id;
             let state = status.state;
-            let standing = word_for(standing);
+            let standing = word_for(standing());
             format!("{task} is reported as {state}, but {agent} is {standing} in the registry")
         })
     }

@@ -1,6 +1,7 @@
 //! Checks the invariants that the cluster must maintain under any fault.
 
 mod access;
+mod by_task;
 mod claims;
 mod ends;
 mod exits;

@@ -3,6 +3,7 @@
 
 use super::Broken;
 use super::words::word_for;
+use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, FrameworkId, OfferId, Peer};
@@ -21,16 +22,31 @@ struct Refusal {
     resources: Resources,
     /// When the filter expires, on the leader's clock.
     until: Time,
+    /// The value of [`OfferState::clearings`] when the resources were declined.
+    clearings: u64,
+}
+
+/// What is known about the offers of one agent.
+#[derive(Debug, Default)]
+struct OfAgent {
+    /// A version of the registry in which the agent was found to be admitted.
+    admitted_in: Option<u64>,
+    declined: Vec<Refusal>,
 }
 
 /// The offers of one leader, as its messages to and from schedulers show them.
 #[derive(Debug, Default)]
 struct OfferState {
     /// Offers that were neither accepted, declined nor rescinded.
-    open: BTreeMap<OfferId, Arc<Offer>>,
+    open: FxHashMap<OfferId, Arc<Offer>>,
     roles: BTreeMap<FrameworkId, Vec<Role>>,
     suppressed: BTreeMap<FrameworkId, BTreeSet<Role>>,
-    declined: BTreeMap<AgentId, Vec<Refusal>>,
+    agents: FxHashMap<AgentId, OfAgent>,
+    /// How often the filters of any framework were cleared.
+    clearings: u64,
+    /// The value of `clearings` after the last time for each framework. Its earlier refusals are
+    /// void.
+    cleared: BTreeMap<FrameworkId, u64>,
     /// For each connection of a scheduler, the agents on which capacity is held for it.
     held: BTreeMap<Peer, BTreeSet<AgentId>>,
     /// The open offers that contain held capacity. Filters and suppression do not apply to them.
@@ -47,9 +63,28 @@ impl OfferState {
     /// Clears a framework's filters, so that the resources that it has declined may be offered to
     /// it again.
     fn forget_declined(&mut self, framework: &FrameworkId) {
-        for declined in self.declined.values_mut() {
-            declined.retain(|refusal| refusal.framework != *framework);
+        self.clearings += 1;
+        self.cleared.insert(framework.clone(), self.clearings);
+    }
+
+    /// Checks that the agent of an offer is admitted.
+    fn check_agent(&mut self, registry: &Registry, agent: &AgentId) -> Result<(), Broken> {
+        let version = Some(registry.version());
+        if self
+            .agents
+            .get(agent)
+            .is_some_and(|it| it.admitted_in == version)
+        {
+            return Ok(());
         }
+        let standing = registry.standing(agent);
+        let is_member = standing == AgentStanding::Admitted;
+        Broken::unless(is_member, "offers.are-of-members", || {
+            let standing = word_for(standing);
+            format!("{agent} is offered, which is {standing} in the registry")
+        })?;
+        self.agents.entry(agent.clone()).or_default().admitted_in = version;
+        Ok(())
     }
 
     /// Checks an offer: the framework must not have suppressed the role, nor have declined these
@@ -65,7 +100,7 @@ impl OfferState {
         let role = &offer.role;
         let agent = &offer.agent_id;
         if self.of_holds.contains(&offer.id) {
-            if let Some(declined) = self.declined.get_mut(agent) {
+            if let Some(OfAgent { declined, .. }) = self.agents.get_mut(agent) {
                 declined.retain(|refusal| !refusal.is_by(framework, role));
             }
             return Ok(());
@@ -75,7 +110,7 @@ impl OfferState {
         Broken::unless(is_wanted, "offers.not-while-suppressed", || {
             format!("{framework} has suppressed role {role} and is offered {agent}")
         })?;
-        let Some(declined) = self.declined.get_mut(agent) else {
+        let Some(OfAgent { declined, .. }) = self.agents.get_mut(agent) else {
             return Ok(());
         };
         declined.retain(|refusal| refusal.until > now);
@@ -83,6 +118,10 @@ impl OfferState {
         let Some(refusal) = declined.find(|refusal| refusal.is_by(framework, role)) else {
             return Ok(());
         };
+        let cleared = self.cleared.get(framework);
+        if cleared.is_some_and(|cleared| *cleared > refusal.clearings) {
+            return Ok(());
+        }
         // Skip the check if there are quotas. The agent may then have more free resources than were
         // declined, which justifies a new offer, while a quota limit trims that offer down to the
         // declined resources.
@@ -119,15 +158,9 @@ impl OfferChecker {
         registry: &Registry,
         offer: &Arc<Offer>,
     ) -> Result<(), Broken> {
-        let agent = &offer.agent_id;
-        let standing = registry.standing(agent);
-        let is_member = standing == AgentStanding::Admitted;
-        Broken::unless(is_member, "offers.are-of-members", || {
-            let standing = word_for(standing);
-            format!("{agent} is offered, which is {standing} in the registry")
-        })?;
         let has_quotas = !registry.operator().quotas.is_empty();
         let books = self.0.entry(master).or_default();
+        books.check_agent(registry, &offer.agent_id)?;
         books.check_offer(now, has_quotas, offer)
     }
 
@@ -181,7 +214,8 @@ impl OfferChecker {
             }
             Call::Decline { offer_ids, filters } => {
                 for offer in offer_ids.iter().filter_map(|id| books.open.remove(id)) {
-                    let declined = books.declined.entry(offer.agent_id.clone()).or_default();
+                    let agent = books.agents.entry(offer.agent_id.clone()).or_default();
+                    let declined = &mut agent.declined;
                     declined.retain(|refusal| !refusal.is_by(&offer.framework_id, &offer.role));
                     if books.of_holds.contains(&offer.id) {
                         continue;
@@ -191,6 +225,7 @@ impl OfferChecker {
                         role: offer.role.clone(),
                         resources: offer.resources.clone(),
                         until: now + filters.refuse,
+                        clearings: books.clearings,
                     });
                 }
             }
@@ -237,7 +272,7 @@ impl OfferChecker {
     /// even if they were declined.
     pub fn on_agent_changed(&mut self, master: usize, agent: &AgentId) {
         if let Some(books) = self.0.get_mut(&master) {
-            books.declined.remove(agent);
+            books.agents.remove(agent);
         }
     }
 
@@ -254,12 +289,13 @@ impl OfferChecker {
         if standing.size_hint() == (books.open.len(), Some(books.open.len())) {
             return Ok(());
         }
-        let standing: BTreeMap<OfferId, Arc<Offer>> = standing
+        let standing: FxHashMap<OfferId, Arc<Offer>> = standing
             .map(|(id, offer)| (id.clone(), Arc::clone(offer)))
             .collect();
-        let void = books.open.iter().find(|(id, offer)| {
-            !standing.contains_key(id) && leading.is_subscribed(&offer.framework_id) == Some(true)
+        let void = books.open.iter().filter(|(id, offer)| {
+            !standing.contains_key(*id) && leading.is_subscribed(&offer.framework_id) == Some(true)
         });
+        let void = void.min_by_key(|(id, _)| *id);
         let result = Broken::unless(void.is_none(), "offers.void-are-rescinded", || {
             let (id, offer) = void.expect("checked above");
             let framework = &offer.framework_id;
@@ -348,5 +384,10 @@ mod tests {
         let invariant = Some("offers.declined-stay-away");
         assert_eq!(broken(&mut checker, 104, "cpus:1"), invariant);
         assert_eq!(broken(&mut checker, 105, "cpus:1"), None);
+        checker.on_answer(0, Time::from_nanos(110), &decline);
+        checker.on_roles_changed(0, &framework(), &Call::Revive { roles: Vec::new() });
+        assert_eq!(broken(&mut checker, 111, "cpus:1"), None);
+        checker.on_answer(0, Time::from_nanos(112), &decline);
+        assert_eq!(broken(&mut checker, 113, "cpus:1"), invariant);
     }
 }

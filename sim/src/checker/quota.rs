@@ -46,6 +46,9 @@ impl QuotaChecker {
     /// for this resource. Also if the leader made its first offer before half of the agents had
     /// returned, while some were still missing.
     pub fn on_handled(&mut self, leading: &Leading, registry: &Registry) -> Result<(), Broken> {
+        if self.offered.is_empty() && matches!(self.awaited.get(&leading.ballot()), Some(None)) {
+            return Ok(());
+        }
         let offered = std::mem::take(&mut self.offered);
         let quotas = &leading.operator_state().quotas;
         let awaited = self.awaited.entry(leading.ballot()).or_insert_with(|| {

@@ -2,7 +2,8 @@
 
 use super::Broken;
 use crate::node::NodeIndex;
-use std::collections::{BTreeMap, BTreeSet};
+use rustc_hash::{FxHashMap, FxHashSet};
+use std::collections::BTreeMap;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::UpdateId;
 use tepui_core::message::scheduler::Call;
@@ -11,17 +12,17 @@ use tepui_core::message::scheduler::Call;
 #[derive(Debug, Default)]
 pub struct ReceiptChecker {
     /// The updates that each scheduler has received. A duplicate does not cause another write.
-    received: BTreeSet<(NodeIndex, UpdateId)>,
+    received: BTreeMap<NodeIndex, FxHashSet<UpdateId>>,
     /// The first write that contains an update. Later writes may contain it again, as a part of the
     /// whole state.
-    written: BTreeMap<(NodeIndex, UpdateId), WriteSequence>,
+    written: FxHashMap<(NodeIndex, UpdateId), WriteSequence>,
     durable: BTreeMap<NodeIndex, WriteSequence>,
 }
 
 impl ReceiptChecker {
     /// Called when a scheduler starts. It numbers its writes from one again.
     pub fn on_start(&mut self, scheduler: NodeIndex) {
-        self.received.retain(|(node, _)| *node != scheduler);
+        self.received.remove(&scheduler);
         self.written.retain(|(node, _), _| *node != scheduler);
         self.durable.remove(&scheduler);
     }
@@ -29,7 +30,10 @@ impl ReceiptChecker {
     /// Called when a scheduler receives an update. Returns `false` if it has received the update
     /// before.
     pub fn on_received(&mut self, scheduler: NodeIndex, update_id: UpdateId) -> bool {
-        self.received.insert((scheduler, update_id))
+        self.received
+            .entry(scheduler)
+            .or_default()
+            .insert(update_id)
     }
 
     /// Called when a scheduler sends a write to its disk that contains an update.

@@ -2,15 +2,14 @@
 //! hosts.
 
 use super::Broken;
+use super::by_task::ByTask;
 use crate::framework::Finished;
 use crate::node::NodeIndex;
-use std::collections::{BTreeMap, BTreeSet};
+use rustc_hash::{FxHashMap, FxHashSet};
+use std::collections::BTreeSet;
 use tepui_core::ids::{FrameworkId, TaskId, UpdateId};
 use tepui_core::message::scheduler::{Call, ToMaster};
 use tepui_core::model::TaskState;
-
-/// Identifies a task by its framework and its id.
-pub type TaskKey = (FrameworkId, TaskId);
 
 /// What the checker tracks about one task.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,17 +48,17 @@ struct Task {
 /// Tracks all tasks of a run.
 #[derive(Debug, Default)]
 pub struct TaskChecker {
-    tasks: BTreeMap<TaskKey, Task>,
+    tasks: ByTask<Task>,
     running_told: usize,
     running: usize,
     /// How many times each instance or job was started. The key is the task id without the serial
     /// number after its last dot.
-    launches: BTreeMap<(FrameworkId, String), u32>,
+    launches: FxHashMap<(FrameworkId, String), u32>,
     restarts: u64,
     /// How many times a scheduler received a task state that differed from the previous one.
     changes: u64,
     /// Updates that a master has acknowledged to the agent, and that the agent has not deleted yet.
-    acknowledged: BTreeSet<UpdateId>,
+    acknowledged: FxHashSet<UpdateId>,
     /// Hosts that were taken down for maintenance, until their agents register as new agents. Their
     /// tasks are reported as GONE before the agents have killed them.
     down: BTreeSet<NodeIndex>,
@@ -78,9 +77,9 @@ impl TaskChecker {
     }
 
     /// Called when a master acknowledges an update to the agent.
-    pub fn on_acknowledge(&mut self, task: &TaskKey, update: UpdateId) {
+    pub fn on_acknowledge(&mut self, framework: &FrameworkId, id: &TaskId, update: UpdateId) {
         self.acknowledged.insert(update);
-        if let Some(task) = self.tasks.get_mut(task) {
+        if let Some(task) = self.tasks.get_mut(framework, id) {
             task.finish_acknowledged |= task.told == Some(TaskState::Finished);
         }
     }
@@ -99,18 +98,16 @@ impl TaskChecker {
     /// Called when a scheduler loses its disk. It no longer has the states of its active tasks, so
     /// it may receive any state for them again.
     pub fn on_forgotten(&mut self, framework: &FrameworkId) {
-        let own = self
-            .tasks
-            .iter_mut()
-            .filter(|((owner, _), _)| owner == framework);
-        own.for_each(|(_, task)| task.forgotten = true);
+        for task in self.tasks.values_mut(framework) {
+            task.forgotten = true;
+        }
         self.on_restarted(framework);
     }
 
     /// Called when a scheduler receives the state of a task. `is_update` is true for a status
     /// update, which the scheduler must acknowledge, and false for a reconciliation response.
     pub fn on_update(&mut self, framework: &FrameworkId, id: &TaskId, is_update: bool) {
-        if let Some(task) = self.tasks.get_mut(&(framework.clone(), id.clone())) {
+        if let Some(task) = self.tasks.get_mut(framework, id) {
             task.unacknowledged |= is_update;
             task.is_from_master = !is_update;
         }
@@ -121,7 +118,7 @@ impl TaskChecker {
     pub fn on_call(&mut self, message: &ToMaster) {
         if let (Call::Acknowledge { task_id, .. }, Some(framework)) =
             (&message.call, &message.framework_id)
-            && let Some(task) = self.tasks.get_mut(&(framework.clone(), task_id.clone()))
+            && let Some(task) = self.tasks.get_mut(framework, task_id)
         {
             task.unacknowledged = false;
         }
@@ -134,11 +131,7 @@ impl TaskChecker {
     /// - tasks whose terminal state the scheduler had not acknowledged, because that state is not
     ///   reported again if their agent is permanently gone.
     pub fn on_restarted(&mut self, framework: &FrameworkId) {
-        let own = self
-            .tasks
-            .iter_mut()
-            .filter(|((owner, _), _)| owner == framework);
-        for (_, task) in own {
+        for task in self.tasks.values_mut(framework) {
             let is_over = task.told.is_some_and(TaskState::is_terminal);
             task.may_ask_again |= is_over && task.is_from_master;
             let is_lost = if is_over {
@@ -160,10 +153,7 @@ impl TaskChecker {
     /// different state. It also has no record of tasks that were launched after the backup, so it
     /// does not reconcile those.
     pub fn on_restored_from_backup(&mut self, framework: &FrameworkId) {
-        for ((owner, _), task) in &mut self.tasks {
-            if owner != framework {
-                continue;
-            }
+        for task in self.tasks.values_mut(framework) {
             task.may_be_unrecorded = true;
             if task.told.take() == Some(TaskState::Running) {
                 self.running_told -= 1;
@@ -182,24 +172,15 @@ impl TaskChecker {
         &'a self,
         framework: &'a FrameworkId,
     ) -> impl Iterator<Item = &'a TaskId> {
-        let running = self.of(framework).filter(|(_, task)| task.processes > 0);
-        running.map(|((_, id), _)| id)
-    }
-
-    fn of(&self, framework: &FrameworkId) -> impl Iterator<Item = (&TaskKey, &Task)> + use<'_> {
-        // A single space is the smallest valid task id, because ids are not empty and contain no
-        // control characters.
-        let least = TaskId::new(" ").expect("a space is an id");
-        let framework = framework.clone();
-        let from = self.tasks.range((framework.clone(), least)..);
-        from.take_while(move |((owner, _), _)| *owner == framework)
+        let own = self.tasks.of(framework);
+        own.filter(|(_, task)| task.processes > 0).map(|(id, _)| id)
     }
 
     /// The tasks of a framework that have finished.
     #[must_use]
     pub fn finished_of(&self, framework: &FrameworkId) -> Finished<'_> {
         let mut finished = Finished::default();
-        for ((_, id), task) in self.of(framework) {
+        for (id, task) in self.tasks.of(framework) {
             if task.finished {
                 finished.told.push(id);
             }
@@ -241,10 +222,10 @@ impl TaskChecker {
             None => task.processes > 0,
             _ => false,
         };
-        let found = self.tasks.iter().filter(|(_, task)| differs(task));
+        let found = self.tasks.iter().filter(|(_, _, task)| differs(task));
         found
-            .filter(|((framework, _), _)| alive(framework))
-            .map(|((framework, id), task)| {
+            .filter(|(framework, _, _)| alive(framework))
+            .map(|(framework, id, task)| {
                 let told = task.told.map_or("nothing", TaskState::name);
                 let runs = if task.processes > 0 {
                     "runs"
@@ -259,9 +240,9 @@ impl TaskChecker {
     /// Finds a task that still runs although its framework was removed, according to `has_ended`.
     #[must_use]
     pub fn left_behind(&self, has_ended: impl Fn(&FrameworkId) -> bool) -> Option<String> {
-        let mut running = self.tasks.iter().filter(|(_, task)| task.processes > 0);
-        let left = running.find(|((framework, _), _)| has_ended(framework));
-        left.map(|((framework, id), _)| format!("{framework}/{id}"))
+        let mut running = self.tasks.iter().filter(|(_, _, task)| task.processes > 0);
+        let left = running.find(|(framework, _, _)| has_ended(framework));
+        left.map(|(framework, id, _)| format!("{framework}/{id}"))
     }
 
     /// Called when a scheduler launches a task.
@@ -269,8 +250,7 @@ impl TaskChecker {
     /// # Errors
     /// If the scheduler has launched another task with the same id.
     pub fn on_launch(&mut self, framework: &FrameworkId, id: &TaskId) -> Result<(), Broken> {
-        let key = (framework.clone(), id.clone());
-        let task = self.tasks.entry(key).or_default();
+        let task = self.tasks.entry(framework, id);
         let is_new = !std::mem::replace(&mut task.launched, true) || task.forgotten;
         Broken::unless(is_new, "scheduler.task-ids-are-new", || {
             format!("{framework} launches {id}, but an earlier task had this id")
@@ -288,10 +268,7 @@ impl TaskChecker {
         id: &TaskId,
     ) -> Result<(), Broken> {
         self.count_launch(framework, id);
-        let task = self
-            .tasks
-            .entry((framework.clone(), id.clone()))
-            .or_default();
+        let task = self.tasks.entry(framework, id);
         task.processes += 1;
         task.host = Some(host);
         self.running += 1;
@@ -330,10 +307,9 @@ impl TaskChecker {
 
     /// Called when a process of a task has ended.
     pub fn on_end(&mut self, framework: &FrameworkId, id: &TaskId) {
-        let key = (framework.clone(), id.clone());
         let task = self
             .tasks
-            .get_mut(&key)
+            .get_mut(framework, id)
             .expect("a process that exits has started");
         assert!(task.processes > 0, "a process ends once");
         task.processes -= 1;
@@ -351,10 +327,7 @@ impl TaskChecker {
         id: &TaskId,
         state: TaskState,
     ) -> Result<(), Broken> {
-        let task = self
-            .tasks
-            .entry((framework.clone(), id.clone()))
-            .or_default();
+        let task = self.tasks.entry(framework, id);
         let lacks_record = matches!(
             state,
             TaskState::Unknown | TaskState::Unreachable | TaskState::GoneByOperator
@@ -481,7 +454,7 @@ mod tests {
             let mut tasks = TaskChecker::default();
             tasks.on_told(&framework, &id, TaskState::Dropped).unwrap();
             tasks.on_update(&framework, &id, false);
-            tasks.tasks.values_mut().for_each(|task| task.host = host);
+            tasks.tasks.entry(&framework, &id).host = host;
             if restarts {
                 tasks.on_restarted(&framework);
             }

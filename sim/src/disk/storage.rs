@@ -108,12 +108,12 @@ impl<W: Record> Storage<W> {
     /// Completes a sync. Calls `see` with each write that is now durable. Returns the number of the
     /// last one, and whether more writes are queued.
     pub fn finish_sync(&mut self, lane: u8, mut see: impl FnMut(&W)) -> (WriteSequence, bool) {
-        let mut writes = Vec::new();
-        let up_to = self.lanes[lane as usize].finish(|write| writes.push(write));
-        for write in writes {
+        let mut pending = std::mem::take(&mut self.lanes[lane as usize]);
+        let up_to = pending.finish(|write| {
             see(&write);
             self.keep(lane as usize, write);
-        }
+        });
+        self.lanes[lane as usize] = pending;
         if lane == 0 {
             // Only the journal has a mark. A durable snapshot does not show which records of the
             // journal are durable.

@@ -6,7 +6,7 @@ use crate::checker::Broken;
 use crate::framework::CustomChecks;
 use crate::node::NodeIndex;
 use crate::time::SimTime;
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 use tepui_core::ids::{AgentId, FrameworkId, Peer, TaskId};
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::Notice;
@@ -34,7 +34,7 @@ pub(super) struct Promises {
     /// once the input is complete.
     drained: Vec<AgentId>,
     /// How many processes of tasks run, by the name of their host.
-    processes: BTreeMap<String, u32>,
+    processes: FxHashMap<String, u32>,
 }
 
 impl Observer {
@@ -224,9 +224,14 @@ impl Observer {
     /// this executor.
     fn count_process(&mut self, executor: NodeIndex, starts: bool) {
         let name = &self.names[executor.slot()].0;
-        let host = name.split('/').next().unwrap_or(name).to_owned();
-        let count = self.promises.processes.entry(host).or_default();
-        *count = if starts { *count + 1 } else { *count - 1 };
+        let host = name.split('/').next().unwrap_or(name);
+        match self.promises.processes.get_mut(host) {
+            Some(count) if starts => *count += 1,
+            Some(count) => *count -= 1,
+            None => {
+                self.promises.processes.insert(host.to_owned(), 1);
+            }
+        }
     }
 }
 

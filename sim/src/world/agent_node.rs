@@ -238,11 +238,8 @@ impl World {
             unreachable!("only agents launch containers");
         };
         let config = spec.executor.clone();
-        let name = format!(
-            "{}/{}",
-            self.nodes[agent.slot()].name,
-            identity.container_id
-        );
+        let agent_name = self.nodes[agent.slot()].name.as_str();
+        let name = [agent_name, "/", identity.container_id.as_str()].concat();
         let clock = self.nodes[agent.slot()].clock;
         let index = self.executor_slot(&name, clock);
         // The executor keeps running the agent's current release, even if the agent is upgraded
@@ -254,7 +251,7 @@ impl World {
         node.run += 1;
         node.process = Process::Up;
         node.clock.restart(self.now);
-        let stream = format!("{name}#{}", node.run);
+        let stream = [name.as_str(), "#", &node.run.to_string()].concat();
         let rng = self.streams.nodes.fork(&stream);
         let now = node.clock.read(self.now);
         self.recorder

@@ -1,6 +1,6 @@
 //! Delivers events to nodes, and sends datagrams between masters.
 
-use super::{Delivery, Event, Payload, World, map_payload};
+use super::{Delivery, Event, Payload, World, with_message};
 use crate::machine::SimNode;
 use crate::net::{Held, RuleAction};
 use crate::node::{NodeIndex, Process};
@@ -12,24 +12,13 @@ use tepui_core::{log, wire};
 /// if the socket buffer were full.
 const BACKLOG_MAX: usize = 1 << 16;
 
-/// A node's invariants are checked after one in this many inputs. This high rate applies at the
-/// start of a run, because most scenarios are short. After `LATER` inputs the checks become rarer,
-/// because the nodes' states have grown.
-const CHECK_ONE_IN: u64 = 64;
-const CHECK_ONE_IN_LATER: u64 = 512;
-const LATER: u64 = 50_000;
-
-/// The number of nodes from which a cluster counts as large. A check visits the whole state of its
-/// node, which grows with the cluster. So a large cluster of N nodes gets at most one check per N
-/// inputs, which keeps the cost per input independent of the cluster's size.
-const LARGE: u64 = 1_000;
-
 /// One message in this many is encoded and decoded, to check the wire format.
 const ROUND_TRIP_ONE_IN: u64 = 100;
 
 impl World {
     /// Delivers an input to a node: now if its process runs, or when it resumes if it is stopped.
     /// If it is dead, the input is lost.
+    #[inline]
     pub(super) fn deliver(&mut self, index: NodeIndex, delivery: Delivery) {
         let node = &mut self.nodes[index.slot()];
         match node.process {
@@ -66,17 +55,7 @@ impl World {
             None => return,
         }
         self.plan_tick(index);
-        let one_in = match self.counts.events {
-            0..LATER => CHECK_ONE_IN,
-            _ => CHECK_ONE_IN_LATER,
-        };
-        let one_in = match self.nodes.len() as u64 {
-            nodes if nodes >= LARGE => one_in.max(nodes),
-            _ => one_in,
-        };
-        if self.counts.events.is_multiple_of(one_in) {
-            self.check_node(index);
-        }
+        self.sample_node(index);
         if is_traced {
             self.trace_result(index);
         }
@@ -88,25 +67,19 @@ impl World {
         self.queue.trace(tracer);
     }
 
-    /// Checks all invariants that the core defines for a node, including those whose check reads
-    /// the node's whole state.
-    pub fn check_node(&mut self, index: NodeIndex) {
-        let Some(machine) = &self.nodes[index.slot()].machine else {
-            return;
-        };
-        for violation in machine.check() {
-            let found = violation.found;
-            self.observer
-                .violate(self.now, index, violation.invariant, found);
-        }
-    }
-
     /// Sends a message from one master to another.
-    pub(super) fn send_datagram(&mut self, from: NodeIndex, to: MasterId, message: log::Message) {
+    pub(super) fn send_datagram(
+        &mut self,
+        from: NodeIndex,
+        to: MasterId,
+        mut message: log::Message,
+    ) {
         self.counts.messages += 1;
         let Some(to) = self.master(to) else { return };
-        let message = self.round_trip(message);
-        let message = self.as_of(from, message);
+        if self.is_sampled() {
+            self.round_trip(&message);
+        }
+        self.convert_for(from, &mut message);
         if self.net.rules.is_empty() {
             self.send_freely(from, to, message);
         } else {
@@ -162,34 +135,36 @@ impl World {
         if self.net.partitions.blocks(from, to) {
             return;
         }
-        let Payload::Log(message) = payload else {
+        let Payload::Log(mut message) = payload else {
             unreachable!("only messages of the log travel as datagrams");
         };
-        let message = self.as_of(to, message);
+        self.convert_for(to, &mut message);
         let from = self.master_id(from).expect("only masters send datagrams");
         self.deliver(to, Delivery::Datagram { from, message });
     }
 
-    pub(super) fn round_trip_payload(&mut self, payload: Payload) -> Payload {
-        map_payload!(payload, message => self.round_trip(message))
+    /// For one message in a hundred, asserts that encoding and decoding leaves it unchanged.
+    pub(super) fn sample_payload(&mut self, payload: &Payload) {
+        if !matches!(payload, Payload::End) && self.is_sampled() {
+            with_message!(payload, message => self.round_trip(message));
+        }
     }
 
-    /// Returns the message. For one message in a hundred, first asserts that encoding and decoding
-    /// leaves it unchanged.
-    pub(super) fn round_trip<T>(&mut self, message: T) -> T
+    fn is_sampled(&mut self) -> bool {
+        self.streams.sample.chance(1, ROUND_TRIP_ONE_IN)
+    }
+
+    #[cold]
+    fn round_trip<T>(&mut self, message: &T)
     where
         T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
     {
-        if !self.streams.sample.chance(1, ROUND_TRIP_ONE_IN) {
-            return message;
-        }
         self.counts.round_trips += 1;
-        let decoded = wire::decode::<T>(&wire::encode(&message));
+        let decoded = wire::decode::<T>(&wire::encode(message));
         assert_eq!(
             decoded.as_ref(),
-            Ok(&message),
+            Ok(message),
             "a message is unchanged after encoding and decoding"
         );
-        message
     }
 }

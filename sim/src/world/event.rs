@@ -115,22 +115,22 @@ pub enum Payload {
     End,
 }
 
-/// Replaces the message in a payload, whatever its type.
-macro_rules! map_payload {
-    ($payload:expr, $message:ident => $new:expr) => {
+/// Does something with the message in a payload, whatever its type.
+macro_rules! with_message {
+    ($payload:expr, $message:ident => $action:expr) => {
         match $payload {
-            Payload::Log($message) => Payload::Log($new),
-            Payload::AgentToMaster($message) => Payload::AgentToMaster($new),
-            Payload::MasterToAgent($message) => Payload::MasterToAgent($new),
-            Payload::SchedulerToMaster($message) => Payload::SchedulerToMaster($new),
-            Payload::MasterToScheduler($message) => Payload::MasterToScheduler($new),
-            Payload::ExecutorToAgent($message) => Payload::ExecutorToAgent($new),
-            Payload::AgentToExecutor($message) => Payload::AgentToExecutor($new),
-            Payload::End => Payload::End,
+            Payload::Log($message) => $action,
+            Payload::AgentToMaster($message) => $action,
+            Payload::MasterToAgent($message) => $action,
+            Payload::SchedulerToMaster($message) => $action,
+            Payload::MasterToScheduler($message) => $action,
+            Payload::ExecutorToAgent($message) => $action,
+            Payload::AgentToExecutor($message) => $action,
+            Payload::End => {}
         }
     };
 }
-pub(super) use map_payload;
+pub(super) use with_message;
 
 /// An input of a node.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,6 +2,7 @@
 
 mod agent_node;
 mod bounds;
+mod checks;
 mod conduct;
 mod deliver;
 mod event;
@@ -22,7 +23,7 @@ pub use event::{Delivery, Event, Payload};
 pub use process::Death;
 pub use tepui_scenario::invariants::{NEIGHBOURS, NO_PROGRESS};
 
-use event::map_payload;
+use event::with_message;
 
 use crate::disk::DiskConfig;
 use crate::hash::TraceHash;
@@ -42,6 +43,7 @@ use tepui_core::ids::MasterId;
 use tepui_core::master::MasterNode;
 use tepui_core::outbox::Outbox;
 use tepui_core::rng::Rng;
+use tepui_core::time::Time;
 use tepui_core::{agent, executor, log, master, scheduler};
 
 /// The random number streams of a run. They are independent, so that an additional draw from one
@@ -109,6 +111,8 @@ pub struct World {
     /// The limits at which the simulator aborts a run that makes no progress.
     pub bounds: Bounds,
     pub(crate) misbehaving: BTreeMap<NodeIndex, Misbehaviour>,
+    /// What the previous checks of each master have seen.
+    checks: BTreeMap<NodeIndex, checks::Checks>,
     queue: Queue<Event>,
     payloads: Slab<Payload>,
     deliveries: Slab<Delivery>,
@@ -159,6 +163,7 @@ impl World {
             },
             bounds: Bounds::default(),
             misbehaving: BTreeMap::new(),
+            checks: BTreeMap::new(),
             queue: Queue::default(),
             payloads: Slab::default(),
             deliveries: Slab::default(),
@@ -352,12 +357,13 @@ impl World {
             // The process is paused. Its deadline is checked again when it resumes.
             return;
         }
-        let Some(machine) = &node.machine else { return };
-        match machine.deadline() {
-            Some(deadline) if deadline <= node.clock.mono(self.now) => {
-                self.deliver(index, Delivery::Tick);
-            }
-            _ => self.plan_tick(index),
+        if node.machine.is_none() {
+            return;
+        }
+        if node.deadline <= node.clock.mono(self.now) {
+            self.deliver(index, Delivery::Tick);
+        } else {
+            self.queue_tick(index);
         }
     }
 
@@ -366,10 +372,15 @@ impl World {
     /// existing tick fires early, and the next tick is scheduled at that point.
     fn plan_tick(&mut self, index: NodeIndex) {
         let node = &mut self.nodes[index.slot()];
-        let Some(deadline) = node.machine.as_ref().and_then(SimNode::deadline) else {
-            return;
-        };
-        let at = node.clock.moment_of(deadline, self.now);
+        let deadline = node.machine.as_ref().and_then(SimNode::deadline);
+        node.deadline = deadline.unwrap_or(Time::MAX);
+        self.queue_tick(index);
+    }
+
+    /// As [`World::plan_tick`], if the node has had no input since.
+    fn queue_tick(&mut self, index: NodeIndex) {
+        let node = &mut self.nodes[index.slot()];
+        let at = node.clock.moment_of(node.deadline, self.now);
         if at < node.tick_at {
             node.tick_at = at;
             self.queue.push(at, Event::Tick { node: index });

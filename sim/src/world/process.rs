@@ -13,6 +13,7 @@ use crate::time::SimTime;
 use std::collections::VecDeque;
 use tepui_core::agent::AgentNode;
 use tepui_core::master::MasterNode;
+use tepui_core::time::Time;
 use tepui_core::wire::Format;
 use tepui_core::{agent, log, master, scheduler};
 use tepui_explain::State;
@@ -58,6 +59,7 @@ impl World {
             disk,
             host: Host::default(),
             tick_at: SimTime::MAX,
+            deadline: Time::MAX,
             backlog: VecDeque::new(),
             outbound: Vec::new(),
             cancelled: Vec::new(),

@@ -1,7 +1,7 @@
 //! Simulates nodes of the previous release in a cluster that is being upgraded. Everything that
 //! such a node sends, receives, writes and reads is converted to the schema of that release.
 
-use super::{Payload, World, map_payload};
+use super::{Payload, World, with_message};
 use crate::node::NodeIndex;
 use crate::scenario::Release;
 use serde::Serialize;
@@ -24,28 +24,39 @@ impl World {
     }
 
     /// Converts a message or a record to the schema of the release that `node` runs.
-    pub(super) fn as_of<T>(&mut self, node: NodeIndex, value: T) -> T
+    #[inline]
+    pub(super) fn convert_for<T>(&mut self, node: NodeIndex, value: &mut T)
     where
         T: Serialize + DeserializeOwned,
     {
-        let format = &self.nodes[node.slot()].format;
-        if format.is_present() {
-            return value;
+        if !self.nodes[node.slot()].format.is_present() {
+            self.convert_to_former(node, value);
         }
-        match format.decode(&wire::encode(&value)) {
-            Ok(value) => value,
+    }
+
+    #[cold]
+    fn convert_to_former<T>(&mut self, node: NodeIndex, value: &mut T)
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        match self.nodes[node.slot()]
+            .format
+            .decode(&wire::encode(&*value))
+        {
+            Ok(converted) => *value = converted,
             Err(error) => {
                 let now = self.now;
                 self.observer
                     .violate(now, node, NEIGHBOURS, error.to_string());
-                value
             }
         }
     }
 
-    /// As [`World::as_of`], for a message on a connection.
-    pub(super) fn payload_as_of(&mut self, node: NodeIndex, payload: Payload) -> Payload {
-        map_payload!(payload, message => self.as_of(node, message))
+    /// As [`World::convert_for`], for a message on a connection.
+    pub(super) fn convert_payload_for(&mut self, node: NodeIndex, payload: &mut Payload) {
+        if !self.nodes[node.slot()].format.is_present() {
+            with_message!(payload, message => self.convert_to_former(node, message));
+        }
     }
 }
 

@@ -13,10 +13,10 @@ impl World {
         index: NodeIndex,
         lane: u8,
         sequence: WriteSequence,
-        write: log::Write,
+        mut write: log::Write,
     ) {
         self.observer.on_log_write(self.now, index, &write);
-        let write = self.as_of(index, write);
+        self.convert_for(index, &mut write);
         let Disk::Master(storage) = &mut self.nodes[index.slot()].disk else {
             unreachable!("masters have masters' disks");
         };
@@ -31,10 +31,10 @@ impl World {
         &mut self,
         index: NodeIndex,
         sequence: WriteSequence,
-        write: agent::Write,
+        mut write: agent::Write,
     ) {
         self.observer.on_agent_write(self.now, index, &write);
-        let write = self.as_of(index, write);
+        self.convert_for(index, &mut write);
         let Disk::Agent(storage) = &mut self.nodes[index.slot()].disk else {
             unreachable!("agents have agents' disks");
         };
@@ -49,9 +49,9 @@ impl World {
         &mut self,
         index: NodeIndex,
         sequence: WriteSequence,
-        write: scheduler::Write,
+        mut write: scheduler::Write,
     ) {
-        let write = self.as_of(index, write);
+        self.convert_for(index, &mut write);
         let Disk::Framework(storage) = &mut self.nodes[index.slot()].disk else {
             unreachable!("frameworks have frameworks' disks");
         };

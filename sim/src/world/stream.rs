@@ -116,13 +116,13 @@ impl World {
     }
 
     /// Sends a message on a connection. The message is lost if the sender has closed its side.
-    pub fn send_stream(&mut self, from: NodeIndex, peer: Peer, payload: Payload) {
+    pub fn send_stream(&mut self, from: NodeIndex, peer: Peer, mut payload: Payload) {
         self.counts.messages += 1;
         let Some((key, side)) = self.resolve(from, peer) else {
             return;
         };
-        let payload = self.round_trip_payload(payload);
-        let payload = self.payload_as_of(from, payload);
+        self.sample_payload(&payload);
+        self.convert_payload_for(from, &mut payload);
         let mut extra = Duration::ZERO;
         if !self.net.rules.is_empty() {
             let connection = self.net.connections.find(key).expect("resolved");
@@ -200,21 +200,22 @@ impl World {
     }
 
     fn arrive(&mut self, key: ConnectionKey, side: Side, payload: u32) {
-        let payload = self.payloads.take(payload);
+        let mut payload = self.payloads.take(payload);
+        let is_end = matches!(payload, Payload::End);
         let Some(connection) = self.net.connections.find(key) else {
             return;
         };
         let end = *connection.end(side.other());
         if end.open {
             let peer = end.peer;
-            if payload == Payload::End {
+            if is_end {
                 self.close_end(key, side.other());
                 self.deliver(end.node, Delivery::Disconnected { peer });
             } else {
-                let payload = self.payload_as_of(end.node, payload);
+                self.convert_payload_for(end.node, &mut payload);
                 self.deliver(end.node, Delivery::Message { peer, payload });
             }
-        } else if payload != Payload::End && connection.end(side).open {
+        } else if !is_end && connection.end(side).open {
             // The receiver has closed its side, so its host answers with a reset.
             self.push_stream(key, side.other(), Payload::End, Duration::ZERO);
         }
