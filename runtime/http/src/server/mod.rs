@@ -4,6 +4,7 @@
 pub mod body;
 pub mod browser;
 pub mod connections;
+mod gather;
 pub mod gzip;
 pub mod hangup;
 mod parameters;
@@ -21,6 +22,7 @@ use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use browser::Guard;
 use connections::{AnswerBody, Connection, Connections, Watched};
+use gather::Gathered;
 use hangup::Hangup;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -116,6 +118,7 @@ async fn converse(mut stream: Wire, served: Served, connection: Connection, hang
         }
     });
     let watched = Watched::new(&mut stream, connection.clone(), head_bytes_max);
+    let gathered = Gathered::new(watched);
     let serving = hyper::server::conn::http1::Builder::new()
         // hyper's own timeout would also close idle connections between requests. `head_is_late`
         // below does not.
@@ -124,12 +127,12 @@ async fn converse(mut stream: Wire, served: Served, connection: Connection, hang
         // with an earlier, pipelined request.
         .max_buf_size(head_bytes_max.saturating_add(1))
         // Do not set `pipeline_flush`: it buffers the answers to pipelined requests without a
-        // bound.
+        // bound. `Gathered` has a bound.
         .title_case_headers(true)
-        .serve_connection(TokioIo::new(watched), service);
+        .serve_connection(TokioIo::new(&gathered), service);
     tokio::select! {
-        served = serving => {
-            if let Err(error) = served {
+        served = gathered.drive(serving) => {
+            if let Err(error) = served.and_then(|served| served.map_err(std::io::Error::other)) {
                 tracing::debug!(%error, "an HTTP connection broke");
             }
         }
