@@ -74,10 +74,10 @@ fn read_list(messages: &mut dyn Field, name: &'static str, bytes: &[u8]) -> Resu
 }
 
 fn check_missing(message: &dyn Reflect) -> Result<(), JsonError> {
-    let missing = reflect::missing(message, MISSING_NAMED_MAX);
-    if missing.is_empty() {
+    if reflect::is_complete(message) {
         return Ok(());
     }
+    let missing = reflect::missing(message, MISSING_NAMED_MAX);
     Err(JsonError::Convert {
         name: message.name(),
         problem: format!("Missing required fields: {}", missing.join(", ")),

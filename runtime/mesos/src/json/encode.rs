@@ -8,6 +8,9 @@ use serde::{Serialize, Serializer};
 use serde_json::ser::Formatter;
 use std::io;
 
+/// The initial capacity for an encoded message.
+const USUAL_BYTES: usize = 512;
+
 /// The JSON of `message`, on one line.
 #[must_use]
 pub fn encode<M: Message>(message: &M) -> Vec<u8> {
@@ -17,13 +20,16 @@ pub fn encode<M: Message>(message: &M) -> Vec<u8> {
 /// Encodes `message` as JSON. This function is not generic, so that the serializer is compiled once
 /// and not in each package that calls it.
 fn written(message: &dyn Reflect) -> Vec<u8> {
-    to_vec(&Shown(message))
+    write_into(Vec::with_capacity(USUAL_BYTES), &Shown(message))
 }
 
 /// The JSON of any value, on one line, with doubles as Mesos prints them.
 #[must_use]
 pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
-    let mut out = Vec::new();
+    write_into(Vec::new(), value)
+}
+
+fn write_into<T: Serialize + ?Sized>(mut out: Vec<u8>, value: &T) -> Vec<u8> {
     let mut serializer = serde_json::Serializer::with_formatter(&mut out, Doubles);
     value
         .serialize(&mut serializer)
@@ -39,14 +45,12 @@ impl Serialize for Shown<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let message = self.0;
         let mut map = serializer.serialize_map(None)?;
-        for info in message.fields() {
-            let Some(field) = message.field(info.number) else {
-                continue;
-            };
-            match (field.is_absent(), info.default) {
-                (true, Some(default)) => map.serialize_entry(info.name, &Default(default))?,
-                (true, None) => {}
-                (false, _) => map.serialize_entry(info.name, &Value { message, info })?,
+        let present = message.present();
+        for (index, info) in message.fields().iter().enumerate() {
+            if (present >> index) & 1 == 1 {
+                map.serialize_entry(info.name, &Value { message, info })?;
+            } else if let Some(default) = info.default {
+                map.serialize_entry(info.name, &Default(default))?;
             }
         }
         map.end()

@@ -20,13 +20,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tepui_core::durable::WriteSequence;
 use tepui_core::journal::{self, ALIGN_BYTES, Record, Scan, Tail};
 use tokio::sync::Notify;
 
-/// The number of bytes by which a journal file is extended when it is full.
-const GROWTH_BYTES: u64 = 8 << 20;
+/// A full journal file doubles, but grows by at most this many spare bytes. All writes wait while
+/// the new part is filled with zeros.
+const GROWTH_BYTES_MAX: u64 = 8 << 20;
+
+/// A group with this many writes is part of a burst. See [`Wal::space_syncs`].
+const BURST_WRITES: u64 = 6;
 
 /// How many bytes may wait for the disk before the node is blocked.
 const PENDING_BYTES_MAX: usize = 256 << 20;
@@ -105,6 +109,8 @@ struct Pending {
     starts_over: Option<usize>,
     last: u64,
     closing: bool,
+    /// See [`Wal::space_syncs`].
+    burst_interval: Duration,
 }
 
 impl Wal {
@@ -205,6 +211,13 @@ impl Wal {
         self.unflushed = true;
     }
 
+    /// Makes the journal start at most one sync in each `interval` during a burst of writes. On a
+    /// fast disk, the groups then become larger and cost less CPU time. Writes outside of a burst
+    /// never wait.
+    pub fn space_syncs(&self, interval: Duration) {
+        self.shared.pending().burst_interval = interval;
+    }
+
     /// Starts to write everything that was appended.
     pub fn flush(&mut self) {
         if std::mem::take(&mut self.unflushed) {
@@ -271,8 +284,11 @@ impl Shared {
             std::mem::swap(&mut group, &mut pending.buffer);
             let starts_over = pending.starts_over.take();
             let last = pending.last;
+            let interval = pending.burst_interval;
             drop(pending);
             self.room.notify_all();
+            let writes = last - self.durable.load(Ordering::Relaxed);
+            let began = Instant::now();
             match writer.commit(&mut group, starts_over) {
                 Ok(()) => self.durable.store(last, Ordering::Release),
                 Err(error) => {
@@ -283,6 +299,9 @@ impl Shared {
                 }
             }
             self.progress.notify_one();
+            if writes >= BURST_WRITES {
+                thread::sleep(interval.saturating_sub(began.elapsed()));
+            }
         }
     }
 }
@@ -445,7 +464,7 @@ impl Writer {
         }
         let end = self.offset + group.len() as u64;
         if end > self.length {
-            let grown = end + GROWTH_BYTES;
+            let grown = end + self.length.min(GROWTH_BYTES_MAX);
             write_zeros(&self.file, end, grown).map_err(tried("cannot grow", &self.path))?;
             self.length = grown;
         }
