@@ -3,6 +3,7 @@
 use crate::container::sandbox::WorkDir;
 use crate::container::version_1::{checkpoint, end_tasks};
 use std::sync::Arc;
+use std::time::Duration;
 use tepui_core::agent::Write;
 use tepui_core::durable::WriteSequence;
 use tepui_core::resources::Resources;
@@ -14,6 +15,9 @@ use tokio::sync::Notify;
 /// The size in bytes of an agent's new journal file. The file grows when it is full.
 const JOURNAL_BYTES: u64 = 1 << 20;
 
+/// The minimum time between two syncs during a burst of writes.
+const BURST_SYNC_INTERVAL: Duration = Duration::from_millis(2);
+
 /// Opens the journal and reads all its records. A journal in format version 1 is replaced by a
 /// snapshot in which the agent has these `resources`.
 pub(super) fn open_journal(
@@ -23,7 +27,11 @@ pub(super) fn open_journal(
 ) -> Result<(Wal, Vec<Write>), Failure> {
     let directory = work_dir.checkpoints();
     let failed = |error: DiskError| Failure::run(error.to_string());
-    let open = || Wal::open(&directory, JOURNAL_BYTES, Arc::clone(progress)).map_err(failed);
+    let open = || {
+        let opened = Wal::open(&directory, JOURNAL_BYTES, Arc::clone(progress));
+        let opened = opened.inspect(|(journal, _)| journal.space_syncs(BURST_SYNC_INTERVAL));
+        opened.map_err(failed)
+    };
     let (mut journal, found) = open()?;
     let mut writes = records(work_dir, &found)?;
     if !found.payloads.iter().any(|record| version_1::wrote(record)) {

@@ -30,7 +30,7 @@ use crate::container::{Containers, Reaper, environment, oversubscription, watchd
 use crate::host_services::{Assignments, Companions};
 use crate::http;
 use crate::http::executor::{ExecutorApi, Streams};
-use crate::node::agent::{AgentPorts, Host};
+use crate::node::agent::{AgentPorts, Host, MasterLinks};
 use crate::node::history::SharedHistory;
 use clap::Args;
 use container_flags::ContainerFlags;
@@ -193,6 +193,10 @@ pub struct Flags {
 
 /// The minimum heartbeat interval. Shorter values in flags are raised to this.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
+
+/// How many events may wait for one executor. It may have all tasks of the agent, each with a
+/// launch and several acknowledgements.
+const EXECUTOR_QUEUE_MAX: usize = 1 << 16;
 
 /// Runs an agent until a signal stops it.
 ///
@@ -359,7 +363,7 @@ impl Flags {
     fn executors(&self, node: &Handle<AgentNode>, history: &SharedHistory) -> ExecutorApi {
         ExecutorApi {
             node: node.clone(),
-            links: Links::default(),
+            links: Links::with_queue_max(EXECUTOR_QUEUE_MAX),
             names: InboundNames::default(),
             history: history.clone(),
             ip: self.task_ip(),
@@ -376,18 +380,16 @@ impl Flags {
         containers: &Containers,
         executors: &ExecutorApi,
         frames: &FrameRoom,
-    ) -> AgentPorts {
-        AgentPorts {
+    ) -> std::io::Result<AgentPorts> {
+        let node = executors.node.clone();
+        Ok(AgentPorts {
             journal,
             host: Host::new(containers.clone(), executors.clone()),
-            found: self.master.clone(),
-            masters: Links::default(),
-            frames: frames.clone(),
-            node: executors.node.clone(),
+            masters: MasterLinks::start(self.master.clone(), frames.clone(), node)?,
             told: WriteSequence::default(),
             assignments: Assignments::default(),
             history: executors.history.clone(),
-        }
+        })
     }
 
     /// Builds the state that the agent's HTTP endpoints share, except for the endpoints that

@@ -66,6 +66,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let executors = flags.executors(&node, &history);
     let frames = flags.limits.frames();
     let ports = flags.ports(journal, &containers, &executors, &frames);
+    let ports = ports.map_err(failed)?;
     let assignments = ports.assignments.clone();
     let name = format!("agent-{}:{}", info.hostname, info.port);
     let ports = Tapped::new(ports, flags.recording.of("agent", name, &flags.work_dir));

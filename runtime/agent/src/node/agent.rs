@@ -1,25 +1,23 @@
 //! The ports that connect the agent's state machine to the journal, the network and containers.
 
+mod backlog;
 mod host;
+mod masters;
 mod report;
 
 pub use host::Host;
+pub use masters::MasterLinks;
 
 use crate::container::launch::Report;
-use crate::container::secrets;
 use crate::host_services::Assignments;
 use crate::node::history::SharedHistory;
 use std::ops::ControlFlow;
 use tepui_core::agent::{AgentNode, Effect, Input, Notice, Write};
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::Peer;
-use tepui_core::message::agent;
 use tepui_core::time::Now;
 use tepui_node::disk::Wal;
 use tepui_node::driver::{Ended, Handle, Ports};
-use tepui_node::net::dial::{Call, dial};
-use tepui_node::net::find::Masters;
-use tepui_node::net::{FrameRoom, Kind, Links};
 use tokio::sync::mpsc;
 
 /// Performs the effects that the agent's state machine requests.
@@ -29,14 +27,8 @@ pub struct AgentPorts {
     pub journal: Wal,
     /// The agent's containers and their executors.
     pub host: Host,
-    /// The list of masters in which the agent looks for the leader.
-    pub found: Masters,
     /// Connections to masters.
-    pub masters: Links<agent::ToMaster>,
-    /// The memory budget for large incoming frames, which all connections share.
-    pub frames: FrameRoom,
-    /// The handle through which inputs are sent to the agent's state machine.
-    pub node: Handle<AgentNode>,
+    pub masters: MasterLinks,
     /// The last write that was reported to the state machine as durable.
     pub told: WriteSequence,
     /// The agent's state as the HTTP API shows it.
@@ -48,36 +40,11 @@ pub struct AgentPorts {
 impl Ports<AgentNode> for AgentPorts {
     fn perform(&mut self, _now: Now, effect: Effect) -> ControlFlow<Ended> {
         match effect {
-            Effect::Connect { peer, address } => {
-                let call = Call {
-                    kind: Kind::Agent,
-                    peer,
-                    connected: |peer| Input::Connected { peer },
-                    disconnected: |peer| Input::Disconnected { peer },
-                    to_input: |peer, message| {
-                        super::masters_file::note(&message);
-                        if let agent::ToAgent::Shutdown { message } = &message {
-                            tracing::warn!(
-                                "the master is shutting this agent down: {message}. Its tasks \
-                                 will be killed. If restarted, it will ask to join as a new agent"
-                            );
-                        }
-                        let message = secrets::sealed(message);
-                        Input::FromMaster { peer, message }
-                    },
-                    room: self.frames.clone(),
-                };
-                // The connection's tokio task exits on its own, so its handle is not needed.
-                let target = self.found.target(address);
-                drop(dial(target, call, &self.masters, self.node.clone()));
-            }
+            Effect::Connect { peer, address } => self.masters.connect(peer, address),
             Effect::Close {
                 peer: peer @ Peer::Outbound(_),
             } => self.masters.close(peer),
-            Effect::ToMaster { peer, message } => {
-                let message = report::fitted(secrets::opened(message));
-                self.masters.send(peer, message);
-            }
+            Effect::ToMaster { peer, message } => self.masters.send(peer, message),
             Effect::Close { .. }
             | Effect::ToExecutor { .. }
             | Effect::Launch(_)
@@ -98,12 +65,19 @@ impl Ports<AgentNode> for AgentPorts {
 
     fn flush(&mut self) {
         self.journal.flush();
+        self.masters.flush();
     }
 
     fn on_input(&mut self, _now: Now, input: &Input) {
+        let is_from_master = matches!(input, Input::FromMaster { .. });
+        self.masters.begin_input(is_from_master);
         if let Input::FromMaster { message, .. } = input {
             self.assignments.note(message);
         }
+    }
+
+    fn observe(&mut self, machine: &AgentNode) {
+        self.masters.end_input(machine.answers_pings());
     }
 
     fn persisted(&mut self) -> Result<Option<Input>, Ended> {
@@ -124,6 +98,7 @@ fn tell(notice: &Notice) {
         | Notice::StaleLeader { .. }
         | Notice::LostMaster(_)
         | Notice::NoMaster { .. }
+        | Notice::ManyTasks { .. }
         | Notice::Room { left: false } => {
             tracing::warn!("{notice}");
         }

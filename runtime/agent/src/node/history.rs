@@ -109,6 +109,8 @@ pub struct FrameworkEntry {
     pub completed_executors: VecDeque<ExecutorEntry>,
     /// Whether the framework was torn down. Then the agent stores no further updates of its tasks.
     torn_down: bool,
+    /// The executor of each task in `executors`.
+    executor_ids: BTreeMap<TaskId, ExecutorId>,
 }
 
 /// What runs on one agent, and what has run there.
@@ -335,15 +337,18 @@ impl AgentHistory {
             killed: false,
             share: OnceLock::new(),
         };
-        if let Some(executor) = self.executor_mut(f, e) {
+        if let Some(framework) = self.frameworks.get_mut(f)
+            && let Some(executor) = framework.executors.get_mut(e)
+        {
             let id = &task.task_id;
             executor.change_task(id, |tasks| drop(tasks.insert(id.clone(), entry)));
+            framework.executor_ids.insert(id.clone(), e.clone());
         }
     }
 
     fn add_status(&mut self, framework_id: &FrameworkId, status: &Arc<TaskStatus>) {
-        let named = status.executor_id.as_ref();
-        let Some(executor) = self.executor_of(framework_id, named, &status.task_id) else {
+        let framework = self.any_framework(framework_id);
+        let Some(executor) = framework.and_then(|it| it.executor_of(&status.task_id)) else {
             return;
         };
         executor.change_task(&status.task_id, |tasks| {
@@ -358,35 +363,20 @@ impl AgentHistory {
     }
 
     fn acknowledge(&mut self, framework_id: &FrameworkId, task_id: &TaskId) {
-        let Some(executor) = self.executor_of(framework_id, None, task_id) else {
+        let Some(framework) = self.any_framework(framework_id) else {
             return;
         };
-        if let Some(task) = executor.tasks.get_mut(task_id) {
-            task.acknowledged += 1;
+        let Some(executor) = framework.executor_of(task_id) else {
+            return;
+        };
+        let Some(task) = executor.tasks.get_mut(task_id) else {
+            return;
+        };
+        task.acknowledged += 1;
+        if task.is_completed() {
+            executor.complete(task_id);
+            framework.executor_ids.remove(task_id);
         }
-        executor.complete(task_id);
-    }
-
-    /// Finds the executor of a task. Executors that have exited are searched too, because a task's
-    /// last updates may arrive or be acknowledged after its executor's exit.
-    fn executor_of(
-        &mut self,
-        framework_id: &FrameworkId,
-        named: Option<&ExecutorId>,
-        task_id: &TaskId,
-    ) -> Option<&mut ExecutorEntry> {
-        let framework = self.any_framework(framework_id)?;
-        // A command task's executor has the task's id, which saves a search through all executors.
-        let named = named
-            .cloned()
-            .or_else(|| ExecutorId::new(task_id.as_str()).ok())?;
-        let has = |executor: &ExecutorEntry| executor.tasks.contains_key(task_id);
-        if framework.executors.get(&named).is_some_and(has) {
-            return framework.executors.get_mut(&named);
-        }
-        let living = framework.executors.values_mut();
-        let over = framework.completed_executors.iter_mut().rev();
-        living.chain(over).find(|executor| has(executor))
     }
 
     fn close_executor(&mut self, framework_id: &FrameworkId, executor_id: &ExecutorId) {
@@ -395,6 +385,9 @@ impl AgentHistory {
         };
         if let Some(mut executor) = framework.executors.remove(executor_id) {
             self.containers.remove(&executor.container_id);
+            for task_id in executor.tasks.keys() {
+                framework.executor_ids.remove(task_id);
+            }
             if framework.torn_down {
                 executor.complete_all();
             }
@@ -462,12 +455,21 @@ impl AgentHistory {
     }
 }
 
-impl ExecutorEntry {
-    /// Moves a task to the completed ones if it ended and all its updates were acknowledged.
-    fn complete(&mut self, task_id: &TaskId) {
-        if !self.tasks.get(task_id).is_some_and(TaskEntry::is_completed) {
-            return;
+impl FrameworkEntry {
+    /// Finds the executor of a task. Executors that have exited are searched too, because a task's
+    /// last updates may arrive or be acknowledged after its executor's exit.
+    fn executor_of(&mut self, task_id: &TaskId) -> Option<&mut ExecutorEntry> {
+        if let Some(executor_id) = self.executor_ids.get(task_id) {
+            return self.executors.get_mut(executor_id);
         }
+        let mut exited = self.completed_executors.iter_mut().rev();
+        exited.find(|executor| executor.tasks.contains_key(task_id))
+    }
+}
+
+impl ExecutorEntry {
+    /// Moves a task to the completed ones.
+    fn complete(&mut self, task_id: &TaskId) {
         if let Some(task) = self.tasks.remove(task_id) {
             push_within(&mut self.completed_tasks, task, COMPLETED_TASKS_MAX);
         }

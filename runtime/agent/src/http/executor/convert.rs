@@ -25,12 +25,13 @@ pub(super) struct Place {
 
 impl Place {
     /// Adds the task's container and address to the statuses in `call`. Schedulers need them, but
-    /// executors do not send them.
-    pub(super) fn told_in(&self, call: Call) -> Call {
-        let told = |status: Arc<TaskStatus>| Arc::new(self.told_in_status(&status));
+    /// executors do not send them. `original` is the Mesos message of an update, if the caller
+    /// still has it.
+    pub(super) fn told_in(&self, call: Call, original: Option<v1::TaskStatus>) -> Call {
+        let told = |status: Arc<TaskStatus>| self.told_in_status(status, None);
         match call {
             Call::Update { status } => Call::Update {
-                status: told(status),
+                status: self.told_in_status(status, original),
             },
             Call::Subscribe {
                 unacknowledged_tasks,
@@ -43,12 +44,16 @@ impl Place {
         }
     }
 
-    fn told_in_status(&self, status: &TaskStatus) -> TaskStatus {
-        let mut more = described(status);
+    fn told_in_status(
+        &self,
+        mut status: Arc<TaskStatus>,
+        original: Option<v1::TaskStatus>,
+    ) -> Arc<TaskStatus> {
+        let mut more = original.unwrap_or_else(|| described(&status));
         let mut container = more.container_status.take().unwrap_or_default();
         container
             .container_id
-            .get_or_insert_with(|| self.container_of(status));
+            .get_or_insert_with(|| self.container_of(&status));
         container.executor_pid = container.executor_pid.or(self.pid);
         // The scheduler routes an app's traffic to the reported address, so an executor on the
         // cluster network must not claim that of another container.
@@ -57,10 +62,8 @@ impl Place {
             container.network_infos.clone_from(&self.networks);
         }
         more.container_status = Some(container);
-        TaskStatus {
-            verbatim: protobuf::encode(&more).into(),
-            ..status.clone()
-        }
+        Arc::make_mut(&mut status).verbatim = protobuf::encode(&more).into();
+        status
     }
 
     fn container_of(&self, status: &TaskStatus) -> v1::ContainerId {
@@ -113,7 +116,9 @@ mod tests {
             let mut claimed: v1::TaskStatus = tepui_mesos::json::decode(text).unwrap();
             let container = claimed.container_status.get_or_insert_default();
             container.network_infos = network(name, 9);
-            let told = place.told_in_status(&status::to_core(&claimed).unwrap());
+            let status = Arc::new(status::to_core(&claimed).unwrap());
+            let told = place.told_in_status(Arc::clone(&status), None);
+            assert_eq!(told, place.told_in_status(status, Some(claimed)));
             let container = described(&told).container_status.unwrap();
             assert_eq!(container.network_infos, network(name, expected));
         }

@@ -105,7 +105,7 @@ pub async fn serve(State(api): State<ExecutorApi>, request: Request) -> Response
         codec.decode::<v1::executor::Call>(&body)
     });
     let served = match decoding.await {
-        Ok(Ok(call)) => api.call(&head, &call).await,
+        Ok(Ok(call)) => api.call(&head, call).await,
         Ok(Err(refusal)) => Err(refusal),
         Err(ending) => return ending,
     };
@@ -113,8 +113,8 @@ pub async fn serve(State(api): State<ExecutorApi>, request: Request) -> Response
 }
 
 impl ExecutorApi {
-    async fn call(&self, head: &Parts, call: &v1::executor::Call) -> Result<Response, Refusal> {
-        let called = call_to_core(call).map_err(|error| Refusal::bad(error.0))?;
+    async fn call(&self, head: &Parts, sent: v1::executor::Call) -> Result<Response, Refusal> {
+        let called = call_to_core(&sent).map_err(|error| Refusal::bad(error.0))?;
         let executor = (called.framework_id, called.executor_id);
         if let Some(OwnExecutor(own)) = head.extensions.get() {
             let history = self.history.lock();
@@ -132,7 +132,15 @@ impl ExecutorApi {
                 let unproven = head.extensions.get().cloned();
                 self.subscribe(executor, call, codec, unproven).await
             }
-            Some(call) => self.say(executor, call).await,
+            Some(call) => {
+                let (peer, container_id) = self.stream_of(&executor).await?;
+                let original = sent.update.and_then(|update| update.status);
+                let message = self.located_with(message(executor, container_id, call), original);
+                match self.node.input(Input::FromExecutor { peer, message }).await {
+                    true => Ok(empty(StatusCode::ACCEPTED)),
+                    false => Err(ending()),
+                }
+            }
             None => {
                 if !self.streams.lock().contains_key(&executor) {
                     self.run_of(&executor, false).await?;
@@ -156,7 +164,7 @@ impl ExecutorApi {
             .lock()
             .insert(executor.clone(), (peer, container_id.clone()));
         let (response, outgoing) = stream::open(codec);
-        let message = self.message(&executor, container_id.clone(), call);
+        let message = self.located(message(executor.clone(), container_id.clone(), call));
         let api = self.clone();
         let mine = executor;
         let heartbeat = self.heartbeat;
@@ -180,32 +188,24 @@ impl ExecutorApi {
         Ok(response)
     }
 
-    async fn say(&self, executor: Executor, call: Call) -> Result<Response, Refusal> {
-        let listening = self.streams.lock().get(&executor).cloned();
-        let (peer, container_id) = match listening {
-            Some(found) => found,
-            None => (self.names.next(), self.run_of(&executor, false).await?),
-        };
-        let message = self.message(&executor, container_id, call);
-        match self.node.input(Input::FromExecutor { peer, message }).await {
-            true => Ok(empty(StatusCode::ACCEPTED)),
-            false => Err(ending()),
+    /// The peer from which a call of this executor counts as coming, and the executor's container.
+    async fn stream_of(&self, executor: &Executor) -> Result<(Peer, ContainerId), Refusal> {
+        let listening = self.streams.lock().get(executor).cloned();
+        match listening {
+            Some(found) => Ok(found),
+            None => Ok((self.names.next(), self.run_of(executor, false).await?)),
         }
-    }
-
-    fn message(&self, executor: &Executor, container_id: ContainerId, call: Call) -> ToAgent {
-        self.located(ToAgent {
-            framework_id: executor.0.clone(),
-            executor_id: executor.1.clone(),
-            container_id,
-            call,
-        })
     }
 
     /// Adds the executor's container, pid and address to a message that it sent. Also records a
     /// subscription.
     #[must_use]
-    pub fn located(&self, mut message: ToAgent) -> ToAgent {
+    pub fn located(&self, message: ToAgent) -> ToAgent {
+        self.located_with(message, None)
+    }
+
+    /// Like [`ExecutorApi::located`]. `original` saves decoding the status of an update.
+    fn located_with(&self, mut message: ToAgent, original: Option<v1::TaskStatus>) -> ToAgent {
         let mut history = self.history.lock();
         if matches!(message.call, Call::Subscribe { .. }) {
             history.set_subscribed(&message.framework_id, &message.executor_id);
@@ -221,7 +221,7 @@ impl ExecutorApi {
                 .unwrap_or_else(|| vec![of_host(self.ip)]),
         };
         drop(history);
-        message.call = place.told_in(message.call);
+        message.call = place.told_in(message.call, original);
         message
     }
 
@@ -250,6 +250,15 @@ impl ExecutorApi {
                 _ => Ok(container_id),
             },
         }
+    }
+}
+
+fn message(executor: Executor, container_id: ContainerId, call: Call) -> ToAgent {
+    ToAgent {
+        framework_id: executor.0,
+        executor_id: executor.1,
+        container_id,
+        call,
     }
 }
 

@@ -162,7 +162,7 @@ pub(in super::super) async fn intercept(
         _ => return gate.run(Request::from_parts(head, body)).await,
     };
     let mode = own.gate.mode();
-    let asked = format!("{} {}", head.method, head.uri.path());
+    let describe = |head: &Parts| format!("{} {}", head.method, head.uri.path());
     let token = if mode == Mode::Open {
         None
     } else {
@@ -178,6 +178,7 @@ pub(in super::super) async fn intercept(
         if token.is_some() {
             let anonymous = own.gate.anonymous(&arrival);
             let status = StatusCode::UNAUTHORIZED;
+            let asked = describe(&head);
             own.gate.audit(&anonymous, &asked, status, Some(INVALID));
             return (status, [(header::WWW_AUTHENTICATE, "Bearer")], INVALID).into_response();
         }
@@ -194,6 +195,7 @@ pub(in super::super) async fn intercept(
         )
         .await;
     };
+    let asked = describe(&head);
     head.extensions.insert(caller.clone());
     head.extensions.insert(OwnExecutor(container_id));
     let request = Request::from_parts(head, body);

@@ -118,3 +118,35 @@ fn the_tasks_of_a_framework_that_was_torn_down_are_over() {
     assert!(executor.tasks.is_empty());
     assert_eq!(executor.completed_tasks[0].state(), TaskState::Killed);
 }
+
+#[test]
+fn the_index_of_tasks_follows_the_running_executors() {
+    let [.., Write::UpdateReceived { status, .. }, acknowledged] = &running()[..] else {
+        panic!("the journal ends with an update and its acknowledgement");
+    };
+    let finished = Write::UpdateReceived {
+        framework_id: framework_id(),
+        status: Arc::new(TaskStatus {
+            state: TaskState::Finished,
+            ..TaskStatus::clone(status)
+        }),
+    };
+    let exited = Write::ExecutorExited {
+        framework_id: framework_id(),
+        executor_id: ExecutorId::new("e").unwrap(),
+    };
+    for end in [[acknowledged, &exited], [&exited, acknowledged]] {
+        let mut history = AgentHistory::default();
+        for write in running().iter().chain([&finished]).chain(end) {
+            history.apply(write);
+            let framework = history.any_framework(&framework_id()).unwrap();
+            let mut expected = BTreeMap::new();
+            for (id, executor) in &framework.executors {
+                expected.extend(executor.tasks.keys().map(|task| (task.clone(), id.clone())));
+            }
+            assert_eq!(framework.executor_ids, expected);
+        }
+        let executor = &history.completed_frameworks[0].1.completed_executors[0];
+        assert_eq!(executor.completed_tasks[0].state(), TaskState::Finished);
+    }
+}
