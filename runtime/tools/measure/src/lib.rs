@@ -14,7 +14,7 @@ pub mod scheduler;
 pub mod schedulers;
 mod secure;
 pub mod services;
-mod simulated_agent;
+pub mod simulated_agent;
 pub mod state;
 mod synced;
 pub mod tasks;

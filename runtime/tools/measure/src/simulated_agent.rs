@@ -1,7 +1,9 @@
 //! A simulated agent. Its tasks run as soon as it receives them, and keep running until they are
-//! killed.
+//! killed. Only tasks that run [`FINISHES`] finish, as soon as their start is acknowledged.
 
 use super::agents::Agent;
+use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::SystemTime;
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId, UpdateId};
@@ -14,9 +16,10 @@ use tepui_mesos::protobuf;
 use tepui_mesos::v1::network_info::{IpAddress, Protocol};
 use tepui_mesos::v1::{self, task_status};
 use tepui_node::net::FrameRoom;
+use tepui_node::net::Kind;
 use tepui_node::net::Wire;
 use tepui_node::net::connection;
-use tepui_node::net::dial::halves;
+use tepui_node::net::dial::{connect, halves};
 use tepui_node::net::framing::{FrameError, encode_frame};
 
 /// A task state in two representations: the core's, and that of the v1 message which an executor
@@ -25,6 +28,25 @@ type State = (TaskState, v1::TaskState);
 
 const RUNNING: State = (TaskState::Running, v1::TaskState::Running);
 const KILLED: State = (TaskState::Killed, v1::TaskState::Killed);
+const FINISHED: State = (TaskState::Finished, v1::TaskState::Finished);
+
+/// The command of tasks that finish at once.
+pub const FINISHES: &str = "/bin/true";
+
+/// Connects an agent to the master at `address`, and serves the connection in the background.
+/// `observe` sees each message from the master.
+///
+/// # Errors
+/// If the master does not accept the connection.
+pub async fn start(
+    agent: Agent,
+    address: &str,
+    observe: impl Fn(&ToAgent) + Send + Sync + 'static,
+) -> io::Result<()> {
+    let stream = connect(address, Kind::Agent).await?;
+    tokio::spawn(run(agent, stream, observe));
+    Ok(())
+}
 
 /// Serves the agent's connection until the master closes it. `observe` sees each message.
 pub(crate) async fn run(
@@ -38,6 +60,8 @@ pub(crate) async fn run(
         agent_id: agent.id(),
         updates: Rng::from_seed(agent.index as u64, "updates"),
     };
+    // The master forwards only the acknowledgement of a task's latest update, so these tasks wait.
+    let mut finishing = BTreeSet::new();
     let mut frames = Vec::new();
     let registration = agent.registration(Vec::new(), Vec::new());
     encode_frame(&registration, &mut frames).map_err(text)?;
@@ -61,7 +85,18 @@ pub(crate) async fn run(
                     let own = task.executor.as_ref().map(|own| own.executor_id.clone());
                     let update = executor.update(&framework_id, &task.task_id, own, RUNNING);
                     encode_frame(&ToMaster::Update(update), &mut frames).map_err(text)?;
+                    if task.command.as_ref().is_some_and(|it| it.value == FINISHES) {
+                        finishing.insert(task.task_id.clone());
+                    }
                 }
+            }
+            Some(ToAgent::Acknowledge {
+                framework_id,
+                task_id,
+                ..
+            }) if finishing.remove(&task_id) => {
+                let update = executor.update(&framework_id, &task_id, None, FINISHED);
+                encode_frame(&ToMaster::Update(update), &mut frames).map_err(text)?;
             }
             Some(ToAgent::Kill {
                 framework_id,
