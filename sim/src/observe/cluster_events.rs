@@ -333,8 +333,7 @@ impl Observer {
                 task_id,
                 update_id,
             } => {
-                let task = (framework_id.clone(), task_id.clone());
-                self.tasks.on_acknowledge(&task, *update_id);
+                self.tasks.on_acknowledge(framework_id, task_id, *update_id);
             }
             ToAgent::AcknowledgeOperation { uuid, update_id } => {
                 let result = self
