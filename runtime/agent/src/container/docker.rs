@@ -219,7 +219,7 @@ impl Containers {
         let started = self.enter_docker(&docker, launch, task, running, directory);
         let container = started.inspect_err(|_| self.remove_docker(id))?;
         let directory = container.sandbox.as_path();
-        self.rotate_output(id, &[], directory, directory, limits);
+        self.rotate_output(id, directory, limits);
         let pid = self.store_pid(&launch.container_id, &container.tree);
         let container_id = launch.container_id.clone();
         self.report(Report::Started { container_id, pid }).await;

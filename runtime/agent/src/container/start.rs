@@ -176,10 +176,6 @@ impl Containers {
         settings
             .run_dir
             .announce(id, settings.isolation.cgroups_root())?;
-        if !streams.for_client {
-            let limits = self.output_limits(&order.command.environment, order.inside, order.user);
-            self.rotate_output(id, &order.name, order.sandbox, order.inside, limits);
-        }
         let mut parts = Parts::default();
         let started = (|| {
             let supervisor = self.spawn_supervisor(order, streams)?;
@@ -242,7 +238,17 @@ impl Containers {
         parts: &Parts,
         supervisor: Supervisor,
     ) -> Result<Begun, String> {
-        let spec = self.describe(order, parts)?;
+        let mut spec = self.describe(order, parts)?;
+        if !supervisor.for_client {
+            let limits = self.output_limits(&order.command.environment, order.inside, order.user);
+            spec.output_registration = self.output_registration(
+                order.id,
+                &order.name,
+                order.sandbox,
+                order.inside,
+                limits,
+            );
+        }
         let report = supervisor
             .waiting
             .send(&spec, supervisor.stdin)

@@ -5,7 +5,7 @@ use super::relay::Relay;
 use super::{Explain, NOT_STARTED};
 use nix::sys::signal::SigSet;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, kill_process, kill_process_group,
     wait, waitid,
@@ -106,12 +106,14 @@ impl Signals {
     /// [`Signal`] has no name for it.
     fn next(&self, relay: &mut Relay) -> Option<Signal> {
         loop {
+            let timeout = relay.register_when_due();
+            let timeout = timeout.and_then(|left| Timespec::try_from(left).ok());
             let files = [self.0.as_fd()].into_iter().chain(relay.pipes());
             let files = files.map(|file| PollFd::from_borrowed_fd(file, PollFlags::IN));
             let mut waiting: Vec<PollFd<'_>> = files.collect();
             // Ignore errors: after an interrupted `poll`, the loop finds nothing to read and polls
             // again.
-            let _ = poll(&mut waiting, None);
+            let _ = poll(&mut waiting, timeout.as_ref());
             let has_signal = !waiting[0].revents().is_empty();
             let has_output = waiting[1..].iter().any(|pipe| !pipe.revents().is_empty());
             if has_output {

@@ -11,14 +11,18 @@ use rustix::mount::{
 };
 use rustix::process::geteuid;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
+
+/// The longest spec that is sent through the supervisor's socket, whose buffer must hold all of it.
+/// A longer one is passed in a file in memory, which costs more.
+const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// The binary from which the helper processes of containers are started. Create this value once,
 /// when the agent starts.
@@ -81,8 +85,8 @@ impl Helper {
     /// Prepares the launch of a container. `stdin` is the program's input, which is empty by
     /// default.
     ///
-    /// Spawn the returned command with the agent's own reaper, and drop the command afterwards. The
-    /// child's exit status is the program's exit code, or 128 + signal.
+    /// Spawn the returned command with the agent's own reaper, and drop the command before waiting
+    /// for the report. The child's exit status is the program's exit code, or 128 + signal.
     ///
     /// # Errors
     /// If the spec is inconsistent, or the host has run out of file descriptors.
@@ -111,23 +115,32 @@ impl Waiting {
         spec.check()?;
         let record =
             postcard::to_allocvec(spec).map_err(Error::host("encode the container's record"))?;
-        let file = memfd_create("container", MemfdFlags::CLOEXEC)
-            .map_err(Error::host("create a file in memory"))?;
-        let mut file = File::from(file);
-        file.write_all(&record)
-            .map_err(Error::host("write the container's record"))?;
         let stdin = match stdin {
             Some(stdin) => stdin,
             None => File::open("/dev/null")
                 .map_err(Error::host("open /dev/null"))?
                 .into(),
         };
-        let (report, reporting) = UnixStream::pair().map_err(Error::host("create a socket"))?;
-        let files = [file.as_fd(), stdin.as_fd(), reporting.as_fd()];
         let agent = std::process::id().to_le_bytes();
-        send(&self.0, &agent, &files).map_err(Error::host("pass on the container's record"))?;
-        Ok(Report::new(report))
+        let length = u32::try_from(record.len()).unwrap_or(u32::MAX);
+        let mut message = [agent, length.to_le_bytes()].concat();
+        let sent = if record.len() <= INLINE_BYTES_MAX {
+            message.extend(record);
+            send(&self.0, &message, &[stdin.as_fd()])
+        } else {
+            let file = in_memory(&record).map_err(Error::host("write the container's record"))?;
+            send(&self.0, &message, &[stdin.as_fd(), file.as_fd()])
+        };
+        sent.map_err(Error::host("pass on the container's record"))?;
+        Ok(Report::new(self.0))
     }
+}
+
+/// A file in memory with these contents. Its position is at the start.
+fn in_memory(contents: &[u8]) -> io::Result<File> {
+    let file = File::from(memfd_create("container", MemfdFlags::CLOEXEC)?);
+    file.write_all_at(contents, 0)?;
+    Ok(file)
 }
 
 /// Copies a binary into a sealed in-memory file, which cannot be modified. This is the fallback for

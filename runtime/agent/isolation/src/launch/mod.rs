@@ -13,8 +13,8 @@
 //!    program.
 //!
 //! The supervisor's stdin is a socket, over which it receives the spec and the program's real
-//! stdin. No container data is passed in arguments or environment variables, where other users
-//! could read it or it could affect these processes.
+//! stdin, and sends its [`Report`]. No container data is passed in arguments or environment
+//! variables, where other users could read it or it could affect these processes.
 //!
 //! [`Helper::launch`] instead executes the binary for a single supervisor, without a launcher.
 

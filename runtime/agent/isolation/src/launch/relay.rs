@@ -5,6 +5,7 @@
 //! that the output does not depend on the agent.
 
 use super::Explain;
+use crate::spec::Registration;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{FileType, Mode, OFlags, fchmod, fcntl_setfl, fstat};
 use rustix::io::{Errno, ioctl_fionread, read};
@@ -13,10 +14,16 @@ use rustix::stdio::{dup2_stderr, dup2_stdout, stderr, stdout};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 /// The maximum number of bytes of a container's output that are copied at once. It equals the
 /// default capacity of a pipe.
 const CHUNK_BYTES: usize = 64 << 10;
+
+/// How long a program runs without output before it is registered anyway. It may write to the files
+/// directly, as in `program > stdout`.
+const REGISTRATION_DELAY: Duration = Duration::from_millis(100);
 
 /// Copies a program's output streams in its supervisor. The default value has no streams to copy.
 #[derive(Default)]
@@ -25,24 +32,58 @@ pub(super) struct Relay {
     /// The copy buffer. It is never initialized, so that only the pages that have held output use
     /// memory.
     buffer: Vec<u8>,
+    pending: Option<Pending>,
+}
+
+/// A [`Registration`] that has not been written yet.
+struct Pending {
+    registration: &'static Registration,
+    since: Instant,
+    /// The output files, including those whose pipes the program has closed.
+    files: Vec<Rc<File>>,
 }
 
 struct Stream {
     /// The reading end, which does not block.
     pipe: OwnedFd,
-    file: File,
+    file: Rc<File>,
 }
 
 impl Relay {
     /// Replaces this process's output and stderr by pipes, if they are regular files.
-    pub(super) fn start() -> Result<Relay, String> {
+    pub(super) fn start(registration: Option<&'static Registration>) -> Result<Relay, String> {
         let what = "create a pipe for the output";
         let output = Stream::replace(stdout(), dup2_stdout).cannot(what)?;
         let errors = Stream::replace(stderr(), dup2_stderr).cannot(what)?;
+        let streams: Vec<Stream> = output.into_iter().chain(errors).collect();
+        let files = streams.iter().map(|stream| Rc::clone(&stream.file));
+        let pending = registration.map(|registration| Pending {
+            registration,
+            since: Instant::now(),
+            files: files.collect(),
+        });
         Ok(Relay {
-            streams: output.into_iter().chain(errors).collect(),
+            streams,
             buffer: Vec::new(),
+            pending,
         })
+    }
+
+    /// Writes the registration, unless that was done.
+    pub(super) fn register(&mut self) {
+        if let Some(pending) = self.pending.take() {
+            // On a full disk, the program runs without it.
+            let _ = pending.registration.write();
+        }
+    }
+
+    /// Writes the registration if it is due. Otherwise returns how soon to call this again.
+    pub(super) fn register_when_due(&mut self) -> Option<Duration> {
+        let left = REGISTRATION_DELAY.checked_sub(self.pending.as_ref()?.since.elapsed());
+        if left.is_none() {
+            self.register();
+        }
+        left
     }
 
     /// The pipes that may still receive output.
@@ -52,6 +93,10 @@ impl Relay {
 
     /// Copies at most one chunk of each stream, so that a fast writer delays no signal.
     pub(super) fn copy(&mut self) {
+        let has_bytes = |pipe| ioctl_fionread(pipe) != Ok(0);
+        if self.pending.is_some() && self.pipes().any(has_bytes) {
+            self.register();
+        }
         let buffer = &mut self.buffer;
         self.streams.retain(|stream| stream.copy(buffer).is_some());
     }
@@ -67,6 +112,12 @@ impl Relay {
                 left = left.saturating_sub(bytes as u64);
             }
         }
+        let is_empty = |file: &Rc<File>| fstat(&**file).is_ok_and(|found| found.st_size == 0);
+        if let Some(pending) = &self.pending
+            && !pending.files.iter().all(is_empty)
+        {
+            self.register();
+        }
     }
 }
 
@@ -80,7 +131,7 @@ impl Stream {
         if FileType::from_raw_mode(fstat(current)?.st_mode) != FileType::RegularFile {
             return Ok(None);
         }
-        let file = File::from(current.try_clone_to_owned()?);
+        let file = Rc::new(File::from(current.try_clone_to_owned()?));
         let (pipe, writing) = pipe_with(PipeFlags::CLOEXEC)?;
         fcntl_setfl(&pipe, OFlags::NONBLOCK)?;
         // Let every user open the pipe, because a program may change its user before it opens
@@ -100,7 +151,7 @@ impl Stream {
             Ok(0) | Err(_) => None,
             Ok(bytes) => {
                 // On a full disk, drop the output. Waiting for space would block the program.
-                let _ = (&self.file).write_all(buffer);
+                let _ = (&*self.file).write_all(buffer);
                 Some(bytes)
             }
         }

@@ -73,6 +73,10 @@ impl Report {
                     let room = ERROR_BYTES_MAX.saturating_sub(self.received.len());
                     self.received.extend(&bytes[..count.min(room)]);
                 }
+                // The supervisor has exited without reading its spec.
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
+                    return Some(self.result());
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
                 Err(error) => return Some(Err(Error::host("observe the launch")(error))),

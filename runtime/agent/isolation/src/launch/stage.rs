@@ -18,10 +18,9 @@ use rustix::thread::set_name;
 use std::env::set_current_dir;
 use std::ffi::CStr;
 use std::fs::{self, File};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice, IoSliceMut, Read};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
-use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 
 /// A process that takes part in a launch, see the [parent module](super).
@@ -37,8 +36,8 @@ const FILES_MAX: usize = 4;
 
 /// The state of one helper process: the supervisor, the init or the starter.
 pub(super) struct Stage {
-    /// The connection to the process that started this one. It closes when that process exits.
-    pub(super) line: UnixStream,
+    /// See [`Stage::line`]. `None` in the supervisor.
+    line: Option<UnixStream>,
     /// The pid of the agent.
     pub(super) agent_pid: u32,
     /// The container's supervisor, with its pid on the host.
@@ -71,21 +70,26 @@ impl Stage {
     /// agent has cancelled the launch, or has exited. `me` is this process's pid and start time, if
     /// the caller has already read them.
     pub(super) fn receive(me: Option<Process>) -> Result<Option<Stage>, String> {
-        let mut pid = [0; 4];
-        let (count, files) = receive(stdin(), &mut pid).cannot("receive the container's record")?;
+        let what = "receive the container's record";
+        let mut header = [[0; 4]; 2];
+        let (count, files) = receive(stdin(), header.as_flattened_mut()).cannot(what)?;
         if count == 0 {
             return Ok(None);
         }
+        let [agent_pid, length] = header.map(u32::from_le_bytes);
         let mut files = files.into_iter();
-        let (Some(record), Some(input), Some(report)) = (files.next(), files.next(), files.next())
-        else {
+        let Some(input) = files.next() else {
             return Err(String::from("the container's record is missing"));
         };
-        let line = stdin().try_clone_to_owned().cannot("keep the line")?;
+        let socket = File::from(stdin().try_clone_to_owned().cannot("keep the socket")?);
+        // A long spec is in a file of its own. Any other follows the header.
+        let file = files.next().map(File::from);
+        let spec = decode(file.as_ref().unwrap_or(&socket), length);
+        let report = OwnedFd::from(socket);
         let nothing = open("/dev/null", OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
         dup2_stdin(nothing.cannot("open /dev/null")?).cannot("replace the input")?;
         let me = me.map_or_else(super::record::this_process, Ok);
-        let (supervisor, spec) = match me.and_then(|me| Ok((me, decode(&record.into())?))) {
+        let (supervisor, spec) = match me.and_then(|me| Ok((me, spec?))) {
             Ok(both) => both,
             Err(error) => {
                 report::fail(Some(&report), &error);
@@ -93,8 +97,8 @@ impl Stage {
             }
         };
         Ok(Some(Stage {
-            line: line.into(),
-            agent_pid: u32::from_le_bytes(pid),
+            line: None,
+            agent_pid,
             supervisor,
             spec: Box::leak(Box::new(spec)),
             target: None,
@@ -104,6 +108,13 @@ impl Stage {
                 report,
             }),
         }))
+    }
+
+    /// The connection to the helper process that started this one. It closes when that process
+    /// exits.
+    pub(super) fn line(&self) -> Result<&UnixStream, String> {
+        let line = self.line.as_ref();
+        line.ok_or_else(|| String::from("no helper process has started this one"))
     }
 
     fn files(&self) -> Result<&Files, String> {
@@ -129,7 +140,7 @@ impl Stage {
             return Ok((pid, ours));
         }
         drop(ours);
-        self.line = theirs;
+        self.line = Some(theirs);
         // Close the output files. They are files of the host, which no process in the container may
         // have open.
         self.relay = Relay::default();
@@ -153,7 +164,7 @@ impl Stage {
         set_parent_process_death_signal(Some(Signal::KILL)).cannot("watch the parent process")?;
         // The parent may already have exited. Check the socket, because the parent's PID is 0 in a
         // new PID namespace.
-        let mut line = [PollFd::new(&self.line, PollFlags::empty())];
+        let mut line = [PollFd::new(self.line()?, PollFlags::empty())];
         let now = Timespec {
             tv_sec: 0,
             tv_nsec: 0,
@@ -182,11 +193,10 @@ impl Stage {
     }
 }
 
-fn decode(record: &File) -> Result<ContainerSpec, String> {
-    let what = "read the container's record";
-    let length = record.metadata().cannot(what)?.len();
-    let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-    record.read_exact_at(&mut bytes, 0).cannot(what)?;
+fn decode(mut record: &File, length: u32) -> Result<ContainerSpec, String> {
+    let mut bytes = vec![0; length as usize];
+    let read = record.read_exact(&mut bytes);
+    read.cannot("read the container's record")?;
     postcard::from_bytes(&bytes).cannot("understand the container's record")
 }
 

@@ -49,7 +49,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     }
     // Tell the parent that it can now map the ids and switch the root file system.
     let files = Vec::from_iter(proc.as_ref().map(AsFd::as_fd));
-    send(&stage.line, &[0], &files).map_err(parent_is_gone)?;
+    send(stage.line()?, &[0], &files).map_err(parent_is_gone)?;
     drop(proc);
     let (order, terminal) = wait(stage)?;
     become_program(stage, order.account.as_ref(), terminal)
@@ -182,12 +182,13 @@ fn enter_directory(spec: &ContainerSpec) -> Result<(), String> {
 
 /// Waits until the container is ready. Returns the program's end of its terminal, if it has one.
 fn wait(stage: &Stage) -> Result<(Order, Option<OwnedFd>), String> {
-    let (count, files) = receive(&stage.line, &mut [0]).map_err(parent_is_gone)?;
+    let mut line = stage.line()?;
+    let (count, files) = receive(line, &mut [0]).map_err(parent_is_gone)?;
     if count == 0 {
         return Err(String::new());
     }
     let mut order = Vec::new();
-    let received = (&stage.line).read_to_end(&mut order);
+    let received = line.read_to_end(&mut order);
     received.map_err(parent_is_gone)?;
     let order = postcard::from_bytes(&order).map_err(|_| String::new())?;
     Ok((order, files.into_iter().next()))

@@ -27,7 +27,11 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     // Relay only the output of containers. Other programs, such as fetchers, must see their own
     // write errors.
     if spec.pid_file.is_some() {
-        stage.relay = Relay::start()?;
+        stage.relay = Relay::start(spec.output_registration.as_ref())?;
+    }
+    if spec.terminal.is_some() {
+        // The agent copies a terminal's output, so this process does not see it.
+        stage.relay.register();
     }
     let child = start(stage, spec)?;
     stage.release_files()?;

@@ -23,6 +23,7 @@ pub use seccomp::Seccomp;
 
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
+use std::{fs, io};
 
 /// A container and its program.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -36,6 +37,8 @@ pub struct ContainerSpec {
     /// The file that receives the program's exit status when the container has exited: a decimal
     /// number, the exit code or 128 + signal. It is missing if the supervisor was killed.
     pub status_file: Option<PathBuf>,
+    /// The file that registers the container's output for rotation. Requires `pid_file`.
+    pub output_registration: Option<Registration>,
     /// The `cgroup.procs` file of each cgroup to enter.
     pub cgroups: Vec<PathBuf>,
     /// A running container whose namespaces and file system to join. The program, user, cgroups and
@@ -158,6 +161,29 @@ impl PidFile {
             )));
         }
         Ok(PidFile { path, fields })
+    }
+}
+
+/// A file that the supervisor creates before it copies the first output, or when the program has
+/// run for a tenth of a second. A program that exits earlier and leaves its output files empty gets
+/// none, so that the watchdog need not watch them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Registration {
+    /// The file's path. Its directory must exist.
+    pub path: PathBuf,
+    /// What is written to the file.
+    pub contents: String,
+}
+
+impl Registration {
+    /// Creates the file, or replaces it. Readers never see it half written.
+    ///
+    /// # Errors
+    /// If an I/O operation fails.
+    pub fn write(&self) -> io::Result<()> {
+        let new = self.path.with_extension("new");
+        fs::write(&new, &self.contents)?;
+        fs::rename(new, &self.path)
     }
 }
 

@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Write};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 use tepui_isolation::launch::first_process;
-use tepui_isolation::spec::{ContainerSpec, PidFile, Process};
+use tepui_isolation::spec::{ContainerSpec, PidFile, Process, Registration};
 
 /// Specs that run `script` directly on the host and, if the test runs as root, also in new
 /// namespaces.
@@ -110,6 +110,48 @@ fn a_supervisor_that_has_claimed_its_container_outlives_the_agent() {
     fs::read(second).unwrap();
     assert_eq!(supervisor.wait().unwrap().code(), Some(7));
     assert!(fs::read_to_string(&pid_file).unwrap().contains("boot_id"));
+}
+
+#[test]
+fn a_spec_of_any_length_arrives() {
+    for length in [0, 30_000, 40_000, 120_000] {
+        let mut spec = shell("echo ${#A}");
+        for name in ["A", "B", "C"].into_iter().take(1 + length / 50_000) {
+            let variable = (name.to_owned(), "a".repeat(length));
+            spec.program.environment.push(variable);
+        }
+        assert_eq!(output(&spec), format!("{length}\n"));
+    }
+}
+
+#[test]
+fn output_is_registered_however_it_is_written() {
+    let scripts = [
+        "echo text",
+        "echo text >&2",
+        "exec >>stdout 2>&1; echo text",
+        "until [ -e registered ]; do sleep 0.01; done",
+    ];
+    for mut spec in scripts.into_iter().flat_map(both) {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
+        fs::write(path("pid"), "").unwrap();
+        spec.pid_file = Some(PidFile::new(path("pid"), &serde_json::json!({})).unwrap());
+        spec.output_registration = Some(Registration {
+            path: path("registered"),
+            contents: String::from("entry"),
+        });
+        let mut launch = helper().launch(&spec, None).unwrap();
+        let command = launch.command.current_dir(directory.path());
+        command.stdout(fs::File::create(path("stdout")).unwrap());
+        command.stderr(fs::File::create(path("stderr")).unwrap());
+        let mut supervisor = command.spawn().unwrap();
+        until("the output is not registered", || {
+            path("registered").exists()
+        });
+        assert!(supervisor.wait().unwrap().success());
+        assert_eq!(fs::read_to_string(path("registered")).unwrap(), "entry");
+    }
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! The sandboxes whose output is watched. The agent adds them, and the watchdog removes them.
+//! The sandboxes whose output is watched. Supervisors add them, or the agent for the containers of
+//! Docker Engine. The watchdog removes them.
 //!
 //! Each has a file in the `output` directory of the [`RunDir`], named after the sandbox's device
 //! and inode. Containers started by a release without rotation have no entry, and keep all output.
@@ -19,6 +20,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use tepui_isolation::spec::Registration;
 
 /// How many bytes a fast writer may be ahead of the rotation before the excess counts towards its
 /// container's disk quota.
@@ -63,12 +65,12 @@ impl Registry {
         }
     }
 
-    fn add(&self, sandbox: &OwnedFd, entry: &Entry) -> io::Result<()> {
+    fn registration(&self, sandbox: &OwnedFd, entry: &Entry) -> io::Result<Registration> {
         self.create()?;
-        let path = self.path(sandbox)?;
-        let new = path.with_extension("new");
-        fs::write(&new, serde_json::to_vec(entry)?)?;
-        fs::rename(new, path)
+        Ok(Registration {
+            path: self.path(sandbox)?,
+            contents: serde_json::to_string(entry)?,
+        })
     }
 
     /// The maximum number of bytes of the file `name` in `directory` that count as rotated output.
@@ -137,17 +139,25 @@ impl Containers {
         limits
     }
 
-    /// Registers the container `id` for the rotation and the timestamps of its output. Call this
-    /// once the container has its file in the [`RunDir`]. `inside` is a path to its `sandbox` that
-    /// tasks cannot redirect.
-    pub(in crate::container) fn rotate_output(
+    /// Registers the container `id` of Docker Engine for the rotation and the timestamps of its
+    /// output. Call this once the container has its file in the [`RunDir`].
+    pub(in crate::container) fn rotate_output(&self, id: &str, sandbox: &Path, limits: [Limit; 2]) {
+        let registration = self.output_registration(id, &[], sandbox, sandbox, limits);
+        if let Some(Err(error)) = registration.as_ref().map(Registration::write) {
+            warn(id, &error);
+        }
+    }
+
+    /// The file that registers the container `id` for the rotation and the timestamps of its
+    /// output. `inside` is a path to its `sandbox` that tasks cannot redirect. Logs a failure.
+    pub(in crate::container) fn output_registration(
         &self,
         id: &str,
         name: &[String],
         sandbox: &Path,
         inside: &Path,
         limits: [Limit; 2],
-    ) {
+    ) -> Option<Registration> {
         let entry = Entry {
             id: id.to_owned(),
             outermost: name.first().map_or(id, String::as_str).to_owned(),
@@ -158,8 +168,11 @@ impl Containers {
         // Append `.`, because `inside` may itself be a link in `/proc`, and a link in the last
         // component is not followed.
         let directory = enter_directory(CWD, inside.join(".")).map_err(io::Error::from);
-        if let Err(error) = directory.and_then(|directory| registry.add(&directory, &entry)) {
-            tracing::warn!(%id, "the output of a container is not rotated: {error}");
-        }
+        let registration = directory.and_then(|found| registry.registration(&found, &entry));
+        registration.inspect_err(|error| warn(id, error)).ok()
     }
+}
+
+fn warn(id: &str, error: &io::Error) {
+    tracing::warn!(%id, "the output of a container is not rotated: {error}");
 }

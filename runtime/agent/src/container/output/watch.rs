@@ -58,7 +58,9 @@ struct Watcher {
     /// The inotify instance. `None` if the user has reached the limit on inotify instances.
     events: Option<OwnedFd>,
     /// The watched sandboxes, by the paths of their registry entries.
-    sandboxes: BTreeMap<PathBuf, (Entry, Vec<Watched>)>,
+    sandboxes: BTreeMap<PathBuf, (Entry, [Watched; 2])>,
+    /// The [`Watched::watch`] of each file, with the path of its sandbox's entry.
+    by_watch: BTreeSet<(Option<i32>, PathBuf)>,
     /// When the previous round of checks began.
     checked_at: SystemTime,
 }
@@ -94,18 +96,7 @@ pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Res
     // recovered.
     let turn = File::open(&registry.directory)?;
     turn.lock()?;
-    let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
-    let events = events.filter(|events| {
-        inotify::add_watch(events, &registry.directory, WatchFlags::MOVED_TO).is_ok()
-    });
-    let mut watcher = Watcher {
-        run_dir,
-        work_dir,
-        registry,
-        events,
-        sandboxes: BTreeMap::new(),
-        checked_at: SystemTime::now(),
-    };
+    let mut watcher = Watcher::new(run_dir, work_dir);
     let mut swept = None::<Instant>;
     let mut written = BTreeSet::new();
     loop {
@@ -117,7 +108,11 @@ pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Res
             // their files are checked one last time.
             ended = watcher.sweep();
         }
-        let checked = watcher.check(|watch| is_sweep || written.contains(&watch));
+        let due = match is_sweep {
+            true => watcher.sandboxes.keys().cloned().collect(),
+            false => watcher.due(&written),
+        };
+        let checked = watcher.check(&due, |watch| is_sweep || written.contains(&watch));
         for path in ended {
             watcher.remove(&path);
         }
@@ -127,6 +122,23 @@ pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Res
 }
 
 impl Watcher {
+    fn new(run_dir: RunDir, work_dir: WorkDir) -> Watcher {
+        let registry = Registry::of(&run_dir);
+        let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
+        let events = events.filter(|events| {
+            inotify::add_watch(events, &registry.directory, WatchFlags::MOVED_TO).is_ok()
+        });
+        Watcher {
+            run_dir,
+            work_dir,
+            registry,
+            events,
+            sandboxes: BTreeMap::new(),
+            by_watch: BTreeSet::new(),
+            checked_at: SystemTime::now(),
+        }
+    }
+
     /// Waits for events, and loads new entries. Returns the watches of the files that were written.
     fn wait(&mut self) -> BTreeSet<i32> {
         let mut waiting =
@@ -168,19 +180,27 @@ impl Watcher {
         };
         // Track the entry's output files from scratch, even if this path was loaded before. A
         // rewritten entry belongs to a new container, even if its contents are the same.
-        let streams = STREAMS.into_iter().zip(entry.limits);
         let registered_at = fs::metadata(&path).and_then(|found| found.modified());
         let registered_at = registered_at.unwrap_or(SystemTime::UNIX_EPOCH);
-        let files = streams
-            .map(|(name, limit)| Watched {
-                name,
-                path: entry.sandbox.join(name),
-                limit,
-                registered_at: Some(registered_at),
-                ..Watched::default()
-            })
-            .collect();
+        let files = std::array::from_fn(|place| Watched {
+            name: STREAMS[place],
+            path: entry.sandbox.join(STREAMS[place]),
+            limit: entry.limits[place],
+            registered_at: Some(registered_at),
+            ..Watched::default()
+        });
+        self.take(&path);
+        self.by_watch.insert((None, path.clone()));
         self.sandboxes.insert(path, (entry, files));
+    }
+
+    /// Stops tracking the entry at `path`, and returns it.
+    fn take(&mut self, path: &Path) -> Option<(Entry, [Watched; 2])> {
+        let (entry, files) = self.sandboxes.remove(path)?;
+        for file in &files {
+            self.by_watch.remove(&(file.watch, path.to_owned()));
+        }
+        Some((entry, files))
     }
 
     /// Loads the registry entries that inotify has not reported. Returns the entries of containers
@@ -198,7 +218,7 @@ impl Watcher {
     }
 
     fn remove(&mut self, path: &Path) {
-        let Some((entry, files)) = self.sandboxes.remove(path) else {
+        let Some((entry, files)) = self.take(path) else {
             return;
         };
         for (events, watch) in files
@@ -215,47 +235,42 @@ impl Watcher {
         }
     }
 
-    /// Checks each file whose inotify watch satisfies `is_due`, and each file that has no watch.
-    /// Returns how many files were checked.
-    fn check(&mut self, is_due: impl Fn(i32) -> bool) -> u32 {
+    /// The entries that have a file with one of these watches, or a file without a watch.
+    fn due(&self, written: &BTreeSet<i32>) -> Vec<PathBuf> {
+        let mut due = BTreeSet::new();
+        for watch in written.iter().copied().map(Some).chain([None]) {
+            let later = self.by_watch.range((watch, PathBuf::new())..);
+            let same = later.take_while(|(other, _)| *other == watch);
+            due.extend(same.map(|(_, path)| path));
+        }
+        due.into_iter().cloned().collect()
+    }
+
+    /// Of these entries, checks each file whose inotify watch satisfies `is_due`, and each file
+    /// that has no watch. Returns how many files were checked.
+    fn check(&mut self, entries: &[PathBuf], is_due: impl Fn(i32) -> bool) -> u32 {
         let mut checked = 0;
         let previous_round = std::mem::replace(&mut self.checked_at, SystemTime::now());
-        for (entry, files) in self.sandboxes.values_mut() {
-            for file in files
-                .iter_mut()
-                .filter(|file| file.watch.is_none_or(&is_due))
-            {
-                checked += 1;
-                // Add the watch before measuring the file, so that no later write is missed. The
-                // task could make this path refer to another file, but that is harmless, because
-                // inotify events serve only as hints.
-                let flags = WatchFlags::MODIFY | WatchFlags::ONESHOT | WatchFlags::DONT_FOLLOW;
-                // These events report that the file was renamed or deleted, after which a new file
-                // may appear.
-                let flags = flags | WatchFlags::MOVE_SELF | WatchFlags::ATTRIB;
-                let add = |events| inotify::add_watch(events, &file.path, flags).ok();
-                file.watch = self.events.as_ref().and_then(add);
-                // An earlier write would have been reported for the previous round.
-                let since = file.registered_at.take().unwrap_or(previous_round);
-                let Ok(found) = fs::symlink_metadata(&file.path) else {
-                    continue;
-                };
-                let length = found.len();
-                // Record the time first, because a rotation changes the file's modification time.
-                if length != file.marked {
-                    file.mark(entry, length, since, &self.work_dir);
+        for path in entries {
+            let Some((entry, files)) = self.sandboxes.get_mut(path) else {
+                continue;
+            };
+            let before = files.each_ref().map(|file| file.watch);
+            for file in files.iter_mut() {
+                if file.watch.is_none_or(&is_due) {
+                    checked += 1;
+                    // Add the watch before measuring the file, so that no later write is missed.
+                    file.add_watch(self.events.as_ref());
+                    file.check(entry, previous_round, &self.work_dir, &self.run_dir);
                 }
-                if file.limit.file_bytes == 0 {
-                    continue;
+            }
+            let after = files.each_ref().map(|file| file.watch);
+            if before != after {
+                for watch in before {
+                    self.by_watch.remove(&(watch, path.clone()));
                 }
-                let is_same = file.identity == Some(identity(&found));
-                match &mut file.fine {
-                    Some(fine) if is_same && fine.contains(&length) => *fine = length..=*fine.end(),
-                    // Many containers never write any output, so postpone the first full check
-                    // until the file is not empty.
-                    None if length == 0 => file.remember_sandbox(entry),
-                    _ => file.rotate(entry, length, &self.work_dir, &self.run_dir),
-                }
+                self.by_watch
+                    .extend(after.map(|watch| (watch, path.clone())));
             }
         }
         checked
@@ -263,6 +278,47 @@ impl Watcher {
 }
 
 impl Watched {
+    /// Asks for an event at the next write. The task could make the path refer to another file, but
+    /// that is harmless, because inotify events serve only as hints.
+    fn add_watch(&mut self, events: Option<&OwnedFd>) {
+        let flags = WatchFlags::MODIFY | WatchFlags::ONESHOT | WatchFlags::DONT_FOLLOW;
+        // These events report that the file was renamed or deleted, after which a new file may
+        // appear.
+        let flags = flags | WatchFlags::MOVE_SELF | WatchFlags::ATTRIB;
+        self.watch = events.and_then(|events| inotify::add_watch(events, &self.path, flags).ok());
+    }
+
+    /// Records the time of new output, and rotates the file if it is too long.
+    fn check(
+        &mut self,
+        entry: &Entry,
+        previous_round: SystemTime,
+        work_dir: &WorkDir,
+        run_dir: &RunDir,
+    ) {
+        // An earlier write would have been reported for the previous round.
+        let since = self.registered_at.take().unwrap_or(previous_round);
+        let Ok(found) = fs::symlink_metadata(&self.path) else {
+            return;
+        };
+        let length = found.len();
+        // Record the time first, because a rotation changes the file's modification time.
+        if length != self.marked {
+            self.mark(entry, length, since, work_dir);
+        }
+        if self.limit.file_bytes == 0 {
+            return;
+        }
+        let is_same = self.identity == Some(identity(&found));
+        match &mut self.fine {
+            Some(fine) if is_same && fine.contains(&length) => *fine = length..=*fine.end(),
+            // Many containers never write any output, so postpone the first full check until the
+            // file is not empty.
+            None if length == 0 => self.remember_sandbox(entry),
+            _ => self.rotate(entry, length, work_dir, run_dir),
+        }
+    }
+
     /// Lets [`Watched::rotate_in`] distinguish the sandbox from a later one with the same path.
     fn remember_sandbox(&mut self, entry: &Entry) {
         if self.sandbox.is_none() {
@@ -374,6 +430,55 @@ mod tests {
         let mut kept = Kept::open(directory, "stdout").unwrap();
         let piece = kept.read(0, u64::MAX).unwrap();
         (piece.offset, piece.bytes)
+    }
+
+    fn assert_index(watcher: &Watcher) {
+        let mut plain = BTreeSet::new();
+        for (path, (_, files)) in &watcher.sandboxes {
+            plain.extend(files.iter().map(|file| (file.watch, path.clone())));
+        }
+        assert_eq!(watcher.by_watch, plain);
+    }
+
+    #[test]
+    fn a_round_visits_only_the_sandboxes_with_news() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let run_dir = RunDir::at(root.to_owned());
+        let registry = Registry::of(&run_dir);
+        registry.create().unwrap();
+        let mut watcher = Watcher::new(run_dir, WorkDir::at(root.to_owned()));
+        for id in (0..20).map(|number| number.to_string()) {
+            let sandbox = root.join(&id);
+            fs::create_dir(&sandbox).unwrap();
+            for name in STREAMS {
+                fs::write(sandbox.join(name), "").unwrap();
+            }
+            let path = registry.directory.join(&id);
+            let entry = Entry {
+                outermost: id.clone(),
+                id,
+                sandbox,
+                limits: Default::default(),
+            };
+            fs::write(&path, serde_json::to_vec(&entry).unwrap()).unwrap();
+            watcher.load(path);
+        }
+        let nothing = BTreeSet::new();
+        assert_eq!(watcher.check(&watcher.due(&nothing), |_| false), 40);
+        assert!(watcher.due(&nothing).is_empty());
+
+        fs::write(root.join("7/stderr"), "text").unwrap();
+        let written = watcher.wait();
+        let due = watcher.due(&written);
+        assert_eq!(due, [registry.directory.join("7")]);
+        assert_eq!(watcher.check(&due, |watch| written.contains(&watch)), 1);
+        assert_index(&watcher);
+
+        watcher.load(registry.directory.join("8"));
+        watcher.remove(&registry.directory.join("9"));
+        assert_eq!(watcher.due(&nothing), [registry.directory.join("8")]);
+        assert_index(&watcher);
     }
 
     #[test]
