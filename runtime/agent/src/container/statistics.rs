@@ -35,6 +35,8 @@ struct Measured {
 pub enum Detail {
     /// Only the CPU time, and the total and the anonymous memory.
     Brief,
+    /// The same, and the disks.
+    Usage,
     /// All statistics, including disks and network traffic.
     Full,
 }
@@ -177,7 +179,7 @@ impl Containers {
         let share = subject.share.clone().unwrap_or_default();
         let limits = self.settings().isolation.limits(&share);
         let mut own = match &subject.group {
-            Some(group) if detail == Detail::Brief => group.brief_statistics(&limits),
+            Some(group) if detail != Detail::Full => group.brief_statistics(&limits),
             Some(group) => group.statistics(&limits),
             None => of_processes(
                 &limits,
@@ -190,7 +192,7 @@ impl Containers {
             own.mem_limit_bytes = None;
             own.mem_soft_limit_bytes = None;
         }
-        if detail == Detail::Brief {
+        if detail != Detail::Full {
             return to_message(&Measured { own, traffic: None });
         }
         if let Some([low, medium, critical]) = self.pressures().counts(&subject.id) {

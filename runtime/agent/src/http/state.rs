@@ -225,14 +225,15 @@ const BAD_QUERY: &str = "Supported query parameters are container_id only, frame
                          executor_id and framework_id only";
 
 /// `/monitor/statistics`: the resource usage of executors. With `brief=true`, only their CPU time
-/// and memory.
+/// and memory. With `usage=true`, also their disks.
 pub async fn statistics(
     State(agent): State<AgentHttp>,
     caller: Caller,
     asked: Parameters,
 ) -> Response {
-    let detail = match asked.get("brief") {
-        Some("true") => Detail::Brief,
+    let detail = match (asked.get("brief"), asked.get("usage")) {
+        (Some("true"), _) => Detail::Brief,
+        (_, Some("true")) => Detail::Usage,
         _ => Detail::Full,
     };
     let shown = list(&agent, statistics_rights(&caller), detail, described).await;

@@ -25,6 +25,9 @@ pub(super) const PAUSE_FACTOR: u32 = 20;
 /// A directory's measured disk usage is discarded if it has not been requested for this long.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
 
+/// How often the unused directories are discarded, which visits all directories.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(30);
+
 /// The maximum number of files of one directory that are counted.
 const FILES_MAX: usize = 10_000_000;
 
@@ -50,6 +53,10 @@ pub(in crate::container) struct DiskUsage {
 #[derive(Debug, Default)]
 struct Measured {
     directories: BTreeMap<PathBuf, Directory>,
+    /// The requested directories whose sizes are old, by the time of their last measurement.
+    due: BTreeSet<(Option<Instant>, PathBuf)>,
+    /// When the unused directories were last discarded.
+    pruned: Option<Instant>,
     is_running: bool,
 }
 
@@ -70,9 +77,11 @@ struct Size {
     took: Duration,
 }
 
-impl Size {
+impl Directory {
     fn is_old(&self, now: Instant, age_max: Duration) -> bool {
-        now.duration_since(self.at) >= age_max.max(self.took * PAUSE_FACTOR)
+        let is_old =
+            |size: Size| now.duration_since(size.at) >= age_max.max(size.took * PAUSE_FACTOR);
+        self.last.is_none_or(is_old)
     }
 }
 
@@ -111,24 +120,14 @@ impl DiskUsage {
     ) -> BTreeMap<PathBuf, u64> {
         let mut measured = self.measured.lock();
         let now = Instant::now();
+        measured.prune(now);
         let mut found = BTreeMap::new();
         for (path, holders) in directories {
-            let directory = measured.directories.entry(path.clone());
-            let directory = directory.or_insert(Directory {
-                added: now,
-                requested: now,
-                holders: Holders::default(),
-                last: None,
-            });
-            directory.requested = now;
-            if let Some(holders) = holders {
-                directory.holders.clone_from(holders);
-            }
-            if let Some(size) = directory.last {
+            if let Some(size) = measured.request(path, holders, now, self.age_max) {
                 found.insert(path.clone(), size.bytes);
             }
         }
-        if !measured.is_running && measured.next(now, self.age_max).is_some() {
+        if !measured.is_running && !measured.due.is_empty() {
             let this = self.clone();
             let started = thread::Builder::new().name(String::from("disk-usage"));
             measured.is_running = started.spawn(move || this.measure()).is_ok();
@@ -142,16 +141,12 @@ impl DiskUsage {
         self.measured.lock().directories.remove(directory);
     }
 
-    /// Measures the disk usage of each tracked directory whose last measurement is too old.
+    /// Measures the disk usage of each requested directory whose last measurement is too old.
     fn measure(&self) {
         loop {
             let next = {
                 let mut measured = self.measured.lock();
-                let now = Instant::now();
-                measured
-                    .directories
-                    .retain(|_, directory| now.duration_since(directory.requested) < UNUSED_MAX);
-                let next = measured.next(now, self.age_max);
+                let next = measured.next(Instant::now(), self.age_max);
                 measured.is_running = next.is_some();
                 next
             };
@@ -181,16 +176,53 @@ impl DiskUsage {
 }
 
 impl Measured {
-    /// The directory that has waited longest to be measured, or `None` if all results are fresh.
-    fn next(&self, now: Instant, age_max: Duration) -> Option<(PathBuf, Holders)> {
-        let is_old =
-            |directory: &Directory| directory.last.is_none_or(|size| size.is_old(now, age_max));
-        let old = self
-            .directories
-            .iter()
-            .filter(|(_, directory)| is_old(directory));
-        let next = old.min_by_key(|(_, directory)| directory.last.map(|size| size.at));
-        next.map(|(path, directory)| (path.clone(), directory.holders.clone()))
+    /// Returns the last size of a directory, and queues the directory if that size is old.
+    fn request(
+        &mut self,
+        path: &Path,
+        holders: Option<&Holders>,
+        now: Instant,
+        age_max: Duration,
+    ) -> Option<Size> {
+        let directory = self.directories.entry(path.to_owned());
+        let directory = directory.or_insert(Directory {
+            added: now,
+            requested: now,
+            holders: Holders::default(),
+            last: None,
+        });
+        directory.requested = now;
+        if let Some(holders) = holders {
+            directory.holders.clone_from(holders);
+        }
+        if directory.is_old(now, age_max) {
+            let measured_at = directory.last.map(|size| size.at);
+            self.due.insert((measured_at, path.to_owned()));
+        }
+        directory.last
+    }
+
+    /// Takes the directory that has waited longest to be measured from the queue.
+    fn next(&mut self, now: Instant, age_max: Duration) -> Option<(PathBuf, Holders)> {
+        while let Some((_, path)) = self.due.pop_first() {
+            // The directory may have been discarded, or requested during its own measurement.
+            if let Some(directory) = self.directories.get(&path)
+                && directory.is_old(now, age_max)
+            {
+                return Some((path, directory.holders.clone()));
+            }
+        }
+        None
+    }
+
+    /// Discards the unused directories, unless that was done recently.
+    fn prune(&mut self, now: Instant) {
+        let is_recent = |at| now.duration_since(at) < PRUNE_INTERVAL;
+        if !self.pruned.is_some_and(is_recent) {
+            self.pruned = Some(now);
+            self.directories
+                .retain(|_, directory| now.duration_since(directory.requested) < UNUSED_MAX);
+        }
     }
 }
 
@@ -290,6 +322,34 @@ mod tests {
         assert!(size_of(directory.path()).unwrap() < UNCOUNTED);
         fs::create_dir(deepest.join("a")).unwrap();
         assert_eq!(size_of(directory.path()).unwrap(), UNCOUNTED);
+    }
+
+    #[test]
+    fn only_requested_directories_are_measured_and_each_once() {
+        let age_max = Duration::from_secs(15);
+        let start = Instant::now();
+        let mut measured = Measured::default();
+        let mut round = |now: Instant, names: &[&str]| {
+            measured.prune(now);
+            for name in names {
+                measured.request(Path::new(name), None, now, age_max);
+            }
+            let mut order = Vec::new();
+            while let Some((path, _)) = measured.next(now, age_max) {
+                measured.request(&path, None, now, age_max);
+                measured.directories.get_mut(&path).unwrap().last = Some(Size {
+                    bytes: 0,
+                    at: now,
+                    took: Duration::ZERO,
+                });
+                order.push(path.display().to_string());
+            }
+            (order.join(" "), measured.directories.len())
+        };
+        assert_eq!(round(start, &["a", "b"]), ("a b".into(), 2));
+        assert_eq!(round(start + age_max / 2, &["a", "b"]), (String::new(), 2));
+        assert_eq!(round(start + age_max, &["a", "c"]), ("c a".into(), 3));
+        assert_eq!(round(start + UNUSED_MAX * 2, &["d"]), ("d".into(), 1));
     }
 
     #[test]

@@ -106,10 +106,7 @@ impl NestedTable {
 
     fn living_in<T>(&self, name: &[String], value: impl Fn(&Entry) -> T) -> Vec<T> {
         let stages = self.stages();
-        let within = stages
-            .range(name.to_vec()..)
-            .take_while(|(other, _)| other.starts_with(name));
-        let entries = within.filter_map(|(_, stage)| stage.entry());
+        let entries = within(&stages, name).filter_map(|(_, stage)| stage.entry());
         let living = entries.filter(|entry| !entry.has_ended());
         living.map(value).collect()
     }
@@ -197,8 +194,8 @@ impl NestedTable {
     pub(super) fn end(&self, name: &[String]) -> Vec<Tree> {
         let mut trees = Vec::new();
         let mut stages = self.stages();
-        let within = stages.iter_mut().rev();
-        for (other, stage) in within.filter(|(other, _)| other.starts_with(name)) {
+        let later = stages.range_mut(name.to_vec()..);
+        for (other, stage) in later.take_while(|(other, _)| other.starts_with(name)) {
             match stage {
                 Stage::Starting(stop) => stop.request(),
                 Stage::Running(entry) | Stage::Ending(entry) if other.len() > name.len() => {
@@ -208,13 +205,14 @@ impl NestedTable {
                 Stage::Ending(_) | Stage::Deleting => {}
             }
         }
+        trees.reverse();
         trees
     }
 
     /// Removes an exited container, and those nested in it.
     pub(super) fn remove(&self, name: &[String]) {
         let mut stages = self.stages();
-        stages.retain(|other, stage| !other.starts_with(name) || stage.entry().is_none());
+        remove_within(&mut stages, name);
     }
 
     /// The running containers that clients of the API have started, each with its first process.
@@ -232,28 +230,32 @@ impl NestedTable {
     /// Removes and returns the containers that are nested in an executor's container, after that
     /// container has exited. Some of them may still be running.
     pub(in crate::container) fn close(&self, executor: &ContainerId) -> Vec<Entry> {
-        let mut closed = Vec::new();
-        self.stages().retain(|name, stage| {
-            if !is_within(name, executor) {
-                return true;
+        let name = [executor.to_string()];
+        let mut stages = self.stages();
+        for (_, stage) in within(&stages, &name) {
+            if let Stage::Starting(stop) = stage {
+                stop.request();
             }
-            match stage {
-                Stage::Starting(stop) => {
-                    stop.request();
-                    return true;
-                }
-                Stage::Deleting => return true,
-                Stage::Running(_) | Stage::Ending(_) => {}
-            }
-            closed.extend(stage.entry().cloned());
-            false
-        });
-        closed
+        }
+        remove_within(&mut stages, &name)
     }
 }
 
-fn is_within(name: &[String], executor: &ContainerId) -> bool {
-    name.first().is_some_and(|first| first == executor.as_str())
+/// The container `name`, and those nested in it.
+fn within<'a>(
+    stages: &'a BTreeMap<Name, Stage>,
+    name: &'a [String],
+) -> impl Iterator<Item = (&'a Name, &'a Stage)> {
+    let later = stages.range(name.to_vec()..);
+    later.take_while(move |(other, _)| other.starts_with(name))
+}
+
+/// Removes and returns the containers [`within`] `name` that were started.
+fn remove_within(stages: &mut BTreeMap<Name, Stage>, name: &[String]) -> Vec<Entry> {
+    let started = within(stages, name).filter(|(_, stage)| stage.entry().is_some());
+    let names: Vec<Name> = started.map(|(name, _)| name.clone()).collect();
+    let removed = names.iter().filter_map(|name| stages.remove(name));
+    removed.filter_map(|stage| stage.entry().cloned()).collect()
 }
 
 /// The oldest nested container that has exited, which is evicted when the table is full. A
@@ -270,6 +272,23 @@ fn oldest_that_ended(stages: &BTreeMap<Name, Stage>) -> Option<Name> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_containers_within_a_name_are_visited() {
+        let table = NestedTable::default();
+        let name = |text: &str| Vec::from_iter(text.split('/').map(String::from));
+        let names = ["a/x", "b", "b/x", "b/x/y", "b1/x", "c"];
+        let stops = names.map(|text| {
+            let stop = Stop::default();
+            table.reserve(&name(text), &stop).unwrap();
+            stop
+        });
+        assert_eq!(within(&table.stages(), &name("b/x")).count(), 2);
+        table.close(&ContainerId::new("b").unwrap());
+        table.end(&name("a"));
+        let stopped = stops.map(|stop| stop.is_requested());
+        assert_eq!(stopped, [true, true, true, true, false, false]);
+    }
 
     /// The error must not be `Exists`, which clients treat as success.
     #[test]

@@ -29,6 +29,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(3_500);
 /// response counts as not measured.
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
 
+/// Asks only for what [`Statistics`] contains. An older agent ignores the parameter.
+const PATH: &str = "/monitor/statistics?usage=true";
+
 const MIB: f64 = (1 << 20) as f64;
 
 /// One entry of an agent's `/monitor/statistics`.
@@ -131,8 +134,7 @@ impl Usage {
 
 async fn measure(address: &str) -> Option<Measured> {
     let sample = async || {
-        let answer =
-            client::Expect::Agent.get_start(address, "/monitor/statistics", SAMPLE_BYTES_MAX);
+        let answer = client::Expect::Agent.get_start(address, PATH, SAMPLE_BYTES_MAX);
         let answer = answer.await.ok()?;
         serde_json::from_slice::<Vec<Sample>>(&answer.body).ok()
     };
