@@ -168,6 +168,12 @@ fn definition(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Value, Fai
         suffix: &stem,
     };
     let mut work = job::definition(session, &wanted)?;
+    if work["container"].is_null() && needs_no_shell(&words) {
+        // For a short member, starting a shell is a large part of the cost.
+        work["command"] = json!(words[0]);
+        work["arguments"] = json!(words);
+        work["shell"] = json!(false);
+    }
     work["array"] = json!(flags.array);
     work["runningMax"] = json!(flags.at_once);
     work["hosts"] = json!(flags.hosts);
@@ -199,6 +205,14 @@ fn definition(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Value, Fai
     Ok(work)
 }
 
+/// Whether a shell would do nothing with these words but start a program. A name without a slash
+/// may be one of the shell's own commands, and a single word is a command line.
+fn needs_no_shell(words: &[String]) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
+    let program = words.first().map_or("", String::as_str);
+    program.contains('/') && program.chars().all(is_plain)
+}
+
 /// Whether a constraint, in the form `[FIELD, OPERATOR, VALUE]`, depends on where other tasks run.
 fn counts_tasks(constraint: &Value) -> bool {
     match constraint[1].as_str() {
@@ -220,6 +234,17 @@ fn default_name(flags: &Flags) -> String {
         "" | "-" => String::from("command"),
         _ => name,
     }
+}
+
+#[test]
+fn only_the_plain_path_of_a_program_needs_no_shell() {
+    let direct = |words: &[&str]| needs_no_shell(&Vec::from_iter(words.iter().map(|&w| w.into())));
+    assert!(direct(&["/bin/true"]));
+    assert!(direct(&["./render", "$a b"]));
+    for line in ["true", "./render $INDEX", "./a;./b", "~/render", "A=/b", ""] {
+        assert!(!direct(&[line]), "{line}");
+    }
+    assert!(!direct(&[]));
 }
 
 #[test]
