@@ -49,7 +49,7 @@ pub struct Options {
 #[derive(Clone, Copy, Debug)]
 struct Cost {
     agent: f64,
-    /// The CPU time of the agent's long-lived child processes: its watchdog and its launcher.
+    /// The CPU time of the agent's descendants that still run: its watchdog and its launcher.
     resident: f64,
     /// The CPU time of the container's processes, including the task's program, in ms.
     container: f64,
@@ -105,7 +105,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     }
     report.text(
         "The kernel's threads finish some work later, such as writing files and freeing cgroups. \
-         Their time is that of the whole host, so it is too high if the host is busy.",
+         Their time is that of the whole host, so it is too high if the host is busy. The master \
+         is not counted, nor the deletion of the sandbox, which the agent keeps for days.",
     );
     report.write(setup, "launch-cost")
 }
@@ -157,7 +158,7 @@ fn measure(binary: &Path, tasks: u32, together: bool) -> Result<Cost, Error> {
     work.command["user"] = json!("nobody");
     launches::one_by_one(&mut driver, 5, &work)?;
     let agent = driver.agent();
-    let read = || [children_ticks(agent), children_ticks(KERNEL)];
+    let read = || [descendants_ticks(agent), descendants_ticks(KERNEL)];
     let own_before = ticks(agent);
     let before = read();
     if together {
@@ -194,8 +195,18 @@ fn ticks(pid: u32) -> [u64; 2] {
     [14, 16].map(|field| stat_numbers(pid, field, 2))
 }
 
-/// The CPU time of each running child of a process.
-fn children_ticks(parent: u32) -> BTreeMap<u32, u64> {
+/// The CPU time of each running descendant of a process, with that of the children it has reaped.
+fn descendants_ticks(ancestor: u32) -> BTreeMap<u32, u64> {
+    let mut found = BTreeMap::new();
+    let mut reached = children(ancestor);
+    while let Some(pid) = reached.pop() {
+        found.insert(pid, ticks(pid).iter().sum());
+        reached.extend(children(pid));
+    }
+    found
+}
+
+fn children(parent: u32) -> Vec<u32> {
     let threads = fs::read_dir(format!("/proc/{parent}/task"))
         .into_iter()
         .flatten()
@@ -204,7 +215,7 @@ fn children_ticks(parent: u32) -> BTreeMap<u32, u64> {
         threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
     let list = lists.collect::<Vec<_>>().join(" ");
     let pids = list.split_whitespace().filter_map(|pid| pid.parse().ok());
-    pids.map(|pid| (pid, ticks(pid).iter().sum())).collect()
+    pids.collect()
 }
 
 /// The mean CPU time of running `PROGRAM` directly, without a container, in ms.
