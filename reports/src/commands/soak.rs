@@ -46,6 +46,11 @@ pub struct Options {
     /// faults.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "20")]
     secure: Option<u64>,
+    /// Also run the app scheduler on each master's host, with an app that writes to a persistent
+    /// volume and apps that connect by name on the cluster network. Requires root, Python, and the
+    /// programs of the cluster network.
+    #[arg(long, requires = "secure")]
+    apps: bool,
     /// Print the outcome as JSON, and nothing else, to standard output. No report is written.
     #[arg(long)]
     json: bool,
@@ -97,6 +102,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
         services: options.tasks,
         writers: options.writers,
         secure: options.secure.map(Duration::from_secs),
+        apps: options.apps,
         stop: Arc::clone(&stop),
     };
     eprintln!("seed {seed}; logs in {}", directory.path().display());
@@ -214,6 +220,9 @@ fn command(options: &Options, seed: u64) -> String {
     if let Some(seconds) = options.secure {
         command.push_str(&format!(" --secure {seconds}"));
     }
+    if options.apps {
+        command.push_str(" --apps");
+    }
     for kind in &options.only {
         command.push_str(&format!(" --only '{kind}'"));
     }
@@ -254,6 +263,18 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
          measured from its end. The seed was {seed}.",
         options.masters, options.agents, options.writers
     ));
+    if let Some(apps) = outcome.apps {
+        report.text(format!(
+            "Each master's host also runs `tepui service`, which is killed, paused and cut off \
+             with its master. One app has acknowledged {} numbered records on a persistent volume, \
+             from {} tasks in a row. A client on each agent has connected to a server by its name \
+             on the cluster network, over VXLAN, {} times in all. After each round, the volume \
+             must be the same, hold every acknowledged record, and never have had two writers, \
+             and every client must connect again. At the end, the deleted apps must leave no \
+             volume, reservation or network namespace.",
+            apps.records, apps.writers, apps.connections
+        ));
+    }
     outcome.replays.iter().for_each(|one| report.text(one));
     for why in &outcome.left_out {
         report.text(format!("Left out: {why}."));

@@ -34,6 +34,7 @@ async fn a_few_rounds(secure: Option<Duration>) {
         services: 5,
         writers: 2,
         secure,
+        apps: false,
         stop: Arc::new(AtomicBool::new(false)),
     };
     let outcome = soak::run(&options, &mut |seen| println!("{seen:?}")).await;

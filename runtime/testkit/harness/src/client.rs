@@ -40,14 +40,25 @@ impl Client {
     /// When no complete response arrives in time. The request may have been handled nevertheless,
     /// or may still be handled later.
     pub fn ask(&self, address: &str, path: &str, body: Option<&Value>) -> io::Result<Response> {
+        let method = if body.is_some() { "POST" } else { "GET" };
+        self.request(method, address, path, body)
+    }
+
+    fn request(
+        &self,
+        method: &str,
+        address: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> io::Result<Response> {
         let mut address = address.to_owned();
         let mut path = path.to_owned();
         for _ in 0..REDIRECTS_MAX {
             let open = || Connection::open_as(&self.identity, &address, self.timeout);
             let mut connection = self.from.as_ref().map_or_else(open, |at| at.enter(open))?;
             let response = match body {
-                Some(body) => connection.ask("POST", &path, IN_JSON, body.to_string().as_bytes()),
-                None => connection.ask("GET", &path, &[], b""),
+                Some(body) => connection.ask(method, &path, IN_JSON, body.to_string().as_bytes()),
+                None => connection.ask(method, &path, &[], b""),
             }?;
             let (300..400, Some(location)) = (response.status, response.header("location")) else {
                 return Ok(response);
@@ -65,19 +76,27 @@ impl Client {
 
     /// As [`Client::ask`], for asynchronous callers.
     pub async fn get(&self, address: &str, path: &str) -> io::Result<Response> {
-        self.in_thread(address, path, None).await
+        self.send("GET", address, path, None).await
     }
 
     /// As [`Client::ask`], for asynchronous callers.
     pub async fn post(&self, address: &str, path: &str, body: &Value) -> io::Result<Response> {
-        self.in_thread(address, path, Some(body.clone())).await
+        self.send("POST", address, path, Some(body.clone())).await
     }
 
-    async fn in_thread(&self, at: &str, path: &str, body: Option<Value>) -> io::Result<Response> {
+    /// As [`Client::ask`], with any method, for asynchronous callers.
+    pub async fn send(
+        &self,
+        method: &'static str,
+        at: &str,
+        path: &str,
+        body: Option<Value>,
+    ) -> io::Result<Response> {
         let client = self.clone();
         let at = at.to_owned();
         let path = path.to_owned();
-        tokio::task::spawn_blocking(move || client.ask(&at, &path, body.as_ref())).await?
+        tokio::task::spawn_blocking(move || client.request(method, &at, &path, body.as_ref()))
+            .await?
     }
 }
 

@@ -83,6 +83,9 @@ pub async fn after_round(
     recovered(cluster.wait_for_answers(WAIT_TIMEOUT).await)?;
     work.flows(scene).await?;
     work.check(&scene.runs)?;
+    if let Some(apps) = &mut scene.apps {
+        apps.check().await?;
+    }
     if let Some(wrong) = writers.wrong().first() {
         return Err(Failure::new("an acknowledged write survives", wrong));
     }

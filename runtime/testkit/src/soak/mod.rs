@@ -4,6 +4,7 @@
 //! the seed, injects and heals them, waits until the cluster has recovered, and checks its
 //! guarantees. See [`plan::survivable`] for the faults, and [`checks`] for the guarantees.
 
+pub mod apps;
 pub mod checks;
 pub mod plan;
 pub mod recovery;
@@ -51,6 +52,9 @@ pub struct Options {
     pub writers: usize,
     /// How long the certificates of a secure cluster last; `None` for an insecure cluster.
     pub secure: Option<Duration>,
+    /// Whether the [`apps`] run too. They need root, a secure cluster, Python, and the programs of
+    /// the cluster network.
+    pub apps: bool,
     /// Set this to end the test early, with the results so far.
     pub stop: Arc<AtomicBool>,
 }
@@ -87,6 +91,8 @@ pub struct Outcome {
     pub writes: Count,
     /// How many tasks were launched.
     pub tasks: usize,
+    /// What the apps have done, if they ran.
+    pub apps: Option<apps::Count>,
     /// The most memory, open files and threads that any node has used at the end of a round.
     pub usage: Usages,
     /// The kinds of faults that the test left out, because this host does not allow them.
@@ -111,6 +117,12 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
         ..Outcome::default()
     };
     let mut work = Work::start(&mut scene, options).await?;
+    if let Some(apps) = &mut scene.apps
+        && let Err(failure) = apps.deploy().await
+    {
+        outcome.failure = Some(failure);
+        return Ok(outcome);
+    }
     let addresses = scene.cluster.masters();
     let client = scene.cluster.client();
     let writers = Writers::start(client, &addresses, options.writers, options.seed);
@@ -142,6 +154,12 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
     let written = writers.stop().await;
     if outcome.failure.is_none() {
         outcome.failure = checks::at_the_end(&mut scene, &written).await.err();
+    }
+    if let Some(apps) = &mut scene.apps {
+        if outcome.failure.is_none() {
+            outcome.failure = apps.finish(&scene.cluster).await.err();
+        }
+        outcome.apps = Some(apps.count);
     }
     if outcome.failure.is_none() {
         outcome.failure = work.finish(&mut scene).await.err();

@@ -1,6 +1,7 @@
 //! The cluster under test with its schedulers. Begins and ends faults on it.
 
 use super::Options;
+use super::apps::Apps;
 use super::plan::{Allowed, Fault, Target, Way};
 use crate::cluster::{Cluster, Plan};
 use crate::disk::{self, Journal, SmallDisk};
@@ -25,6 +26,8 @@ const LOSS_PERCENT: u8 = 33;
 /// The cluster under test, and the faults that are in progress.
 #[derive(Debug)]
 pub struct Scene {
+    /// The app schedulers and their apps, if the options ask for them.
+    pub apps: Option<Apps>,
     /// The processes of the cluster under test.
     pub cluster: Cluster,
     /// The index of the scheduler whose tasks run for the whole test.
@@ -86,11 +89,14 @@ impl Scene {
         let job = format!("exec >> {at}/jobs/$MESOS_TASK_ID; echo run; sleep 1; echo end");
         let services = cluster.add_scheduler("cpus:0.1;mem:16", &service)?;
         let jobs = cluster.add_scheduler("cpus:0.1;mem:16", &job)?;
+        let start_apps = || Apps::start(&mut cluster, &options.binary, directory);
+        let apps = options.apps.then(start_apps).transpose()?;
         let nft = Command::new("nft")
             .arg("--version")
             .stdout(Stdio::null())
             .status();
         Ok(Scene {
+            apps,
             cluster,
             services,
             jobs,
@@ -112,6 +118,7 @@ impl Scene {
     pub fn tasks_left(&self) -> io::Result<Vec<(u32, String)>> {
         let nodes: Vec<u32> = (0..self.cluster.nodes())
             .filter_map(|node| self.cluster.pid(node))
+            .chain(self.apps.iter().flat_map(Apps::pids))
             .collect();
         let mut found = processes_with(&self.directory.display().to_string())?;
         found.retain(|(pid, _)| !nodes.contains(pid));
@@ -168,6 +175,9 @@ impl Scene {
         }
         for node in &nodes {
             self.begin_at(*node, fault.way, random)?;
+            if let Some(apps) = &mut self.apps {
+                apps.begin(*node, fault.way);
+            }
         }
         Ok(Some(Begun {
             nodes,
@@ -217,6 +227,9 @@ impl Scene {
     /// When the kernel or the file system reports an error.
     pub fn end(&mut self, begun: &Begun) -> io::Result<()> {
         for node in begun.nodes.iter().copied() {
+            if let Some(apps) = &mut self.apps {
+                apps.end(node, begun.way)?;
+            }
             let cluster = &mut self.cluster;
             match begun.way {
                 Way::Paused => drop(cluster.signal(node, Signal::SIGCONT)?),
