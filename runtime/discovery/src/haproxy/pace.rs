@@ -4,7 +4,7 @@
 //! would take time in proportion to the square of their number. So such changes are collected.
 
 use crate::catalog::{App, Snapshot};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// During a long series of changes that can wait, each update is followed by a pause of this many
@@ -18,21 +18,33 @@ const APPS_MIN: usize = 500;
 
 pub struct Pace {
     applied: Snapshot,
+    /// The apps in `applied` that could have traffic in any update. An app whose only instance is
+    /// being replaced still has clients.
+    in_use: BTreeSet<String>,
     /// When the pauses for all updates so far would be over, if none had been skipped.
     paid_at: Instant,
 }
 
 impl Pace {
     pub fn new(applied: &Snapshot, now: Instant) -> Pace {
-        Pace {
-            applied: applied.clone(),
+        let mut pace = Pace {
+            applied: Snapshot::default(),
+            in_use: BTreeSet::new(),
             paid_at: now,
-        }
+        };
+        pace.on_applied(applied, Duration::ZERO, now);
+        pace
     }
 
     /// Records an update that has ended at `now`.
     pub fn on_applied(&mut self, snapshot: &Snapshot, took: Duration, now: Instant) {
         self.applied = snapshot.clone();
+        let before = std::mem::take(&mut self.in_use);
+        for app in &snapshot.catalog.apps {
+            if can_have_traffic(app) || before.contains(&app.id) {
+                self.in_use.insert(app.id.clone());
+            }
+        }
         let paid_at = self.paid_at.max(now) + took * PAUSE_PER_WORK;
         self.paid_at = paid_at.min(now + BURST + PAUSE_MAX);
     }
@@ -49,7 +61,7 @@ impl Pace {
         let apps = snapshot.catalog.apps.iter();
         let apps: BTreeMap<&str, _> = apps.map(|app| (app.id.as_str(), app)).collect();
         let before = self.applied.catalog.apps.iter();
-        let mut in_use = before.filter(|app| can_have_traffic(app));
+        let mut in_use = before.filter(|app| self.in_use.contains(&app.id));
         // A new instance that is already draining holds up its own kill.
         let is_draining = apps.values().any(|app| !app.draining.is_empty());
         is_draining
@@ -101,5 +113,18 @@ mod tests {
         assert!(!pace.allows(&with_apps(3), now));
         assert!(pace.allows(&with_apps(1), now));
         assert!(pace.allows(&with_apps(3), now + PAUSE_MAX));
+    }
+
+    #[test]
+    fn the_replacement_of_an_only_instance_does_not_wait() {
+        let now = Instant::now();
+        let running = with_apps(0);
+        let mut stopped = running.clone();
+        let first = &mut Arc::make_mut(&mut stopped.catalog).apps[0];
+        Arc::make_mut(first).tasks.clear();
+        let mut pace = Pace::new(&running, now);
+        pace.on_applied(&stopped, PAUSE_MAX, now);
+        assert!(!pace.allows(&stopped, now));
+        assert!(pace.allows(&running, now));
     }
 }
