@@ -67,7 +67,17 @@ macro_rules! message {
                         default: field_default!($($default)?),
                     }
                 ),*];
+                const _: () = assert!(FIELDS.len() <= 64, "`present` has one bit for each field");
                 FIELDS
+            }
+
+            fn present(&self) -> u64 {
+                let fields: &[bool] = &[$( !$crate::reflect::Field::is_absent(&self.$field) ),*];
+                $crate::reflect::bits(fields)
+            }
+
+            fn has_required(&self) -> bool {
+                true $( && is_satisfied!($label self.$field) )*
             }
 
             fn field(&self, number: u32) -> Option<&dyn $crate::reflect::Field> {
@@ -200,6 +210,15 @@ macro_rules! field_label {
     };
     (map) => {
         $crate::reflect::Label::Map
+    };
+}
+
+macro_rules! is_satisfied {
+    (required $field:expr) => {
+        $field.is_some()
+    };
+    ($label:ident $field:expr) => {
+        true
     };
 }
 

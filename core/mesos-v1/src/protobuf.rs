@@ -64,19 +64,26 @@ pub fn decode<M: Message>(bytes: &[u8]) -> Result<M, ProtobufError> {
     Ok(message)
 }
 
+/// The state of decoding one message, with all that it contains.
+#[derive(Default)]
+struct Reading {
+    budget: Budget,
+    /// Whether a message lacked a required field when its bytes ended. Protobuf merges a message
+    /// that occurs twice, so the field may still follow.
+    may_be_incomplete: bool,
+}
+
 fn fill(message: &mut dyn Reflect, bytes: &[u8]) -> Result<(), ProtobufError> {
-    read_message(message, bytes, 0, &mut Budget::default())?;
-    match reflect::is_complete(message) {
-        true => Ok(()),
-        false => Err(ProtobufError::Missing),
+    let mut reading = Reading::default();
+    read_message(message, bytes, 0, &mut reading)?;
+    if reading.may_be_incomplete && !reflect::is_complete(message) {
+        return Err(ProtobufError::Missing);
     }
+    Ok(())
 }
 
 fn write_message(message: &dyn Reflect, out: &mut Vec<u8>) {
-    for info in message.fields() {
-        let Some(field) = message.field(info.number) else {
-            continue;
-        };
+    for (info, field) in reflect::present_fields(message) {
         field.each(&mut |key, value| match info.label {
             Label::Map => {
                 write_key(info.number, BYTES, out);
@@ -137,9 +144,11 @@ fn write_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
         out[at] = length as u8;
         return;
     }
-    let mut prefix = Vec::with_capacity(5);
-    write_varint(length as u64, &mut prefix);
-    out.splice(at..=at, prefix);
+    out[at] = length as u8 | 0x80;
+    let end = out.len();
+    write_varint(length as u64 >> 7, out);
+    let more = out.len() - end;
+    out[at + 1..].rotate_right(more);
 }
 
 fn write_varint(mut value: u64, out: &mut Vec<u8>) {
@@ -154,7 +163,7 @@ fn read_message(
     message: &mut dyn Reflect,
     mut bytes: &[u8],
     depth: usize,
-    budget: &mut Budget,
+    reading: &mut Reading,
 ) -> Result<(), ProtobufError> {
     if depth > DEPTH_MAX {
         return Err(ProtobufError::Deep);
@@ -167,9 +176,10 @@ fn read_message(
             continue;
         };
         if let Some(field) = message.field_mut(number) {
-            read_field(field, info, raw, depth, budget)?;
+            read_field(field, info, raw, depth, reading)?;
         }
     }
+    reading.may_be_incomplete |= !message.has_required();
     Ok(())
 }
 
@@ -188,12 +198,12 @@ fn read_field(
     info: &FieldInfo,
     raw: Raw<'_>,
     depth: usize,
-    budget: &mut Budget,
+    reading: &mut Reading,
 ) -> Result<(), ProtobufError> {
     match (info.label, info.kind, raw) {
-        (Label::Map, _, Raw::Bytes(bytes)) => read_entry(field, info.kind, bytes, depth, budget),
+        (Label::Map, _, Raw::Bytes(bytes)) => read_entry(field, info.kind, bytes, depth, reading),
         (Label::Map, ..) => Ok(()),
-        (_, kind, raw) => read_value(field, "", kind, raw, depth, budget),
+        (_, kind, raw) => read_value(field, "", kind, raw, depth, reading),
     }
 }
 
@@ -203,17 +213,17 @@ fn read_value(
     kind: Kind,
     raw: Raw<'_>,
     depth: usize,
-    budget: &mut Budget,
+    reading: &mut Reading,
 ) -> Result<(), ProtobufError> {
     let scalar = match (kind, raw) {
         (Kind::Message, Raw::Bytes(bytes)) => {
             let Some((message, size)) = field.message(key) else {
                 return Ok(());
             };
-            if !budget.spend(size) {
+            if !reading.budget.spend(size) {
                 return Err(ProtobufError::Large);
             }
-            return read_message(message, bytes, depth + 1, budget);
+            return read_message(message, bytes, depth + 1, reading);
         }
         (Kind::Str, Raw::Bytes(bytes)) => {
             Scalar::Str(core::str::from_utf8(bytes).map_err(|_| ProtobufError::Text)?)
@@ -269,7 +279,7 @@ fn read_entry(
     kind: Kind,
     mut bytes: &[u8],
     depth: usize,
-    budget: &mut Budget,
+    reading: &mut Reading,
 ) -> Result<(), ProtobufError> {
     let (mut key, mut value): (&[u8], _) = (&[], None);
     while !bytes.is_empty() {
@@ -281,12 +291,12 @@ fn read_entry(
         }
     }
     let key = core::str::from_utf8(key).map_err(|_| ProtobufError::Text)?;
-    if !budget.spend(key.len()) {
+    if !reading.budget.spend(key.len()) {
         return Err(ProtobufError::Large);
     }
     field.remove(key);
     let absent = Raw::Bytes(&[]);
-    read_value(field, key, kind, value.unwrap_or(absent), depth, budget)
+    read_value(field, key, kind, value.unwrap_or(absent), depth, reading)
 }
 
 fn read_key(bytes: &mut &[u8]) -> Result<(u32, u8), ProtobufError> {
@@ -358,7 +368,17 @@ fn take<'a>(bytes: &mut &'a [u8], length: u64) -> Result<&'a [u8], ProtobufError
     Ok(taken)
 }
 
+#[inline]
 fn read_varint(bytes: &mut &[u8]) -> Result<u64, ProtobufError> {
+    // Nearly all keys and lengths have one byte.
+    if let [byte @ 0..0x80, rest @ ..] = *bytes {
+        *bytes = rest;
+        return Ok(u64::from(*byte));
+    }
+    read_long_varint(bytes)
+}
+
+fn read_long_varint(bytes: &mut &[u8]) -> Result<u64, ProtobufError> {
     let mut value = 0;
     for (index, byte) in bytes.iter().enumerate().take(10) {
         value |= u64::from(byte & 0x7f) << (7 * index);

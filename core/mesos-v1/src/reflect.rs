@@ -1,7 +1,7 @@
 //! The interface through which the codecs access a message. It reads, fills and clears fields by
 //! number.
 //!
-//! One small table and three functions per message are enough for JSON and protobuf in both
+//! One small table and a few functions per message are enough for JSON and protobuf in both
 //! directions, the search for missing fields, and random messages in tests.
 
 use alloc::borrow::ToOwned;
@@ -24,20 +24,46 @@ pub trait Reflect: Send + Sync {
     fn name(&self) -> &'static str;
     /// The message's fields, in declaration order.
     fn fields(&self) -> &'static [FieldInfo];
+    /// The fields that have a value. Bit `i` stands for `fields()[i]`.
+    fn present(&self) -> u64;
+    /// Whether all required fields have a value. Nested messages are not checked.
+    fn has_required(&self) -> bool;
     /// The field with this number.
     fn field(&self, number: u32) -> Option<&dyn Field>;
     /// The field with this number, for writing.
     fn field_mut(&mut self, number: u32) -> Option<&mut dyn Field>;
 }
 
+/// A number whose bit `i` is `flags[i]`.
+#[inline]
+#[must_use]
+pub fn bits(flags: &[bool]) -> u64 {
+    let mut bits = 0;
+    for (index, flag) in flags.iter().enumerate() {
+        bits |= u64::from(*flag) << index;
+    }
+    bits
+}
+
+/// The fields that have a value, in declaration order. Most fields of most messages have none.
+#[inline]
+pub fn present_fields(
+    message: &dyn Reflect,
+) -> impl Iterator<Item = (&'static FieldInfo, &dyn Field)> {
+    let fields = message.fields();
+    let mut left = message.present();
+    core::iter::from_fn(move || {
+        let info = fields.get(left.trailing_zeros() as usize)?;
+        left &= left - 1;
+        Some((info, message.field(info.number)?))
+    })
+}
+
 /// Prints the fields that are present. A repeated field is printed once for each value.
 impl fmt::Debug for dyn Reflect + '_ {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct(self.name());
-        for info in self.fields() {
-            let Some(field) = self.field(info.number) else {
-                continue;
-            };
+        for (info, field) in present_fields(self) {
             field.each(&mut |key, value| {
                 let value: &dyn fmt::Debug = match &value {
                     Read::Message(message) => message,
@@ -274,6 +300,10 @@ impl<T: Single> Field for Vec<T> {
         if const { !T::IS_MESSAGE } {
             return None;
         }
+        if self.is_empty() {
+            // Messages are large, and most lists are short. A vector would begin with four.
+            self.reserve_exact(2);
+        }
         self.push(T::blank()?);
         Some((self.last_mut()?.as_message()?, size_of::<T>()))
     }
@@ -412,11 +442,8 @@ pub const fn plain_name(name: &'static str) -> &'static str {
 /// Whether no required field is missing.
 #[must_use]
 pub fn is_complete(message: &dyn Reflect) -> bool {
-    message.fields().iter().all(|info| {
-        let Some(field) = message.field(info.number) else {
-            return true;
-        };
-        let mut found = info.label != Label::Required || !field.is_absent();
+    let mut found = message.has_required();
+    for (info, field) in present_fields(message) {
         if info.kind == Kind::Message {
             field.each(&mut |_, value| {
                 if let Read::Message(inner) = value {
@@ -424,8 +451,8 @@ pub fn is_complete(message: &dyn Reflect) -> bool {
                 }
             });
         }
-        found
-    })
+    }
+    found
 }
 
 /// The paths of the required fields that are missing, e.g. `accept.offer_ids[0].value`. At most

@@ -1,5 +1,6 @@
 //! RecordIO: each record is preceded by its length in decimal digits and a newline.
 
+use std::io::Write;
 use thiserror::Error;
 
 /// How many digits a length may have. The largest number of 64 bits has this many.
@@ -8,10 +9,8 @@ const HEADER_BYTES_MAX: usize = 20;
 /// Encodes one RecordIO record, by prefixing it with its length.
 #[must_use]
 pub fn encode(record: &[u8]) -> Vec<u8> {
-    let length = record.len().to_string();
-    let mut out = Vec::with_capacity(length.len() + 1 + record.len());
-    out.extend_from_slice(length.as_bytes());
-    out.push(b'\n');
+    let mut out = Vec::with_capacity(HEADER_BYTES_MAX + 1 + record.len());
+    writeln!(out, "{}", record.len()).expect("a vector takes any bytes");
     out.extend_from_slice(record);
     out
 }

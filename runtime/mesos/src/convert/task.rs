@@ -19,11 +19,12 @@ pub fn to_core(info: &v1::TaskInfo, framework_id: &FrameworkId) -> Result<TaskIn
     Launched::default().to_core(info, framework_id)
 }
 
-/// Converts the tasks of one launch. Most of them have the same executor, so it is converted only
-/// once.
+/// Converts the tasks of one launch. Most of them have the same executor and resources, so these
+/// are converted only once.
 #[derive(Debug, Default)]
 pub struct Launched<'a> {
     executor: Option<(&'a v1::ExecutorInfo, Arc<ExecutorInfo>)>,
+    resources: Option<(&'a [v1::Resource], Resources)>,
 }
 
 impl<'a> Launched<'a> {
@@ -54,7 +55,7 @@ impl<'a> Launched<'a> {
             task_id: ids::task_id(info.task_id.as_ref())?,
             name: info.name.clone().unwrap_or_default(),
             agent_id: ids::agent_id(info.agent_id.as_ref())?,
-            resources: resources::to_core(&info.resources).map_err(invalid)?,
+            resources: self.resources(&info.resources).map_err(invalid)?,
             executor: executor.transpose()?,
             command: info.command.as_ref().map(without_secrets),
             data: bytes_to_core(info.data.as_deref()),
@@ -62,6 +63,17 @@ impl<'a> Launched<'a> {
             kill_grace: grace_to_core(info.kill_policy.as_ref()),
             verbatim: verbatim(info),
         })
+    }
+
+    fn resources(&mut self, list: &'a [v1::Resource]) -> Result<Resources, ConvertError> {
+        if let Some((known, converted)) = &self.resources
+            && *known == list
+        {
+            return Ok(converted.clone());
+        }
+        let converted = resources::to_core(list)?;
+        self.resources = Some((list, converted.clone()));
+        Ok(converted)
     }
 
     fn executor(

@@ -239,3 +239,19 @@ fn a_failure_has_the_exit_status_as_wait_returns_it() {
         assert_eq!(event.failure.unwrap().status, Some(raw));
     }
 }
+
+#[test]
+fn tasks_of_one_launch_are_converted_as_each_would_be_alone() {
+    let framework_id = tepui_core::ids::FrameworkId::new("f").unwrap();
+    let infos = [1, 1, 2, -1, 2, 1].map(|cpus| {
+        read::<v1::TaskInfo>(&format!(
+            r#"{{"name":"t","task_id":{{"value":"t"}},"agent_id":{{"value":"a"}},
+                "resources":[{{"name":"cpus","type":"SCALAR","scalar":{{"value":{cpus}}}}}]}}"#
+        ))
+    });
+    let mut launched = task::Launched::default();
+    for info in &infos {
+        let alone = task::to_core(info, &framework_id);
+        assert_eq!(launched.to_core(info, &framework_id), alone);
+    }
+}

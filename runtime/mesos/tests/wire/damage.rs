@@ -5,7 +5,8 @@ use proptest::prelude::*;
 use tepui_mesos::limits::DEPTH_MAX;
 use tepui_mesos::protobuf::ProtobufError;
 use tepui_mesos::recordio::Decoder;
-use tepui_mesos::v1::{ContainerId, agent, executor, master, scheduler};
+use tepui_mesos::reflect::{self, FieldInfo, Reflect};
+use tepui_mesos::v1::{ContainerId, TaskInfo, agent, executor, master, scheduler};
 use tepui_mesos::{convert, json, protobuf};
 
 fn read_as_everything(bytes: &[u8]) {
@@ -54,10 +55,50 @@ proptest! {
     }
 
     #[test]
+    fn the_summaries_of_a_message_agree_with_its_fields(seed: u64, cleared: usize) {
+        let mut task: TaskInfo = random::message(seed);
+        let number = task.fields()[cleared % task.fields().len()].number;
+        task.field_mut(number).unwrap().clear();
+        let is_present = |info: &FieldInfo| !task.field(info.number).unwrap().is_absent();
+        let present = task.fields().iter().filter(|info| is_present(info));
+        assert!(present.eq(reflect::present_fields(&task).map(|(info, _)| info)));
+        let is_complete = reflect::missing(&task, 1).is_empty();
+        assert_eq!(reflect::is_complete(&task), is_complete);
+        let decoded = protobuf::decode::<TaskInfo>(&protobuf::encode(&task));
+        assert_eq!(decoded.is_ok(), is_complete);
+    }
+
+    #[test]
     fn random_calls_mean_something_or_are_refused(seed: u64) {
         let _ = convert::scheduler::call_to_core(&random::message(seed));
         let _ = convert::executor::call_to_core(&random::message(seed));
         let _ = convert::agent::to_core(&random::message(seed));
+    }
+}
+
+#[test]
+fn a_required_field_may_come_in_a_later_part_of_its_message() {
+    // A container `c` whose parent is given twice: first empty, then with its value.
+    let bytes = [0x0a, 1, b'c', 0x12, 0, 0x12, 3, 0x0a, 1, b'p'];
+    assert!(protobuf::decode::<ContainerId>(&bytes).is_ok());
+    for incomplete in [&bytes[..5], &bytes[3..]] {
+        let decoded = protobuf::decode::<ContainerId>(incomplete);
+        assert_eq!(decoded, Err(ProtobufError::Missing));
+    }
+}
+
+#[test]
+fn a_nested_message_may_have_any_length() {
+    for length in [0, 125, 126, 16_380, 16_381, 3 << 20] {
+        let parent = ContainerId {
+            value: Some("p".repeat(length)),
+            parent: None,
+        };
+        let child = ContainerId {
+            value: Some(String::from("c")),
+            parent: Some(Box::new(parent)),
+        };
+        assert!(protobuf::decode(&protobuf::encode(&child)) == Ok(child));
     }
 }
 
