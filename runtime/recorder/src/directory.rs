@@ -6,7 +6,7 @@ use crate::pack::Key;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -125,6 +125,21 @@ fn make(directory: &Path) -> io::Result<()> {
     }
 }
 
+/// Writes all parts, usually with one system call.
+fn write_all(file: &mut File, parts: &[&[u8]]) -> io::Result<()> {
+    let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
+    let mut left = slices.as_mut_slice();
+    while !left.is_empty() {
+        match file.write_vectored(left) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(count) => IoSlice::advance_slices(&mut left, count),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
 /// The segment that is being written.
 #[derive(Debug)]
 struct Open {
@@ -168,13 +183,14 @@ impl Directory {
 
     /// Whether to start a new segment. Each segment begins with a copy of the node's state, which
     /// is costly. So a segment must first hold steps of four times the state's size, or of a third
-    /// of the recording's size limit if that is less.
-    pub fn is_segment_full(&self) -> bool {
+    /// of the recording's size limit if that is less. `state_now` is a lower bound for the size of
+    /// the current state, which may have grown since the segment began.
+    pub fn is_segment_full(&self, state_now: u64) -> bool {
         self.open.as_ref().is_some_and(|open| {
             let state = open.state_bytes.unwrap_or(0);
             let steps = self.segment_bytes() - state;
             let is_due = steps >= self.size / 8 || open.began.elapsed() >= SEGMENT_AGE;
-            is_due && steps >= (4 * state).min(self.size / 3)
+            is_due && steps >= (4 * state.max(state_now)).min(self.size / 3)
         })
     }
 
@@ -249,13 +265,27 @@ impl Directory {
     /// Appends a frame to the open segment. Returns `None` if no segment is open, or if the write
     /// failed. A failed write ends the segment.
     pub fn write(&mut self, kind: u8, payload: &[u8]) -> Option<()> {
+        self.write_parts(
+            &[&format::head(kind, payload), payload],
+            kind == format::STATE,
+        )
+    }
+
+    /// As [`Directory::write`], for a frame of steps and the frame that describes them.
+    pub fn write_steps(&mut self, steps: &[u8], stretch: &[u8]) -> Option<()> {
+        let head = format::head(format::STEPS, steps);
+        let stretch = format::frame(format::STRETCH, stretch);
+        self.write_parts(&[&head, steps, &stretch], false)
+    }
+
+    fn write_parts(&mut self, parts: &[&[u8]], is_state: bool) -> Option<()> {
         self.open.as_ref()?;
-        let written = self.append(&format::frame(kind, payload), kind == format::STATE);
+        let written = self.append(parts, is_state);
         written.map_err(|why| self.give_up(&why)).ok()
     }
 
-    fn append(&mut self, frame: &[u8], is_state: bool) -> Result<(), String> {
-        let bytes = frame.len() as u64;
+    fn append(&mut self, parts: &[&[u8]], is_state: bool) -> Result<(), String> {
+        let bytes: u64 = parts.iter().map(|part| part.len() as u64).sum();
         if is_state && self.segment_bytes() + bytes > state_bytes_max(self.size) {
             return Err(TOO_SMALL.to_owned());
         }
@@ -271,7 +301,7 @@ impl Directory {
             }
         }
         if let (Some(open), Some(segment)) = (&mut self.open, self.segments.back_mut()) {
-            if let Err(error) = open.file.write_all(frame) {
+            if let Err(error) = write_all(&mut open.file, parts) {
                 // Remove the partly written frame, so that the `END` frame with the reason follows
                 // a complete frame.
                 let _ = open.file.set_len(segment.bytes);

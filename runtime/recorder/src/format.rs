@@ -74,13 +74,17 @@ pub struct Stretch {
 /// Encodes a frame of this kind with this payload.
 #[must_use]
 pub fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEAD_BYTES + payload.len());
+    [head(kind, payload).as_slice(), payload].concat()
+}
+
+/// The prefix of a frame of this kind with this payload.
+pub(crate) fn head(kind: u8, payload: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(HEAD_BYTES);
     bytes.extend(MARK);
     bytes.push(kind);
     bytes.extend((payload.len() as u32).to_le_bytes());
     bytes.extend(crc32fast::hash(payload).to_le_bytes());
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
-    bytes.extend_from_slice(payload);
     bytes
 }
 

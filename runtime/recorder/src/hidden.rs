@@ -61,7 +61,6 @@ pub enum Hidden {
 
 /// Returns which part of a field's value a recording must hide. `owner` is the name of the struct
 /// or variant that has the field.
-#[inline]
 pub fn of_field(owner: &str, field: &str) -> Hidden {
     // Match on bytes: they compile to a decision tree, while string patterns compile to a chain of
     // comparisons.
@@ -94,6 +93,31 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
             Hidden::Derived
         }
         _ => Hidden::Nothing,
+    }
+}
+
+/// Remembers the results of [`of_field`]. Names are constants, so their addresses identify them,
+/// and comparing those is several times faster.
+#[derive(Debug)]
+pub struct FieldCache(Box<[(&'static str, &'static str, Hidden); FieldCache::SLOTS]>);
+
+impl FieldCache {
+    const SLOTS: usize = 512;
+
+    pub fn new() -> FieldCache {
+        FieldCache(Box::new([("", "", of_field("", "")); FieldCache::SLOTS]))
+    }
+
+    /// The same as [`of_field`].
+    #[inline]
+    pub fn of_field(&mut self, owner: &'static str, field: &'static str) -> Hidden {
+        let index = field.as_ptr().addr() ^ (owner.as_ptr().addr() >> 2);
+        let slot = &mut self.0[index % FieldCache::SLOTS];
+        let (known_owner, known_field, _) = *slot;
+        if !std::ptr::eq(known_owner, owner) || !std::ptr::eq(known_field, field) {
+            *slot = (owner, field, of_field(owner, field));
+        }
+        slot.2
     }
 }
 

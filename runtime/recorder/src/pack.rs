@@ -6,7 +6,7 @@
 use crate::directory::Directory;
 use crate::format;
 pub use crate::hidden::Key;
-use crate::hidden::{self, Hidden, TOKEN_BYTES, quick_hash};
+use crate::hidden::{self, FieldCache, Hidden, TOKEN_BYTES, quick_hash};
 use serde::ser::{self, Serialize};
 use std::fmt;
 
@@ -44,6 +44,8 @@ pub struct Packer {
     /// already placeholders.
     pub(crate) key: Option<Key>,
     hidden: Hidden,
+    /// `None` in a packer that packs only a few values.
+    fields: Option<FieldCache>,
     /// Whether the current value is an element of a list. This is how a list of `u8` is recognized
     /// as a byte string.
     is_listed: bool,
@@ -65,12 +67,21 @@ impl Packer {
             bytes: Vec::new(),
             key,
             hidden: Hidden::Nothing,
+            fields: None,
             is_listed: false,
             is_label_readable: false,
             is_checksum: false,
             omits_hidden: false,
             is_scheduler: false,
             directory: None,
+        }
+    }
+
+    /// A packer that takes longer to create, but is faster for many values.
+    pub(crate) fn for_many(key: Key) -> Packer {
+        Packer {
+            fields: Some(FieldCache::new()),
+            ..Packer::new(Some(key))
         }
     }
 
@@ -123,7 +134,8 @@ impl Packer {
         self.number((value.len() as u64) << 1 | 1);
         let shown = value.len().min(TOKEN_BYTES);
         match self.key {
-            Some(key) if shown > 0 => self.bytes.extend_from_slice(&key.token(value)[..shown]),
+            _ if shown == 0 => {}
+            Some(key) => self.bytes.extend_from_slice(&key.token(value)[..shown]),
             _ => self.bytes.extend_from_slice(&value[..shown]),
         }
     }
@@ -206,11 +218,12 @@ pub struct Parts<'a> {
 
 impl Parts<'_> {
     #[inline]
-    fn field(&mut self, name: &str) -> &mut Packer {
+    fn field(&mut self, name: &'static str) -> &mut Packer {
         self.packer.hidden = match self.outer {
-            Hidden::Nothing | Hidden::Digests | Hidden::Quotes => {
-                hidden::of_field(self.owner, name)
-            }
+            Hidden::Nothing | Hidden::Digests | Hidden::Quotes => match &mut self.packer.fields {
+                Some(fields) => fields.of_field(self.owner, name),
+                None => hidden::of_field(self.owner, name),
+            },
             outer => outer,
         };
         self.packer.is_listed = false;

@@ -82,6 +82,11 @@ struct Tap {
     gauges: Vec<(&'static str, usize)>,
 }
 
+/// How many tasks and agents a node with these gauges has.
+fn things(gauges: &[(&'static str, usize)]) -> usize {
+    gauges.iter().map(|(_, count)| *count).sum()
+}
+
 impl Tap {
     fn add_line(&mut self, line: &dyn ToString) {
         let Some(left) = self.lines_left.checked_sub(1) else {
@@ -102,6 +107,7 @@ impl Tap {
     fn begin_second(&mut self, gauges: Vec<(&'static str, usize)>) {
         self.second_ends = self.now.mono + Duration::from_secs(1);
         self.lines_left = LINES_PER_SECOND_MAX;
+        self.writer.note_size(things(&gauges));
         for (name, value) in &gauges {
             if !self.gauges.contains(&(name, *value)) {
                 self.add_gauge(name, *value);
@@ -152,8 +158,7 @@ impl Tap {
     /// Begins a segment with a copy of the node's state. The copy shares the descriptions of tasks
     /// and other objects with the original, and exists only until the writer has packed it.
     fn begin_segment<M: Recorded>(&mut self, machine: &M) {
-        let things = machine.gauges().iter().map(|(_, count)| *count).sum();
-        if !self.writer.may_fit(things) {
+        if !self.writer.may_fit(things(&machine.gauges())) {
             self.packer = None;
             return;
         }
@@ -162,7 +167,7 @@ impl Tap {
             to.is_scheduler = M::IS_SCHEDULER;
             copy.pack(to)
         }));
-        self.packer.insert(Packer::new(Some(key))).is_scheduler = M::IS_SCHEDULER;
+        self.packer.insert(Packer::for_many(key)).is_scheduler = M::IS_SCHEDULER;
         (self.stretch, self.is_active) = (Stretch::default(), None);
         self.lines_left = LINES_PER_SECOND_MAX;
     }

@@ -22,11 +22,13 @@ thread_local!(static TAPE: RefCell<Tape> = const { RefCell::new(Tape::Off) });
 #[derive(Clone, Copy, Debug)]
 pub struct Departure(pub &'static str);
 
+#[inline]
 pub(crate) fn record(key: Key) {
     TAPE.set(Tape::Recording(Packer::new(Some(key))));
 }
 
 /// Stops the recording that [`record`] started, and returns the recorded results in packed form.
+#[inline]
 pub(crate) fn recorded() -> Vec<u8> {
     match TAPE.replace(Tape::Off) {
         Tape::Recording(packer) => packer.bytes,

@@ -1,5 +1,6 @@
 use crate::directory::{Directory, TOO_SMALL};
 use crate::format::{self, Next, Stretch, frame, read_frame};
+use crate::hidden::{FieldCache, of_field};
 use crate::pack::{Key, Packed, Packer};
 use crate::unpack::Unpacker;
 use crate::writer::Writer;
@@ -207,7 +208,7 @@ fn a_directory_keeps_its_size_and_leaves_the_reserve_to_the_journal() {
     for _ in 0..20 {
         directory.begin(1, b"{}");
         directory.end_state(true);
-        while !directory.is_segment_full() {
+        while !directory.is_segment_full(0) {
             directory.write(format::STEPS, &[1; 100]).unwrap();
             assert!(bytes() <= 10_000);
         }
@@ -239,6 +240,41 @@ fn a_directory_keeps_its_size_and_leaves_the_reserve_to_the_journal() {
     assert!(kind == format::END && why.starts_with(b"the disk has less"));
     (0..20).for_each(|_| assert!(!directory.has_space()));
     assert_eq!(bytes(), 0);
+}
+
+#[test]
+fn a_state_that_has_grown_is_copied_later() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut directory = Directory::new(dir.path().to_owned(), 24_000);
+    directory.reserved = 0;
+    directory.begin(1, b"{}");
+    directory.end_state(true);
+    directory.write_steps(&[1; 4_000], b"{}").unwrap();
+    assert!(directory.is_segment_full(0) && !directory.is_segment_full(1_500));
+    directory.write_steps(&[2; 4_000], b"{}").unwrap();
+    assert!(directory.is_segment_full(1_000_000));
+    let last = [
+        (format::STEPS, vec![2; 4_000]),
+        (format::STRETCH, b"{}".to_vec()),
+    ];
+    assert!(frames(dir.path()).ends_with(&last));
+}
+
+#[test]
+fn the_cache_of_fields_hides_what_the_rules_hide() {
+    // There are far more pairs than slots. `uri` and `uris` begin at the same address.
+    let names = include_str!("texts.txt").split_whitespace();
+    let (owners, mut fields): (Vec<_>, Vec<_>) =
+        names.filter_map(|name| name.split_once('.')).unzip();
+    let uris = "uris";
+    fields.extend([&uris[..3], uris]);
+    let mut cache = FieldCache::new();
+    for owner in owners {
+        for field in fields.iter().flat_map(|field| [*field; 2]) {
+            let hidden = of_field(owner, field);
+            assert_eq!(cache.of_field(owner, field), hidden, "{owner}.{field}");
+        }
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::Recording;
 use crate::directory::{self, Directory};
 use crate::format::{self, Header, Stretch};
 use crate::pack::{Key, Packed, Packer};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -16,6 +16,11 @@ const QUEUED_BYTES_MAX: usize = 32 << 20;
 /// process is killed, the steps that are still queued are lost.
 const WRITE_AT_BYTES: usize = 256 << 10;
 const WRITE_EVERY: Duration = Duration::from_millis(200);
+
+/// A few steps without a log line or a change of a gauge, such as heartbeats, wait longer. Writing
+/// is a large part of what an idle node does.
+const QUIET_BYTES_MAX: usize = 2 << 10;
+const WRITE_QUIET_EVERY: Duration = Duration::from_secs(1);
 
 /// At the end of the process, how long to wait for the disk.
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,10 +56,24 @@ enum Item {
     Gap(&'static str),
 }
 
+/// How soon the queued items must be written.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    #[default]
+    Quiet,
+    Usual,
+    AtOnce,
+}
+
 #[derive(Default)]
 struct Queue {
     items: Vec<Item>,
     bytes: usize,
+    urgency: Urgency,
+    /// An empty buffer for steps. A busy node reuses it, instead of growing a new one.
+    spare: Vec<u8>,
+    /// A lower bound for the size of the node's packed state.
+    state_bytes: u64,
     /// Whether a segment is open, so that further steps can be queued.
     is_open: bool,
     needs_state: bool,
@@ -62,17 +81,36 @@ struct Queue {
     has_stopped: bool,
 }
 
-impl Queue {
-    fn interrupt(&mut self, why: &'static str) {
-        self.is_open = false;
-        self.items.push(Item::Gap(why));
-    }
-}
-
 #[derive(Default)]
 struct Shared {
     queue: Mutex<Queue>,
     changed: Condvar,
+}
+
+impl Shared {
+    #[inline]
+    fn urge(&self, queue: &mut Queue, urgency: Urgency) {
+        if queue.urgency < urgency {
+            queue.urgency = urgency;
+            self.changed.notify_one();
+        }
+    }
+
+    fn interrupt(&self, queue: &mut Queue, why: &'static str) {
+        queue.is_open = false;
+        queue.items.push(Item::Gap(why));
+        self.urge(queue, Urgency::Usual);
+    }
+
+    /// Waits until the queued items must be written.
+    fn wait(&self) -> MutexGuard<'_, Queue> {
+        let mut queue = self.queue.lock();
+        let is_quiet = |queue: &mut Queue| queue.urgency == Urgency::Quiet;
+        (self.changed).wait_while_for(&mut queue, is_quiet, WRITE_QUIET_EVERY);
+        let is_usual = |queue: &mut Queue| queue.urgency == Urgency::Usual;
+        (self.changed).wait_while_for(&mut queue, is_usual, WRITE_EVERY);
+        queue
+    }
 }
 
 /// The handle through which a node adds data to the queue that the recorder's thread writes to
@@ -103,7 +141,7 @@ impl Writer {
         let shared = Arc::<Shared>::default();
         let size = recording.size;
         shared.queue.lock().needs_state = true;
-        let mut packer = Packer::new(Some(key));
+        let mut packer = Packer::for_many(key);
         packer.directory = Some(Box::new(Directory::new(recording.directory, size)));
         let header = Header {
             release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -138,13 +176,20 @@ impl Writer {
         let lines = news.lines.iter().map(|(_, text)| text.len() + 32);
         let bytes = queue.bytes + step.len() + lines.sum::<usize>() + 64 * news.gauges.len();
         if queue.is_open && bytes > QUEUED_BYTES_MAX {
-            queue.interrupt("the disk was too slow for the recording");
+            let why = "the disk was too slow for the recording";
+            self.shared.interrupt(queue, why);
         }
         if !queue.is_open {
             return (false, queue.needs_state);
         }
+        let has_news = !news.lines.is_empty() || !news.gauges.is_empty();
+        if bytes > WRITE_AT_BYTES {
+            self.shared.urge(queue, Urgency::AtOnce);
+        } else if bytes > QUIET_BYTES_MAX || has_news {
+            self.shared.urge(queue, Urgency::Usual);
+        }
         if !matches!(queue.items.last(), Some(Item::Steps(..))) {
-            let steps = Item::Steps(Vec::new(), Stretch::default());
+            let steps = Item::Steps(std::mem::take(&mut queue.spare), Stretch::default());
             queue.items.push(steps);
         }
         if let Some(Item::Steps(steps, stretch)) = queue.items.last_mut() {
@@ -155,9 +200,6 @@ impl Writer {
             stretch.lines_dropped += std::mem::take(&mut news.lines_dropped);
             stretch.gauges.append(&mut news.gauges);
         }
-        if (queue.bytes..bytes).contains(&WRITE_AT_BYTES) {
-            self.shared.changed.notify_one();
-        }
         queue.bytes = bytes;
         (true, queue.needs_state)
     }
@@ -165,7 +207,12 @@ impl Writer {
     /// Interrupts the recording: closes the current segment, and marks a gap after it. `why` is the
     /// reason.
     pub fn interrupt(&self, why: &'static str) {
-        self.shared.queue.lock().interrupt(why);
+        self.shared.interrupt(&mut self.shared.queue.lock(), why);
+    }
+
+    /// Notes how many tasks and agents the node has. The larger its state, the longer a segment.
+    pub fn note_size(&self, things: usize) {
+        self.shared.queue.lock().state_bytes = things as u64 * OBJECT_BYTES;
     }
 
     /// Whether a state with this many tasks and agents could fit within the recording's size limit.
@@ -175,7 +222,7 @@ impl Writer {
         if !fits {
             let mut queue = self.shared.queue.lock();
             queue.needs_state = false;
-            queue.interrupt(directory::TOO_SMALL);
+            self.shared.interrupt(&mut queue, directory::TOO_SMALL);
         }
         fits
     }
@@ -185,7 +232,7 @@ impl Writer {
         let mut queue = self.shared.queue.lock();
         (queue.needs_state, queue.is_open) = (false, true);
         queue.items.push(Item::Start(start, wall()));
-        self.shared.changed.notify_one();
+        self.shared.urge(&mut queue, Urgency::AtOnce);
         self.key
     }
 }
@@ -194,7 +241,7 @@ impl Drop for Writer {
     fn drop(&mut self) {
         let mut queue = self.shared.queue.lock();
         queue.is_stopping = true;
-        self.shared.changed.notify_one();
+        self.shared.urge(&mut queue, Urgency::AtOnce);
         let is_busy = |queue: &mut Queue| !queue.has_stopped;
         (self.shared.changed).wait_while_for(&mut queue, is_busy, LAST_WRITE_TIMEOUT);
     }
@@ -211,14 +258,14 @@ fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
     let mut retry_at = Instant::now();
     let mut retry_after = RETRY_AFTER_MIN;
     loop {
-        let mut queue = shared.queue.lock();
-        if queue.bytes <= WRITE_AT_BYTES && !queue.is_stopping {
-            shared.changed.wait_for(&mut queue, WRITE_EVERY);
-        }
+        let mut queue = shared.wait();
         let items = std::mem::take(&mut queue.items);
         let is_stopping = queue.is_stopping;
+        let state_bytes = queue.state_bytes;
         queue.bytes = 0;
+        queue.urgency = Urgency::Quiet;
         drop(queue);
+        let mut spare = Vec::new();
         for item in items {
             match item {
                 Item::Start(pack, at) => {
@@ -232,9 +279,13 @@ fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
                     retry_after = self::retry_after(retry_after, began.elapsed(), is_written);
                     retry_at = Instant::now() + retry_after;
                 }
-                Item::Steps(steps, stretch) => {
-                    directory(&mut packer).write(format::STEPS, &steps);
-                    directory(&mut packer).write(format::STRETCH, &json(&stretch));
+                Item::Steps(mut steps, stretch) => {
+                    directory(&mut packer).write_steps(&steps, &json(&stretch));
+                    if steps.len() > WRITE_AT_BYTES / 2 {
+                        steps.clear();
+                        steps.shrink_to(4 * WRITE_AT_BYTES);
+                        spare = steps;
+                    }
                 }
                 Item::Gap(why) => {
                     directory(&mut packer).give_up(why);
@@ -250,10 +301,11 @@ fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
             return;
         }
         let needs_state = match directory.is_open() {
-            true => directory.is_segment_full(),
+            true => directory.is_segment_full(state_bytes),
             false => retry_at <= Instant::now() && directory.has_space(),
         };
         let mut queue = shared.queue.lock();
+        queue.spare = spare;
         // Do not update the flags if the node has queued the start of a new segment meanwhile: they
         // already refer to that segment.
         if !queue
