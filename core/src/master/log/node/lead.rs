@@ -306,9 +306,13 @@ impl Node {
                 let store = pipeline
                     .oldest_issued()
                     .map(|at| at + self.config.store_timeout);
+                // A single master needs no lease, and has no master to send heartbeats to. Another
+                // master is added only as a learner that has answered recent heartbeats.
+                let has_others =
+                    self.replica.membership.quorum() > 1 || !leading.learners.is_empty();
                 let deadlines = [
-                    Some(leading.heartbeat_at),
-                    Some(leading.stops_at()),
+                    has_others.then_some(leading.heartbeat_at),
+                    has_others.then_some(leading.stops_at()),
                     pipeline.resend_at(),
                     store,
                     leading.fences.resend_at(),

@@ -162,6 +162,22 @@ fn a_lone_master_grows_only_by_one_that_was_fenced_in_and_answers() {
 }
 
 #[test]
+fn a_lone_master_sleeps_until_it_has_a_learner() {
+    let mut alone = Alone::new(1);
+    alone.wait(Duration::ZERO);
+    alone.wait(Duration::from_secs(60));
+    assert!(alone.node.acting().is_some());
+    assert_eq!(alone.node.deadline(), None);
+    alone.now = alone.now + Duration::from_secs(60);
+    alone.change(Change::Add(info(PEER)));
+    assert!(alone.node.deadline().is_some_and(|due| due <= alone.now));
+    alone.wait(Duration::ZERO);
+    let is_heartbeat = |message: &Message| matches!(message, Message::Heartbeat { .. });
+    assert!(alone.sent(PEER).iter().any(is_heartbeat));
+    assert!(alone.node.deadline().is_some_and(|due| due > alone.now));
+}
+
+#[test]
 fn the_last_master_and_used_numbers_are_refused() {
     let mut alone = Alone::new(1);
     alone.wait(Duration::ZERO);
