@@ -27,7 +27,7 @@ use tepui_core::time::Now;
 use tepui_node::disk::{ReplacedFile, SavedMasters, Wal};
 use tepui_node::driver::{Ended, Handle, Ports};
 use tepui_node::net::Wire;
-use tepui_node::net::connection::converse;
+use tepui_node::net::connection::{converse, converse_batching};
 use tepui_node::net::framing::FrameError;
 use tepui_node::net::masters::{ClusterIdentity, MasterLinks};
 use tepui_node::net::{FrameReader, Hello, Kind, Links};
@@ -301,7 +301,7 @@ pub struct MasterPeers {
     pub cluster: ClusterIdentity,
     /// The newest link from each other master.
     pub newest: NewestLinks,
-    /// The async runtime of this master's node. The connections from other masters are read on it.
+    /// The async runtime of this master's node. Masters and schedulers are served on it.
     pub own: Runtime,
     /// The nodes that have connected to this master using version 1 of the wire format.
     pub old_callers: Arc<OldCallers>,
@@ -351,7 +351,7 @@ impl MasterPeers {
             Err(why) => return stream.refuse(&why).await,
         };
         self.guard.connections.note_version(peer, stream.version());
-        let sent = match hello.kind {
+        match hello.kind {
             Kind::Master(from) => {
                 if self.admits(from, &hello) {
                     let peers = self.clone();
@@ -360,39 +360,56 @@ impl MasterPeers {
                         peers.read_master(from, &hello, stream, &admitted).await;
                     });
                 }
-                return;
             }
-            Kind::Executor => {
-                tracing::warn!("refused an executor: it belongs to an agent");
-                return;
-            }
-            Kind::Agent => {
-                let requests = self.agents.open(peer);
-                let to_input = |message| {
-                    let message = admitted.stamped(message);
-                    Input::FromAgent { peer, message }
-                };
-                let ended = tokio::select! {
-                    ended = converse(stream.split(), requests, &self.node, to_input) => Some(ended),
-                    () = admitted.cut() => None,
-                };
-                tracing::debug!(?peer, ?ended, "an agent's connection is closed");
-                self.agents.ended(peer)
-            }
+            Kind::Executor => tracing::warn!("refused an executor: it belongs to an agent"),
+            Kind::Agent => self.serve_agent(peer, stream, &admitted).await,
             Kind::Scheduler => {
-                let requests = self.schedulers.open(peer);
-                let to_input = |message| peers::call(peer, admitted.subscriber(), message);
-                // `follow` may close the connection. The scheduler is not told the reason now, but
-                // receives it when it reconnects.
-                let ended = tokio::select! {
-                    ended = converse(stream.split(), requests, &self.node, to_input) => Ok(ended),
-                    why = admitted.follow(&self.node) => Err(why),
-                };
-                tracing::debug!(?peer, ?ended, "a scheduler's connection is closed");
-                self.schedulers.ended(peer)
+                // Schedulers are few, and wait for each answer. On the node's thread, their
+                // messages wake no other thread.
+                let peers = self.clone();
+                self.own.spawn(async move {
+                    peers.serve_scheduler(peer, stream, &admitted).await;
+                });
             }
+        }
+    }
+
+    async fn serve_agent(&self, peer: Peer, stream: FrameReader<Wire>, admitted: &Admitted) {
+        let requests = self.agents.open(peer);
+        let to_input = |message| {
+            let message = admitted.stamped(message);
+            Input::FromAgent { peer, message }
         };
-        if sent {
+        // Schedulers send acknowledgements one by one, so each would cost a write of its own.
+        let may_wait =
+            |message: &agent::ToAgent| matches!(message, agent::ToAgent::Acknowledge { .. });
+        let ended = tokio::select! {
+            ended = converse_batching(stream.split(), requests, &self.node, to_input, may_wait) => {
+                Some(ended)
+            }
+            () = admitted.cut() => None,
+        };
+        tracing::debug!(?peer, ?ended, "an agent's connection is closed");
+        if self.agents.ended(peer) {
+            self.node.input(Input::Disconnected { peer }).await;
+        }
+    }
+
+    async fn serve_scheduler(&self, peer: Peer, stream: FrameReader<Wire>, admitted: &Admitted) {
+        let stream = match stream.moved_here() {
+            Ok(stream) => stream,
+            Err(error) => return tracing::warn!(%error, "cannot read a scheduler's connection"),
+        };
+        let requests = self.schedulers.open(peer);
+        let to_input = |message| peers::call(peer, admitted.subscriber(), message);
+        // `follow` may close the connection. The scheduler is not told the reason now, but receives
+        // it when it reconnects.
+        let ended = tokio::select! {
+            ended = converse(stream.split(), requests, &self.node, to_input) => Ok(ended),
+            why = admitted.follow(&self.node) => Err(why),
+        };
+        tracing::debug!(?peer, ?ended, "a scheduler's connection is closed");
+        if self.schedulers.ended(peer) {
             self.node.input(Input::Disconnected { peer }).await;
         }
     }

@@ -19,6 +19,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
+use tepui_core::log;
 use tepui_core::master::{Config, Input, MasterNode};
 use tepui_node::cli::mesos_files::MesosFiles;
 use tepui_node::cli::process::{Signals, WorkDirLock};
@@ -56,8 +57,8 @@ pub(super) async fn start(flags: &Flags, serving: Runtime) -> Result<ExitCode, F
 }
 
 /// Runs a master until it stops. Client requests are handled on the runtime `serving`. The node,
-/// its disk and its connections to other masters use the runtime that this function runs on, so
-/// that clients can never delay an election.
+/// its disk and its native connections to masters and schedulers use the runtime that this function
+/// runs on, so that a flood of requests cannot delay an election.
 async fn serve(
     flags: &Flags,
     signals: &mut Signals,
@@ -86,7 +87,7 @@ async fn serve(
     };
     let local_master = flags.local_master()?;
     let cluster = local_master.cluster.clone();
-    let links = MasterLinks::new(local_master, broken);
+    let links = MasterLinks::new(local_master, broken).batching(is_learned);
     let streams = Streams::new(&rng, flags.limits.backlog_bytes);
     let ports = ports(&node, files_on_disk, links, &cluster, &wakers, streams);
     let manager = flags.manager(&security, &ports)?;
@@ -141,6 +142,11 @@ async fn serve(
     };
     accepting.abort();
     exit_code(flags, ended)
+}
+
+/// No write waits for this message, and in a series of writes the next `Accept` follows at once.
+fn is_learned(message: &log::Message) -> bool {
+    matches!(message, log::Message::Learned { .. })
 }
 
 fn exit_code(flags: &Flags, ended: Ended) -> Result<ExitCode, Failure> {
@@ -320,7 +326,7 @@ struct DiskPorts {
 fn ports(
     node: &Handle<MasterNode>,
     disk: DiskPorts,
-    masters: MasterLinks<tepui_core::log::Message>,
+    masters: MasterLinks<log::Message>,
     cluster: &ClusterIdentity,
     wakers: &Wakers,
     streams: Streams,

@@ -66,9 +66,10 @@ pub fn watch_interrupts(interrupted: Arc<AtomicBool>) {
     });
 }
 
-/// Runs `node` on its own runtime. `node` gets a second runtime with `threads` workers, on which it
-/// serves clients. The two are separate because tokio's workers also watch sockets and timers:
-/// while all of them are busy with requests, nothing else on their runtime is woken.
+/// Runs `node` and the tokio tasks that it spawns on this thread, so that a message reaches the
+/// node without waking another thread. `node` gets a second runtime with `threads` workers, on
+/// which it serves clients. The two are separate because tokio's workers also watch sockets and
+/// timers: while all of them are busy with requests, nothing else on their runtime is woken.
 ///
 /// # Errors
 /// If `node` fails, or if the runtimes' threads cannot be started.
@@ -79,16 +80,17 @@ pub fn block_on_apart<F>(
 where
     F: Future<Output = Result<ExitCode, Failure>>,
 {
-    let build = |name: &str, threads: usize| {
-        Builder::new_multi_thread()
-            .thread_name(name)
-            .worker_threads(threads)
-            .enable_all()
-            .build()
-            .map_err(|error| Failure::run(format!("cannot start threads: {error}")))
-    };
-    let serving = build("tepui-serve", threads)?;
-    let own = build("tepui-node", 1)?;
+    let failed = |error: std::io::Error| Failure::run(format!("cannot start threads: {error}"));
+    let serving = Builder::new_multi_thread()
+        .thread_name("tepui-serve")
+        .worker_threads(threads)
+        .enable_all()
+        .build()
+        .map_err(failed)?;
+    let own = Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(failed)?;
     let result = own.block_on(node(serving.handle().clone()));
     // Do not wait for tokio tasks that are blocked on an unresponsive peer.
     serving.shutdown_background();

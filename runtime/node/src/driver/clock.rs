@@ -22,14 +22,19 @@ impl Clock {
     #[must_use]
     pub fn now(&self) -> Now {
         let mono = u64::try_from(self.epoch.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        let wall = match SystemTime::now().duration_since(UNIX_EPOCH) {
-            Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
-            Err(before) => i64::try_from(before.duration().as_millis()).map_or(i64::MIN, |ms| -ms),
-        };
         Now {
             mono: Time::from_nanos(mono),
-            wall: Wall(wall),
+            wall: Clock::wall(),
         }
+    }
+
+    /// The time of the host's wall clock.
+    #[must_use]
+    pub fn wall() -> Wall {
+        Wall(match SystemTime::now().duration_since(UNIX_EPOCH) {
+            Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
+            Err(before) => i64::try_from(before.duration().as_millis()).map_or(i64::MIN, |ms| -ms),
+        })
     }
 
     /// Converts `deadline` from the node's monotonic time to an `Instant` of the host's clock.

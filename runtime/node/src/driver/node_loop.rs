@@ -7,16 +7,17 @@
 //! passes recorded inputs of the simulator to the first half, and compares the effects byte for
 //! byte.
 
-use super::Clock;
+use super::{Alarm, Clock};
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tepui_core::machine::Machine;
 use tepui_core::outbox::Outbox;
 use tepui_core::time::{Now, Time};
 use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::task::yield_now;
 
 /// How many inputs may wait before their senders are blocked.
 pub const INPUTS_MAX: usize = 8_192;
@@ -195,6 +196,7 @@ struct Sources<M: Machine> {
     inputs: mpsc::Receiver<Event<M>>,
     replicas: mpsc::Receiver<M::Input>,
     progress: Arc<Notify>,
+    alarm: Alarm,
     /// What [`Sources::wait`] has taken from `inputs`.
     batch: Vec<Event<M>>,
     /// What [`Sources::wait`] has taken from `replicas`.
@@ -202,20 +204,32 @@ struct Sources<M: Machine> {
     /// Whether another replica has ever sent a message.
     has_replicas: bool,
     /// When the loop was last idle, or last interrupted its inputs.
-    busy_since: Instant,
+    busy_since: Time,
 }
 
 impl<M: Machine> Sources<M> {
+    fn new(
+        inputs: mpsc::Receiver<Event<M>>,
+        replicas: mpsc::Receiver<M::Input>,
+        progress: Arc<Notify>,
+    ) -> Sources<M> {
+        Sources {
+            inputs,
+            replicas,
+            progress,
+            alarm: Alarm::new(),
+            batch: Vec::with_capacity(BATCH_MAX),
+            from_replicas: Vec::new(),
+            has_replicas: false,
+            busy_since: Time::ZERO,
+        }
+    }
+
     /// Waits for the disk, a message or the deadline. Then takes a batch from each queue, so that
     /// neither starves the other.
-    async fn wait(&mut self, deadline: Option<Instant>) -> ControlFlow<Ended> {
+    async fn wait(&mut self, clock: &Clock, deadline: Option<Time>) -> ControlFlow<Ended> {
         let is_idle = self.inputs.is_empty();
-        let sleep = async {
-            match deadline {
-                Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
-                None => std::future::pending().await,
-            }
-        };
+        let deadline = deadline.map(|due| clock.instant(due));
         tokio::select! {
             // Poll the disk first: the work that waits for it is older than the inputs in the
             // queue.
@@ -227,13 +241,13 @@ impl<M: Machine> Sources<M> {
                 }
             }
             Some(input) = self.replicas.recv() => self.from_replicas.push(input),
-            () = sleep => {}
+            () = self.alarm.until(deadline) => {}
         }
         let waiting = std::iter::from_fn(|| self.replicas.try_recv().ok());
         self.from_replicas.extend(waiting.take(BATCH_MAX));
         self.has_replicas |= !self.from_replicas.is_empty();
         if is_idle {
-            self.busy_since = Instant::now();
+            self.busy_since = clock.now().mono;
         }
         ControlFlow::Continue(())
     }
@@ -331,7 +345,10 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
         progress: Arc<Notify>,
     ) -> Ended {
         let (_, no_replicas) = mpsc::channel(1);
-        self.run_replica(clock, inputs, no_replicas, progress).await
+        let mut sources = Sources::new(inputs, no_replicas, progress);
+        // An agent runs such a loop for each command executor.
+        sources.alarm = Alarm::of_tokio();
+        self.run_on(clock, sources).await
     }
 
     /// As [`NodeLoop::run`], for a node that holds a lease from other replicas. Their messages
@@ -344,20 +361,19 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
         replicas: mpsc::Receiver<M::Input>,
         progress: Arc<Notify>,
     ) -> Ended {
+        let sources = Sources::new(inputs, replicas, progress);
+        self.run_on(clock, sources).await
+    }
+
+    async fn run_on(&mut self, clock: Clock, mut sources: Sources<M>) -> Ended {
         if let ControlFlow::Break(ended) = self.start(clock.now()) {
             return ended;
         }
-        let mut sources = Sources {
-            inputs,
-            replicas,
-            progress,
-            batch: Vec::with_capacity(BATCH_MAX),
-            from_replicas: Vec::new(),
-            has_replicas: false,
-            busy_since: Instant::now(),
-        };
+        sources.busy_since = clock.now().mono;
         loop {
             if let ControlFlow::Break(ended) = self.turn(&clock, &mut sources).await {
+                // Let the last messages leave.
+                yield_now().await;
                 return ended;
             }
         }
@@ -366,25 +382,34 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
     /// Waits for work, and handles one batch of it.
     async fn turn(&mut self, clock: &Clock, sources: &mut Sources<M>) -> ControlFlow<Ended> {
         self.settle(clock)?;
-        let deadline = self.machine.deadline();
-        sources.wait(deadline.map(|due| clock.instant(due))).await?;
+        sources.wait(clock, self.machine.deadline()).await?;
         for input in sources.from_replicas.drain(..) {
             self.handle(clock.now(), input)?;
         }
+        if !sources.batch.is_empty() {
+            // Connections may share this thread. Heartbeats and answers to replicas must leave
+            // before the batch, which may take long.
+            yield_now().await;
+        }
         for event in sources.batch.drain(..) {
-            if sources.busy_since.elapsed() >= BUSY_MAX {
+            let mut now = clock.now();
+            if now.mono.since(sources.busy_since) >= BUSY_MAX {
                 self.settle(clock)?;
                 if sources.has_replicas {
                     self.hear(clock, &mut sources.replicas).await?;
                 }
-                sources.busy_since = Instant::now();
+                now = clock.now();
+                sources.busy_since = now.mono;
             }
             match event {
-                Event::Input(input) => self.handle(clock.now(), input)?,
+                Event::Input(input) => self.handle(now, input)?,
                 Event::Inspect(read) => {
                     // Tick before the read. A leader whose process was paused then notices that it
                     // no longer leads, and does not return outdated state.
-                    self.tick(clock)?;
+                    if self.deadline().is_some_and(|due| due <= now.mono) {
+                        self.handle(now, M::tick())?;
+                        yield_now().await;
+                    }
                     read(&self.machine);
                 }
                 Event::Stop => return ControlFlow::Break(Ended::Stopped),
@@ -400,6 +425,10 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
         clock: &Clock,
         replicas: &mut mpsc::Receiver<M::Input>,
     ) -> ControlFlow<Ended> {
+        // Connections on this thread write during the first pause, which also polls their sockets.
+        // They read during the second.
+        yield_now().await;
+        yield_now().await;
         let mut arrived = Vec::new();
         let until = tokio::time::Instant::now() + ANSWER_TIME;
         loop {

@@ -1,9 +1,12 @@
 //! Converts refusals to HTTP responses.
 
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tepui_core::message::operator;
 use tepui_mesos::media::{Headers, Refusal};
+
+const MESSAGE_CONTENT_TYPE: HeaderName = HeaderName::from_static("message-content-type");
+const MESSAGE_ACCEPT: HeaderName = HeaderName::from_static("message-accept");
 
 /// Converts a refusal to an HTTP response. The refusal types come from other crates, so Rust's
 /// orphan rule prevents implementing axum's `IntoResponse` for them.
@@ -41,15 +44,15 @@ impl IntoAnswer for operator::Refusal {
 /// once, the last one counts, as in Mesos: mesos-go sends two `Accept` headers.
 #[must_use]
 pub fn media_headers(headers: &HeaderMap) -> Headers<'_> {
-    let text = |name: &str| {
+    let text = |name: HeaderName| {
         let value = headers.get_all(name).iter().next_back()?;
         // A value that is not text matches no media type.
         Some(value.to_str().unwrap_or("?"))
     };
     Headers {
-        content_type: text("content-type"),
-        accept: text("accept"),
-        message_content_type: text("message-content-type"),
-        message_accept: text("message-accept"),
+        content_type: text(header::CONTENT_TYPE),
+        accept: text(header::ACCEPT),
+        message_content_type: text(MESSAGE_CONTENT_TYPE),
+        message_accept: text(MESSAGE_ACCEPT),
     }
 }

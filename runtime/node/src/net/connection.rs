@@ -12,9 +12,17 @@ use std::time::Duration;
 use tepui_core::machine::Machine;
 use tokio::io::{AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 /// How many messages are encoded into one write.
 const WRITE_BATCH_MAX: usize = 256;
+
+/// A connection counts as busy for this long after a write. It is also the longest delay of a
+/// message that may wait for others.
+const BUSY_TIME: Duration = Duration::from_millis(10);
+
+/// The initial capacity for the bytes of one write. Most writes fit, so they are not moved.
+const USUAL_BYTES: usize = 960;
 
 /// How long it may take to write what was sent before a close.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -65,6 +73,23 @@ where
     In: DeserializeOwned,
     Out: Serialize,
 {
+    converse_batching(stream, requests, node, to_input, |_| false).await
+}
+
+/// As [`converse`]. While many messages are being sent, those for which `may_wait` is true wait a
+/// moment for others, so that they share one write.
+pub async fn converse_batching<M, In, Out>(
+    stream: Stream,
+    requests: Requests<Out>,
+    node: &Handle<M>,
+    to_input: impl Fn(In) -> M::Input,
+    may_wait: fn(&Out) -> bool,
+) -> Conversation
+where
+    M: Machine + 'static,
+    In: DeserializeOwned,
+    Out: Serialize,
+{
     let Stream { mut reader, writer } = stream;
     let Requests { queue, kill } = requests;
     let mut listening = pin!(async {
@@ -80,7 +105,7 @@ where
             }
         }
     });
-    let mut speaking = pin!(speak(writer, queue));
+    let mut speaking = pin!(speak(writer, queue, may_wait));
     let mut kill = pin!(kill);
     let mut killable = true;
     loop {
@@ -104,22 +129,33 @@ where
 async fn speak<Out: Serialize>(
     mut writer: WriteHalf<Wire>,
     mut queue: mpsc::Receiver<Out>,
+    may_wait: fn(&Out) -> bool,
 ) -> Result<(), FrameError> {
+    let mut busy_until = Instant::now();
+    let mut previous_count = 0;
     loop {
         // Idle connections keep no buffers: there may be ten thousand.
         let mut batch = Vec::new();
-        let mut bytes = Vec::new();
         if queue.recv_many(&mut batch, WRITE_BATCH_MAX).await == 0 {
             break;
         }
-        // Let other tokio tasks run first: they may send more messages meanwhile. Writing all of
-        // them at once takes less time than writing each by itself.
-        tokio::task::yield_now().await;
-        while batch.len() < WRITE_BATCH_MAX
-            && let Ok(message) = queue.try_recv()
-        {
-            batch.push(message);
+        if Instant::now() < busy_until {
+            // Let other tokio tasks run first: they may send more messages meanwhile. Writing all
+            // of them at once takes less time than writing each by itself.
+            tokio::task::yield_now().await;
+            while batch.len() < WRITE_BATCH_MAX
+                && let Ok(message) = queue.try_recv()
+            {
+                batch.push(message);
+            }
+            // Messages that come one by one may each cause the next, so waiting would gain nothing.
+            if previous_count > 1 {
+                wait_for_more(&mut queue, &mut batch, may_wait, busy_until).await;
+            }
         }
+        busy_until = Instant::now() + BUSY_TIME;
+        previous_count = batch.len();
+        let mut bytes = Vec::with_capacity(USUAL_BYTES);
         for message in batch {
             // The peer only sees that the connection ends, so the cause must be logged here.
             let log = |error: &FrameError| tracing::error!(%error, "cannot send a message");
@@ -139,6 +175,27 @@ async fn speak<Out: Serialize>(
     Ok(())
 }
 
+/// Moves messages from `queue` to `batch` until one of them must not wait, the batch is full, the
+/// queue is closed, or the deadline has come.
+pub(super) async fn wait_for_more<Out>(
+    queue: &mut mpsc::Receiver<Out>,
+    batch: &mut Vec<Out>,
+    may_wait: fn(&Out) -> bool,
+    deadline: Instant,
+) {
+    let gathering = async move {
+        let mut checked = 0;
+        while batch.len() < WRITE_BATCH_MAX && batch[checked..].iter().all(may_wait) {
+            checked = batch.len();
+            if queue.recv_many(batch, WRITE_BATCH_MAX - checked).await == 0 {
+                return;
+            }
+        }
+    };
+    // The timeout is no error.
+    let _ = tokio::time::timeout_at(deadline, gathering).await;
+}
+
 /// Writes all `bytes` and flushes the writer. Without the flush, TLS would buffer the data that did
 /// not fit into the socket until the next call.
 ///
@@ -153,5 +210,35 @@ async fn flush(writer: &mut WriteHalf<Wire>, bytes: &[u8]) -> Result<(), FrameEr
     match tokio::time::timeout(FLUSH_TIMEOUT, write(writer, bytes)).await {
         Ok(result) => Ok(result?),
         Err(_) => Err(FrameError::Io(io::ErrorKind::TimedOut.into())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn messages_wait_until_an_urgent_one_the_deadline_or_the_close() {
+        let is_even: fn(&u32) -> bool = |number| number.is_multiple_of(2);
+        let never = Instant::now() + Duration::from_secs(3_600);
+        let (sender, mut queue) = mpsc::channel(1);
+        let mut batch = vec![0];
+        let sending = async {
+            for number in [2, 4, 5] {
+                sender.send(number).await.unwrap();
+            }
+        };
+        tokio::join!(
+            wait_for_more(&mut queue, &mut batch, is_even, never),
+            sending
+        );
+        assert_eq!(batch, [0, 2, 4, 5]);
+
+        let mut batch = vec![6];
+        wait_for_more(&mut queue, &mut batch, is_even, Instant::now()).await;
+        sender.send(8).await.unwrap();
+        drop(sender);
+        wait_for_more(&mut queue, &mut batch, is_even, never).await;
+        assert_eq!(batch, [6, 8]);
     }
 }

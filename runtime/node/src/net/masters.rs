@@ -2,7 +2,7 @@
 //! opened it. A message that cannot be sent at once is dropped, because the log resends any message
 //! that is still needed.
 
-use super::connection::{Stream, write};
+use super::connection::{Stream, wait_for_more, write};
 use super::dial::{connect, halves};
 use super::framing::encode_frame;
 use super::{FrameError, FrameRoom, Hello, Kind, Wire, refusal};
@@ -20,6 +20,9 @@ const QUEUE_MAX: usize = 4_096;
 
 /// How many messages are encoded into one write.
 const WRITE_BATCH_MAX: usize = 256;
+
+/// The longest delay of a message that may wait for the next one.
+const DELAY_MAX: Duration = Duration::from_millis(4);
 
 /// The first wait before connecting again; doubles up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_millis(20);
@@ -107,18 +110,12 @@ impl LocalMaster {
     }
 }
 
+/// When a link is dropped, its tokio task writes the queued messages and ends.
 #[derive(Debug)]
 struct Link<T> {
     address: String,
     queue: mpsc::Sender<T>,
     wake: Arc<Notify>,
-    task: tokio::task::JoinHandle<()>,
-}
-
-impl<T> Drop for Link<T> {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 /// The links from this master to the others.
@@ -127,6 +124,7 @@ pub struct MasterLinks<T> {
     me: LocalMaster,
     links: BTreeMap<MasterId, Link<T>>,
     broken: mpsc::Sender<MasterId>,
+    may_wait: fn(&T) -> bool,
 }
 
 impl<T: Serialize + Send + 'static> MasterLinks<T> {
@@ -137,7 +135,15 @@ impl<T: Serialize + Send + 'static> MasterLinks<T> {
             me,
             links: BTreeMap::new(),
             broken,
+            may_wait: |_| false,
         }
+    }
+
+    /// Lets the messages for which `may_wait` is true wait a moment for the next message, so that
+    /// the other master wakes up once for both.
+    #[must_use]
+    pub fn batching(self, may_wait: fn(&T) -> bool) -> MasterLinks<T> {
+        MasterLinks { may_wait, ..self }
     }
 
     /// Opens and closes links so that there is exactly one to each of these masters, except this
@@ -165,12 +171,13 @@ impl<T: Serialize + Send + 'static> MasterLinks<T> {
             address: address.clone(),
             broken: self.broken.clone(),
             wake: Arc::clone(&wake),
+            may_wait: self.may_wait,
         };
+        tokio::spawn(writer.serve(wanted));
         Link {
             address,
             queue,
             wake,
-            task: tokio::spawn(writer.serve(wanted)),
         }
     }
 
@@ -192,16 +199,17 @@ impl<T: Serialize + Send + 'static> MasterLinks<T> {
 }
 
 /// Keeps a connection to another master open, and writes the messages for that master.
-struct LinkWriter {
+struct LinkWriter<T> {
     me: LocalMaster,
     id: MasterId,
     address: String,
     broken: mpsc::Sender<MasterId>,
     wake: Arc<Notify>,
+    may_wait: fn(&T) -> bool,
 }
 
-impl LinkWriter {
-    async fn serve<T: Serialize>(self, mut queue: mpsc::Receiver<T>) {
+impl<T: Serialize> LinkWriter<T> {
+    async fn serve(self, mut queue: mpsc::Receiver<T>) {
         let mut wait = RETRY_MIN;
         let mut reachable = true;
         loop {
@@ -221,6 +229,9 @@ impl LinkWriter {
                     }
                     tracing::debug!(to = %self.id, "linked");
                     self.write(stream, &mut queue).await;
+                    if queue.is_closed() {
+                        return;
+                    }
                     if linked.elapsed() > RETRY_MAX {
                         // Reset the backoff only after a link that stayed up for a while. If the
                         // other master rejects each link at once, the waits must keep growing.
@@ -261,7 +272,7 @@ impl LinkWriter {
 
     /// Writes messages until the connection breaks. The other master never writes anything on this
     /// connection except a refusal, so any result of a read means that the link is over.
-    async fn write<T: Serialize>(&self, stream: Wire, queue: &mut mpsc::Receiver<T>) {
+    async fn write(&self, stream: Wire, queue: &mut mpsc::Receiver<T>) {
         let Stream {
             mut reader,
             mut writer,
@@ -281,6 +292,8 @@ impl LinkWriter {
                     if count == 0 || !self.me.cluster.may_send_to(self.id) {
                         return;
                     }
+                    let deadline = tokio::time::Instant::now() + DELAY_MAX;
+                    wait_for_more(queue, &mut batch, self.may_wait, deadline).await;
                     bytes.clear();
                     for message in batch.drain(..) {
                         if let Err(error) = encode_frame(&message, &mut bytes) {

@@ -4,8 +4,8 @@
 pub mod framework;
 
 use crate::driver::Driven;
-use std::fs::File;
-use std::io::{self, Read};
+use rustix::rand::{GetRandomFlags, getrandom};
+use std::io;
 use tepui_core::agent::AgentNode;
 use tepui_core::executor::CommandExecutor;
 use tepui_core::log;
@@ -76,6 +76,7 @@ impl Driven for log::Node {
 /// When the host has no entropy.
 pub fn fresh_rng(name: &str) -> io::Result<Rng> {
     let mut seed = [0; 8];
-    File::open("/dev/urandom")?.read_exact(&mut seed)?;
+    // The kernel always fills a buffer of up to 256 bytes completely.
+    rustix::io::retry_on_intr(|| getrandom(&mut seed, GetRandomFlags::empty()))?;
     Ok(Rng::from_seed(u64::from_le_bytes(seed), name))
 }

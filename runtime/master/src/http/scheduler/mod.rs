@@ -18,7 +18,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ use tepui_node::net::listener::InboundNames;
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The header that contains the id of a subscription.
-const STREAM_ID: &str = "Mesos-Stream-Id";
+const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
 
 /// The state that all handlers of the scheduler API share.
 #[derive(Clone, Debug)]
@@ -70,10 +70,11 @@ pub fn router(api: SchedulerHttp) -> Routes {
     Routes::new()
         .route("/api/v1/scheduler", any(answer))
         .route("/master/api/v1/scheduler", any(answer))
-        .with_state(api)
+        // The router clones its state several times for each request.
+        .with_state(Arc::new(api))
 }
 
-async fn answer(State(api): State<SchedulerHttp>, request: Request) -> Response {
+async fn answer(State(api): State<Arc<SchedulerHttp>>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     if let Some(elsewhere) = api.elsewhere(&parts) {
         return elsewhere;
@@ -87,7 +88,8 @@ async fn answer(State(api): State<SchedulerHttp>, request: Request) -> Response 
         return refusal(why, &parts);
     }
     match call.r#type {
-        Some(Type::Subscribe) => api.subscribe(&parts, converted).await,
+        // The future of this rare call is large, and would be copied for every call.
+        Some(Type::Subscribe) => Box::pin(api.subscribe(&parts, converted)).await,
         _ => api.call(&parts, &call, converted).await,
     }
 }
@@ -234,7 +236,17 @@ impl SchedulerHttp {
         }
         let named = call.framework_id.as_deref().unwrap_or_default();
         let stream_id = stream_id(&parts.headers);
-        let peer = match self.find(parts, named, stream_id).await {
+        let framework_id = match &called {
+            Ok(Called {
+                framework_id: Some(id),
+                ..
+            }) => Some(id.clone()),
+            _ => FrameworkId::new(named).ok(),
+        };
+        let Some(framework_id) = framework_id else {
+            return bad_request("Framework cannot be found");
+        };
+        let peer = match self.find(parts, framework_id, stream_id).await {
             Ok(peer) => peer,
             Err(refusal) => return refusal,
         };
@@ -254,7 +266,7 @@ impl SchedulerHttp {
         // framework needs them again.
         let describes = matches!(called.call, Call::UpdateFramework { .. });
         let subscriber = describes.then(|| peers::subscriber(&Caller::in_head(parts)));
-        match self.ask(peer, subscriber.flatten(), called).await {
+        match Box::pin(self.ask(peer, subscriber.flatten(), called)).await {
             Some(Ok(())) => taken.into_response(),
             Some(Err(why)) => refusal(&why, parts),
             // The subscription ended before the call was handled. If that is because this master
@@ -319,12 +331,10 @@ impl SchedulerHttp {
     async fn find(
         &self,
         parts: &Parts,
-        named: &str,
+        framework_id: FrameworkId,
         stream_id: Option<&str>,
     ) -> Result<Peer, Response> {
-        let Ok(framework_id) = FrameworkId::new(named) else {
-            return Err(bad_request("Framework cannot be found"));
-        };
+        let named = framework_id.as_str();
         let caller = Caller::in_head(parts);
         if let Some(principal) = peers::principal(&caller)
             && self.streams.is_of_another(&framework_id, principal)
@@ -339,7 +349,7 @@ impl SchedulerHttp {
             Err(astray) => astray,
         };
         Err(match astray {
-            RouteError::NotSubscribed => self.not_here(framework_id).await,
+            RouteError::NotSubscribed => Box::pin(self.not_here(framework_id)).await,
             RouteError::NoStreamId => {
                 bad_request("All non-subscribe calls should include the 'Mesos-Stream-Id' header")
             }
@@ -395,7 +405,7 @@ fn refusal(why: &Reject, parts: &Parts) -> Response {
 
 fn streaming(stream: EventStream, name: &str, codec: Codec) -> Response {
     let headers = [
-        (header::CONTENT_TYPE.as_str(), codec.media_type()),
+        (header::CONTENT_TYPE, codec.media_type()),
         (STREAM_ID, name),
     ];
     (StatusCode::OK, headers, Body::new(stream)).into_response()

@@ -115,11 +115,7 @@ impl EventStream {
                 None => return Poll::Ready(None),
             },
         };
-        let mut event = event_to_v1(
-            &event,
-            self.backlog.capabilities(),
-            Clock::start().now().wall,
-        );
+        let mut event = event_to_v1(&event, self.backlog.capabilities(), Clock::wall());
         let offers = event.offers.iter_mut().flat_map(|all| &mut all.offers);
         let inverse = event
             .inverse_offers

@@ -181,7 +181,11 @@ impl Timeline {
     /// Copies the leader's events while another master leads. Never returns.
     pub async fn follow(self, leader: Leader) {
         let mut last = String::new();
+        let mut views = leader.subscribe();
         loop {
+            // This cannot fail, because `leader` holds the sender.
+            let is_other = |view: &LeaderView| matches!(view, LeaderView::Other(_));
+            drop(views.wait_for(is_other).await);
             tokio::time::sleep(COPY_INTERVAL).await;
             let LeaderView::Other(other) = leader.view() else {
                 continue;

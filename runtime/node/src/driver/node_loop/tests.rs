@@ -215,3 +215,16 @@ async fn replicas_and_the_deadline_do_not_wait_behind_a_row_of_long_inputs() {
     let is_tick = |effect: &Effect| matches!(effect, Effect::Ticked(_));
     assert!(between.iter().any(is_tick), "{effects:?}");
 }
+
+#[tokio::test]
+async fn tasks_on_the_same_thread_run_before_a_batch() {
+    let (handle, inputs) = Handle::<Counter>::queue();
+    let mut node = NodeLoop::new(Counter::default(), Recorder::default());
+    let link = tokio::spawn(async {});
+    let (has_run, (), _) = tokio::join!(
+        handle.inspect(move |_| link.is_finished()),
+        handle.stop(),
+        node.run(Clock::start(), inputs, Arc::new(Notify::new())),
+    );
+    assert_eq!(has_run, Some(true));
+}
