@@ -14,7 +14,6 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -126,6 +125,12 @@ impl TaskRecord {
     pub fn is_live(&self) -> bool {
         !self.updates.latest().is_terminal()
     }
+
+    /// Whether the task may still run, and belongs to this executor.
+    pub(super) fn is_live_on(&self, executor_id: &ExecutorId) -> bool {
+        let launched = self.launched.as_ref();
+        self.is_live() && launched.is_some_and(|launched| launched.executor_id == *executor_id)
+    }
 }
 
 impl Checkpoint {
@@ -175,34 +180,5 @@ impl Checkpoint {
                     .iter()
                     .map(move |(executor_id, executor)| (framework_id, executor_id, executor))
             })
-    }
-
-    /// Whether an executor has a live task.
-    #[must_use]
-    pub fn has_live_task(&self, framework: &FrameworkId, executor: &ExecutorId) -> bool {
-        let Some(record) = self.frameworks.get(framework) else {
-            return false;
-        };
-        let live = record.tasks.values().filter(|task| task.is_live());
-        let mut launched = live.filter_map(|task| task.launched.as_ref());
-        launched.any(|launched| launched.executor_id == *executor)
-    }
-
-    /// The live tasks of one executor, in the order of their launch.
-    #[must_use]
-    pub fn live_tasks_of(&self, framework: &FrameworkId, executor: &ExecutorId) -> Vec<TaskId> {
-        let Some(record) = self.frameworks.get(framework) else {
-            return Vec::new();
-        };
-        let mut live: Vec<_> = record
-            .tasks
-            .iter()
-            .filter(|(_, task)| task.is_live())
-            .filter_map(|(task_id, task)| Some((task.launched.as_ref()?, task_id)))
-            .filter(|(launched, _)| launched.executor_id == *executor)
-            .map(|(launched, task_id)| (launched.order, task_id.clone()))
-            .collect();
-        live.sort();
-        live.into_iter().map(|(_, task_id)| task_id).collect()
     }
 }

@@ -54,7 +54,8 @@ pub struct Config {
     /// The minimum number of writes before the agent replaces its journal with a snapshot.
     pub snapshot_after_writes: u64,
     /// The maximum number of tasks, including those whose terminal update is not acknowledged yet.
-    /// The agent rejects additional tasks.
+    /// The agent rejects additional tasks. It stores the rejections only until it holds twice this
+    /// number, and sends each later one once.
     pub tasks_max: usize,
 }
 

@@ -10,7 +10,6 @@ use crate::message::executor::Event;
 use crate::model::{ExecutorInfo, Reason, TaskInfo, TaskState, Termination};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 impl AgentNode {
     /// Stores a new run of an executor and starts the timeout of its container. The caller must
@@ -167,7 +166,7 @@ impl AgentNode {
         let executor_id = &run.executor_id;
         let record = self.checkpoint.executor(framework_id, executor_id);
         let single = record.is_some_and(|record| record.command);
-        if (single || !run.used) && !self.checkpoint.has_live_task(framework_id, executor_id) {
+        if (single || !run.used) && !self.has_live_task(framework_id, executor_id) {
             self.end_executor(container_id, cx);
         }
     }
@@ -226,13 +225,7 @@ impl AgentNode {
         }
         let why = run.why.clone().unwrap_or_else(|| {
             if run.started {
-                let ended = status.map_or_else(
-                    || String::from("the executor ended"),
-                    |status| alloc::format!("the executor ended with status {status}"),
-                );
-                let text = [ended.as_str(), message].map(str::trim);
-                let text: Vec<_> = text.into_iter().filter(|part| !part.is_empty()).collect();
-                Termination::new(Reason::ExecutorTerminated, text.join(": "))
+                Termination::new(Reason::ExecutorTerminated, exit_message(status, message))
             } else {
                 Termination::new(Reason::ContainerLaunchFailed, message)
             }
@@ -266,7 +259,7 @@ impl AgentNode {
         status: Option<i32>,
         cx: &mut Context<'_>,
     ) {
-        for task_id in self.checkpoint.live_tasks_of(framework_id, executor_id) {
+        for task_id in self.live_tasks_of(framework_id, executor_id) {
             let task = self.checkpoint.task(framework_id, &task_id);
             let killed = task.is_some_and(|task| task.kill.is_some());
             let state = match (killed, why.reason) {
@@ -307,4 +300,18 @@ impl AgentNode {
         }
         self.report_if_drained(cx);
     }
+}
+
+/// The message for the tasks of an executor that has exited. `cause` is what the host reported.
+fn exit_message(status: Option<i32>, cause: &str) -> String {
+    let mut message = match status {
+        Some(status) => alloc::format!("the executor ended with status {status}"),
+        None => String::from("the executor ended"),
+    };
+    let cause = cause.trim();
+    if !cause.is_empty() {
+        message.push_str(": ");
+        message.push_str(cause);
+    }
+    message
 }

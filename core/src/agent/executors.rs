@@ -39,12 +39,12 @@ impl AgentNode {
                 unacknowledged_updates,
             } => {
                 self.attach(&message.container_id, peer, cx);
-                for status in &unacknowledged_updates {
+                for status in unacknowledged_updates {
                     self.on_update(&message.container_id, status, cx);
                 }
                 self.after_subscribe(&message.container_id, &unacknowledged_tasks, cx);
             }
-            Call::Update { status } => self.on_update(&message.container_id, &status, cx),
+            Call::Update { status } => self.on_update(&message.container_id, status, cx),
             Call::Message { data } => self.on_executor_message(&message.container_id, data, cx),
         }
     }
@@ -116,10 +116,10 @@ impl AgentNode {
             return;
         }
         let seen: BTreeSet<&TaskId> = seen.iter().map(|task| &task.task_id).collect();
-        let live = self.checkpoint.live_tasks_of(&framework_id, &executor_id);
-        let is_live: BTreeSet<&TaskId> = live.iter().collect();
+        let live = self.live_tasks_of(&framework_id, &executor_id);
         for task_id in &seen {
-            if !is_live.contains(task_id) {
+            let task = self.checkpoint.task(&framework_id, task_id);
+            if !task.is_some_and(|task| task.is_live_on(&executor_id)) {
                 let task_id = TaskId::clone(task_id);
                 let grace = None;
                 self.send_to_executor(container_id, Event::Kill { task_id, grace }, cx);
@@ -170,33 +170,20 @@ impl AgentNode {
             run.used |= !tasks.is_empty();
         }
         let mut rest = tasks;
-        while let Some(first) = rest.first() {
-            let group_of = |checkpoint: &super::Checkpoint, id: &TaskId| {
-                let task = checkpoint.task(framework_id, id);
-                task.and_then(|task| task.launched.as_ref()?.group.clone())
-            };
-            let group = group_of(&self.checkpoint, first);
-            let together = match group {
-                None => 1,
-                Some(_) => {
-                    let same = |id: &&TaskId| group_of(&self.checkpoint, id) == group;
-                    rest.iter().take_while(same).count()
-                }
-            };
-            let (now_tasks, later) = rest.split_at(together);
+        while let [first, later @ ..] = rest {
+            let launch_of = |id| self.checkpoint.task(framework_id, id)?.launched.as_ref();
+            let launched = launch_of(first).expect("only accepted tasks are handed over");
+            let task = Arc::clone(&launched.info);
             rest = later;
-            let infos: Vec<_> = now_tasks
-                .iter()
-                .filter_map(|id| {
-                    let task = self.checkpoint.task(framework_id, id)?;
-                    Some(Arc::clone(&task.launched.as_ref()?.info))
-                })
-                .collect();
-            let event = match (group, infos.as_slice()) {
-                (None, [task]) => Event::Launch {
-                    task: Arc::clone(task),
-                },
-                _ => Event::LaunchGroup { tasks: infos },
+            let event = if launched.group.is_some() {
+                let members = later.iter().map_while(launch_of);
+                let members = members.take_while(|other| other.group == launched.group);
+                let mut tasks = alloc::vec![task];
+                tasks.extend(members.map(|member| Arc::clone(&member.info)));
+                rest = &later[tasks.len() - 1..];
+                Event::LaunchGroup { tasks }
+            } else {
+                Event::Launch { task }
             };
             self.send_to_executor(container_id, event, cx);
         }

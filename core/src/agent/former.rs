@@ -26,7 +26,7 @@ impl AgentNode {
     pub fn former_executors(&self) -> Vec<FormerExecutor> {
         let executors = self.checkpoint.executors();
         let former = executors.filter_map(|(framework_id, executor_id, record)| {
-            let live = self.checkpoint.live_tasks_of(framework_id, executor_id);
+            let live = self.live_tasks_of(framework_id, executor_id);
             let tasks: Vec<_> = live
                 .iter()
                 .filter_map(|task_id| {

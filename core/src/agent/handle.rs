@@ -2,6 +2,7 @@
 //! the writes before them are durable.
 
 use super::invariants::INVARIANTS;
+use super::live_tasks::LiveTasks;
 use super::node::{AgentNode, Stage, Timer, Timers};
 use super::{Context, Effect, Input, Notice, Probe, Write};
 use crate::invariant::{self, Cost, Violation};
@@ -144,9 +145,10 @@ impl AgentNode {
         if self.writes_since_snapshot < self.look_after_writes {
             return;
         }
-        // Counting the records takes linear time, so `look_after_writes` skips the count until the
-        // journal may be too long.
-        let records = self.checkpoint.tasks().count() + self.checkpoint.executors().count();
+        // Counting the records visits every framework, so `look_after_writes` skips the count until
+        // the journal may be too long.
+        let frameworks = self.checkpoint.frameworks.values();
+        let records: usize = frameworks.map(|f| f.tasks.len() + f.executors.len()).sum();
         let long = self.config.snapshot_after_writes.max(4 * records as u64);
         if self.writes_since_snapshot < long {
             self.look_after_writes = long;
@@ -180,6 +182,9 @@ impl Machine for AgentNode {
         let cx = &mut Context { now, fx };
         assert!(cx.now.mono >= self.last, "time went backwards");
         self.last = cx.now.mono;
+        if self.live_tasks.is_none() {
+            self.live_tasks = Some(LiveTasks::build(&self.checkpoint));
+        }
         if self.stage == Stage::Starting {
             self.timers.cancel(&Timer::Start);
             self.start(cx);

@@ -1,6 +1,7 @@
 //! The invariants of the agent's state machine. They must hold after every input that it handles.
 
 use super::executor_run::ExecutorState;
+use super::live_tasks::LiveTasks;
 use super::node::{AgentNode, Stage, Timer};
 use super::updates::PENDING_MAX;
 use crate::invariant::{Cost, Invariant};
@@ -116,6 +117,17 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
                 return Err(format!("{} runs of {records} executors", agent.runs.len()));
             }
             Ok(())
+        },
+    },
+    Invariant {
+        id: "agent.live-tasks-are-indexed",
+        why: "The index of live tasks by executor agrees with the records of the tasks.",
+        cost: Cost::Linear,
+        holds: |agent| match &agent.live_tasks {
+            Some(index) if *index != LiveTasks::build(&agent.checkpoint) => {
+                Err(format!("{index:?}"))
+            }
+            _ => Ok(()),
         },
     },
     Invariant {

@@ -9,6 +9,7 @@
 //!   directory.
 //! - `tasks`, `executors` and `containers` execute the leader's commands; `status` is the status
 //!   update manager, and [`updates`] its data.
+//! - `limit` bounds the number of tasks; `live_tasks` indexes them by executor.
 //! - `compatibility` decides whether an agent may continue after its description has changed.
 //! - [`gang`] has the names that the tasks of a job on several hosts use.
 //! - `oversubscription` offers resources that tasks have requested but do not use.
@@ -33,7 +34,9 @@ pub mod gang;
 mod handle;
 mod input;
 mod invariants;
+mod limit;
 mod link;
+mod live_tasks;
 mod node;
 mod notice;
 mod operations;

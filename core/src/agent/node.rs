@@ -1,7 +1,9 @@
 //! The agent's state, and how its handlers emit effects.
 
 use super::executor_run::{ExecutorRun, ExecutorState};
+use super::limit::TaskLoad;
 use super::link::Registration;
+use super::live_tasks::LiveTasks;
 use super::pings::Pings;
 use super::{Checkpoint, Config, Context, Effect, Recovered, Write};
 use crate::durable::Parked;
@@ -113,6 +115,12 @@ pub struct AgentNode {
     /// The revocable resources that were last reported to the leader.
     pub(super) revocable: Resources,
     pub(super) last: Time,
+    /// The highest load about which the agent has warned.
+    #[serde(default)]
+    pub(super) reported_load: TaskLoad,
+    /// An index of `checkpoint`. `None` between decoding an agent and its next input.
+    #[serde(skip)]
+    pub(super) live_tasks: Option<LiveTasks>,
 }
 
 pub(super) type Timers = crate::timers::Timers<Timer>;
@@ -159,6 +167,7 @@ impl AgentNode {
             live_containers: recovered.live_containers,
             lost_in_recovery: 0,
             stage: Stage::Starting,
+            live_tasks: Some(LiveTasks::build(&checkpoint)),
             checkpoint,
             parked: Parked::default(),
             writes_since_snapshot: recovered.writes.len() as u64,
@@ -177,6 +186,7 @@ impl AgentNode {
             full: false,
             revocable: Resources::EMPTY,
             last: now.mono,
+            reported_load: TaskLoad::Normal,
         }
     }
 
@@ -252,9 +262,28 @@ impl AgentNode {
         self.stage == Stage::Ended
     }
 
+    pub(super) fn live_tasks(&self) -> &LiveTasks {
+        let index = self.live_tasks.as_ref();
+        index.expect("the index is built before an input is handled")
+    }
+
+    /// The live tasks of one executor, in the order of their launch.
+    pub(super) fn live_tasks_of(&self, f: &FrameworkId, e: &ExecutorId) -> Vec<TaskId> {
+        let live = self.live_tasks().of(&self.checkpoint, f, e);
+        live.cloned().collect()
+    }
+
+    pub(super) fn has_live_task(&self, f: &FrameworkId, e: &ExecutorId) -> bool {
+        let mut live = self.live_tasks().of(&self.checkpoint, f, e);
+        live.next().is_some()
+    }
+
     /// Applies a write to the in-memory checkpoint, and emits `Effect::Persist` so that the driver
     /// stores the write on disk.
     pub(super) fn persist(&mut self, write: Write, cx: &mut Context<'_>) {
+        if let Some(index) = &mut self.live_tasks {
+            index.apply(&write, &self.checkpoint);
+        }
         self.checkpoint.apply(&write);
         self.writes_since_snapshot += 1;
         let sequence = self.parked.issue();

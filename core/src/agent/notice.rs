@@ -131,6 +131,17 @@ pub enum Notice {
     },
     /// The agent executed a rare code path that the tests must cover.
     Probe(Probe),
+    /// The agent is close to its limit of tasks, or has reached it.
+    ManyTasks {
+        /// The number of tasks that count towards the limit.
+        tasks: usize,
+        /// How many of those tasks have ended, and only wait for an acknowledgement.
+        ended: usize,
+        /// The limit.
+        tasks_max: usize,
+        /// Whether the agent has rejected a task because of the limit.
+        rejects: bool,
+    },
 }
 
 /// Rare code paths that the tests must cover.
@@ -165,6 +176,8 @@ pub enum Probe {
     NotObeyed,
     /// The master sent an operation again that the agent already has.
     OperationRepeated,
+    /// The agent holds so many unacknowledged tasks that it did not store a task's rejection.
+    RejectionNotStored,
 }
 
 impl fmt::Display for LostMaster {
@@ -246,6 +259,21 @@ impl fmt::Display for Notice {
             }
             Notice::Refused { what } => write!(f, "refused: {what}"),
             Notice::Probe(probe) => write!(f, "probe {}", probe.id()),
+            Notice::ManyTasks {
+                tasks,
+                ended,
+                tasks_max,
+                rejects,
+            } => write!(
+                f,
+                "{} new tasks: it has {tasks} of at most {tasks_max}, and {ended} of them have \
+                 ended and wait for a scheduler to acknowledge their updates",
+                if *rejects {
+                    "rejects"
+                } else {
+                    "will soon reject"
+                }
+            ),
         }
     }
 }

@@ -46,6 +46,20 @@ impl Pings {
 }
 
 impl AgentNode {
+    /// The connection on which the agent would answer a ping at once, if there is one. A driver
+    /// that has a backlog of inputs may answer in the agent's place on this connection, but only
+    /// after it has sent one of the agent's own answers there.
+    #[must_use]
+    pub fn answers_pings(&self) -> Option<Peer> {
+        let is_stalled = self.pings.stalled.is_some_and(|(durable, since)| {
+            durable == self.parked.durable() && self.last.since(since) >= DISK_STALL_MAX
+        });
+        if is_stalled || !self.pings.has_arrived {
+            return None;
+        }
+        self.registration.registered()
+    }
+
     pub(super) fn on_ping(&mut self, peer: Peer, registered: bool, cx: &mut Context<'_>) {
         let message = ToMaster::Pong;
         let pong = Effect::ToMaster { peer, message };

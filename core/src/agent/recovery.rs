@@ -109,6 +109,7 @@ impl AgentNode {
     /// of its starts, and the reservations and volumes that frameworks and operators have created.
     pub(super) fn retire(&mut self, cx: &mut Context<'_>) {
         self.pause_updates();
+        self.preempted.clear();
         self.persist(Write::Retired, cx);
     }
 
@@ -159,9 +160,10 @@ impl AgentNode {
             let message = "the executor ended while the agent was down";
             Termination::new(Reason::ExecutorTerminated, message)
         };
+        let live: BTreeSet<_> = self.live_containers.drain(..).collect();
         let mut lost = 0;
         for (framework_id, executor_id, container_id, ending) in executors {
-            if !self.live_containers.contains(&container_id) {
+            if !live.contains(&container_id) {
                 lost += 1;
                 self.forget_executor(&framework_id, &executor_id, &why, None, cx);
                 continue;
@@ -173,7 +175,6 @@ impl AgentNode {
                 self.destroy(&container_id, cx);
             }
         }
-        self.live_containers.clear();
         lost
     }
 

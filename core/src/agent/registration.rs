@@ -329,7 +329,7 @@ impl AgentNode {
             return;
         }
         self.note_cluster(cluster, cx);
-        let tasks = self.checkpoint.tasks().count();
+        let tasks = self.checkpoint.task_count();
         cx.notice(Notice::Reregistered { ballot, tasks });
         self.resume_updates(cx);
         for message in core::mem::take(&mut self.registration.untold_exits) {

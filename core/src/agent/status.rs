@@ -24,7 +24,7 @@ impl AgentNode {
     pub(super) fn on_update(
         &mut self,
         container_id: &ContainerId,
-        status: &Arc<TaskStatus>,
+        mut status: Arc<TaskStatus>,
         cx: &mut Context<'_>,
     ) {
         let run = self
@@ -34,6 +34,7 @@ impl AgentNode {
         let framework_id = run.framework_id.clone();
         let executor_id = run.executor_id.clone();
         let task_id = status.task_id.clone();
+        let update_id = status.update_id;
         let task = self.checkpoint.task(&framework_id, &task_id);
         let launched = task.and_then(|task| task.launched.as_ref());
         if launched.is_some_and(|launched| launched.executor_id != executor_id) {
@@ -48,24 +49,29 @@ impl AgentNode {
             // `judge` accepts GONE_BY_OPERATOR: it also replays the journals of older versions,
             // which stored that state.
             _ if status.state.is_set_by_masters() => Verdict::Malformed,
-            Some(task) => task.updates.judge(status),
+            Some(task) => task.updates.judge(&status),
             // The agent has no record of the task: its terminal update was already acknowledged, or
             // its framework was torn down. So treat the update as a repetition.
-            None if status.update_id.is_some() => Verdict::Repeated,
+            None if update_id.is_some() => Verdict::Repeated,
             None => Verdict::Malformed,
         };
         match verdict {
             Verdict::New => {
-                let status = Arc::new(TaskStatus {
-                    source: Source::Executor,
-                    agent_id: self.checkpoint.agent_id.clone(),
-                    executor_id: Some(executor_id),
-                    timestamp: match status.timestamp {
-                        Wall(0) => cx.now.wall,
-                        set => set,
-                    },
-                    ..TaskStatus::clone(status)
-                });
+                let agent_id = &self.checkpoint.agent_id;
+                let is_complete = status.source == Source::Executor
+                    && status.agent_id == *agent_id
+                    && status.executor_id.as_ref() == Some(&executor_id)
+                    && status.timestamp != Wall(0);
+                // A built-in executor still holds its status, so a change would copy it.
+                if !is_complete {
+                    let status = Arc::make_mut(&mut status);
+                    status.source = Source::Executor;
+                    status.agent_id.clone_from(agent_id);
+                    status.executor_id = Some(executor_id);
+                    if status.timestamp == Wall(0) {
+                        status.timestamp = cx.now.wall;
+                    }
+                }
                 self.take_update(&framework_id, status, cx);
             }
             Verdict::Repeated => cx.probe(Probe::UpdateRepeated),
@@ -81,7 +87,7 @@ impl AgentNode {
                 return;
             }
         }
-        if let Some(update_id) = status.update_id {
+        if let Some(update_id) = update_id {
             let event = Event::Acknowledged { task_id, update_id };
             self.send_to_executor(container_id, event, cx);
         }
@@ -117,13 +123,10 @@ impl AgentNode {
 
     /// Remembers that the kill that follows is a preemption.
     pub(super) fn on_preempt(&mut self, framework_id: FrameworkId, task: TaskId, message: String) {
-        self.preempted.insert((framework_id, task), message);
-        // Drop the entries of tasks that are unknown, or were removed without a terminal status.
-        let checkpoint = &self.checkpoint;
-        self.preempted.retain(|(framework_id, task_id), _| {
-            let record = checkpoint.task(framework_id, task_id);
-            record.is_some_and(TaskRecord::is_live)
-        });
+        let record = self.checkpoint.task(&framework_id, &task);
+        if record.is_some_and(TaskRecord::is_live) {
+            self.preempted.insert((framework_id, task), message);
+        }
     }
 
     fn with_preemption_reason(
@@ -131,11 +134,12 @@ impl AgentNode {
         framework_id: &FrameworkId,
         status: Arc<TaskStatus>,
     ) -> Arc<TaskStatus> {
-        let record = self.checkpoint.task(framework_id, &status.task_id);
-        let stored = record.and_then(|record| record.preemption.as_ref());
-        if stored.is_none() && self.preempted.is_empty() {
+        let is_kill = matches!(status.state, TaskState::Killing | TaskState::Killed);
+        if !is_kill && self.preempted.is_empty() {
             return status;
         }
+        let record = self.checkpoint.task(framework_id, &status.task_id);
+        let stored = record.and_then(|record| record.preemption.as_ref());
         // The kill of a task that has not reached its executor is not stored.
         let key = (framework_id.clone(), status.task_id.clone());
         let message = stored.or(self.preempted.get(&key));
@@ -243,12 +247,26 @@ impl AgentNode {
         }
         cx.probe(Probe::TaskUnknown);
         let state = TaskState::Dropped.visible_to(self.is_partition_aware(framework_id));
+        let message = "the agent does not know the task";
+        let status = (state, Reason::Reconciliation, message);
+        self.send_unstored(framework_id, task_id, status, cx);
+    }
+
+    /// Sends the terminal update of a task that has no record. The update has no id, so it is sent
+    /// once and is not acknowledged.
+    pub(super) fn send_unstored(
+        &mut self,
+        framework_id: &FrameworkId,
+        task_id: &TaskId,
+        (state, reason, message): FinalStatus<'_>,
+        cx: &mut Context<'_>,
+    ) {
         let status = TaskStatus {
             task_id: task_id.clone(),
             state,
             source: Source::Agent,
-            reason: Some(Reason::Reconciliation),
-            message: String::from("the agent does not know the task"),
+            reason: Some(reason),
+            message: String::from(message),
             agent_id: self.checkpoint.agent_id.clone(),
             executor_id: None,
             timestamp: cx.now.wall,
@@ -281,14 +299,18 @@ impl AgentNode {
             cx.probe(Probe::AcknowledgementIgnored);
             return;
         }
+        let has_next = task.is_some_and(|task| task.updates.pending().nth(1).is_some());
         let write = Write::UpdateAcknowledged {
             framework_id: framework_id.clone(),
             task_id: task_id.clone(),
             update_id,
         };
         self.persist(write, cx);
-        self.stop_flight(framework_id, task_id);
-        self.forward(framework_id, task_id, cx);
+        if has_next {
+            self.send_head((framework_id.clone(), task_id.clone()), 0, cx);
+        } else {
+            self.stop_flight(framework_id, task_id);
+        }
     }
 
     /// Sends a task's oldest unacknowledged update, unless it was sent already or there is no
@@ -339,10 +361,14 @@ impl AgentNode {
     /// Resends the unacknowledged status updates of a framework whose scheduler has reconnected and
     /// may have missed them. The next regular retry could be minutes away.
     pub(super) fn repeat_updates(&mut self, framework_id: &FrameworkId, cx: &mut Context<'_>) {
-        let in_flight = self.flights.keys().filter(|(of, _)| of == framework_id);
-        for (framework_id, task_id) in in_flight.cloned().collect::<Vec<_>>() {
-            self.stop_flight(&framework_id, &task_id);
-            self.forward(&framework_id, &task_id, cx);
+        let framework = self.checkpoint.frameworks.get(framework_id);
+        let tasks = framework.iter().flat_map(|framework| &framework.tasks);
+        let waiting: Vec<_> = tasks
+            .filter(|(_, task)| task.updates.head().is_some())
+            .map(|(task_id, _)| (framework_id.clone(), task_id.clone()))
+            .collect();
+        for key in waiting {
+            self.send_head(key, 0, cx);
         }
         self.repeat_operations(framework_id, cx);
     }

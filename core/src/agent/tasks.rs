@@ -1,6 +1,7 @@
 //! Tasks: executes the leader's commands to run, kill and drain.
 
 use super::executor_run::ExecutorState;
+use super::limit::TOO_MANY_TASKS;
 use super::node::{AgentNode, Drain, Stage, Timer};
 use super::status::FinalStatus;
 use super::{Context, Notice, Probe, Write};
@@ -9,6 +10,7 @@ use crate::message::agent::{ToAgent, ToMaster};
 use crate::message::executor::Event;
 use crate::model::{DrainConfig, ExecutorInfo, FrameworkInfo, Reason, TaskInfo, TaskState};
 use crate::resources::Resources;
+use alloc::borrow::Cow;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -104,7 +106,8 @@ impl AgentNode {
             return;
         };
         let record = self.checkpoint.frameworks.get(&framework_id);
-        if record.and_then(|record| record.info.as_ref()) == Some(framework) {
+        let stored = record.and_then(|record| record.info.as_ref());
+        if stored.is_some_and(|stored| Arc::ptr_eq(stored, framework) || stored == framework) {
             return;
         }
         let info = Arc::clone(framework);
@@ -154,11 +157,12 @@ impl AgentNode {
             cx.probe(Probe::RunRepeated);
             return;
         }
+        self.warn_of_load(tasks.len(), cx);
         let (executor, command) = match self.executor_for(framework_id, tasks, group) {
             Ok(executor) => executor,
             Err(told) => {
                 for task in tasks {
-                    self.end_task(framework_id, &task.task_id, told, cx);
+                    self.reject_task(framework_id, &task.task_id, told, cx);
                 }
                 return;
             }
@@ -171,13 +175,12 @@ impl AgentNode {
             Some(container_id) => container_id.clone(),
             None => self.launch_executor(&executor, command, cx),
         };
-        let ids: Vec<_> = tasks.iter().map(|task| task.task_id.clone()).collect();
         for task in tasks {
             let write = Write::TaskLaunched {
                 framework_id: framework_id.clone(),
                 task: Arc::clone(task),
                 executor_id: executor.executor_id.clone(),
-                group: group.then(|| ids[0].clone()),
+                group: group.then(|| tasks[0].task_id.clone()),
             };
             self.persist(write, cx);
             cx.notice(Notice::TaskAccepted {
@@ -192,6 +195,7 @@ impl AgentNode {
             .get(&container_id)
             .is_some_and(|run| run.peer.is_some())
         {
+            let ids: Vec<_> = tasks.iter().map(|task| task.task_id.clone()).collect();
             self.hand_over(&container_id, framework_id, &ids, cx);
         }
     }
@@ -201,7 +205,7 @@ impl AgentNode {
         let is_other = |task: &Arc<TaskInfo>| Some(&task.agent_id) != self.agent_id();
         let is_missing = |task: &Arc<TaskInfo>| !self.has_kept(&task.resources);
         let why = if self.checkpoint.task_count() + tasks.len() > self.config.tasks_max {
-            "the agent has too many tasks"
+            TOO_MANY_TASKS
         } else if tasks.iter().any(is_other) {
             return Some((Reason::AgentUnknown, "the task is meant for another agent"));
         } else if tasks.iter().any(is_missing) {
@@ -230,8 +234,8 @@ impl AgentNode {
             return dropped(reason, why);
         }
         let first = &tasks[0];
-        let ids: BTreeSet<_> = tasks.iter().map(|task| &task.task_id).collect();
-        if ids.len() < tasks.len() {
+        let ids = tasks.iter().map(|task| &task.task_id);
+        if group && ids.collect::<BTreeSet<_>>().len() < tasks.len() {
             return invalid("the group contains a task twice");
         }
         let of_executor = first.executor.iter().map(|executor| &executor.resources);
@@ -347,18 +351,9 @@ impl AgentNode {
         cx: &mut Context<'_>,
     ) {
         cx.probe(Probe::KilledBeforeLaunch);
-        let task = self.checkpoint.task(framework_id, task_id);
-        let group = task.and_then(|task| task.launched.as_ref()?.group.clone());
+        let index = self.live_tasks();
         let mut together = alloc::vec![task_id.clone()];
-        if group.is_some()
-            && let Some(framework) = self.checkpoint.frameworks.get(framework_id)
-        {
-            let of_group = framework.tasks.iter().filter(|(id, task)| {
-                let same = |launched: &super::checkpoint::Launched| launched.group == group;
-                *id != task_id && task.launched.as_ref().is_some_and(same)
-            });
-            together.extend(of_group.map(|(id, _)| id.clone()));
-        }
+        together.extend(index.rest_of_group(&self.checkpoint, framework_id, task_id));
         for task_id in together {
             let told = (
                 TaskState::Killed,
@@ -414,6 +409,7 @@ impl AgentNode {
         let containers: Vec<_> = executors.map(|e| e.container_id.clone()).collect();
         for task_id in &tasks {
             self.stop_flight(f, task_id);
+            self.preempted.remove(&(f.clone(), task_id.clone()));
         }
         let framework_id = f.clone();
         self.persist(Write::FrameworkTornDown { framework_id }, cx);
@@ -458,20 +454,20 @@ fn command_executor_name(task: &TaskInfo) -> String {
     /// truncated, as in Mesos.
     const SHOWN_MAX: usize = 15;
     let command = task.command.as_ref();
-    let text = command.map_or_else(String::new, |command| match command.shell {
-        true => command.value.clone(),
-        false => alloc::format!("[{}, {}]", command.value, command.arguments.join(", ")),
-    });
-    let shown = if text.chars().count() > SHOWN_MAX {
-        let cut: String = text.chars().take(SHOWN_MAX - 3).collect();
-        cut + "..."
-    } else {
-        text
+    let (before, text, after) = match command {
+        Some(command) if command.shell => ("sh -c '", Cow::from(&command.value), "'"),
+        Some(command) => {
+            let text = alloc::format!("[{}, {}]", command.value, command.arguments.join(", "));
+            ("", Cow::from(text), "")
+        }
+        None => ("", Cow::from(""), ""),
     };
-    let how = command
-        .filter(|command| command.shell)
-        .map_or("", |_| "sh -c ");
-    let quote = if how.is_empty() { "" } else { "'" };
-    let id = &task.task_id;
-    alloc::format!("Command Executor (Task: {id}) (Command: {how}{quote}{shown}{quote})")
+    let start_of = |character| text.char_indices().nth(character).map(|(at, _)| at);
+    let (shown, dots) = match (start_of(SHOWN_MAX - 3), start_of(SHOWN_MAX)) {
+        (Some(end), Some(_)) => (&text[..end], "..."),
+        _ => (&text[..], ""),
+    };
+    let id = task.task_id.as_str();
+    let start = "Command Executor (Task: ";
+    [start, id, ") (Command: ", before, shown, dots, after, ")"].concat()
 }

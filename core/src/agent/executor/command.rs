@@ -439,8 +439,7 @@ impl CommandExecutor {
             return;
         }
         let ends = self.shutting_down || (self.mode != Mode::Shared && self.used);
-        let done = self.tasks.values().all(|task| task.phase == Phase::Ended);
-        if !ends || !done {
+        if !ends || self.tasks.values().any(|task| task.phase != Phase::Ended) {
             return;
         }
         if self.driver.is_flushed() {

@@ -3,6 +3,7 @@ mod crashes;
 mod draining;
 mod executors;
 mod host;
+mod limit;
 mod operations;
 mod oversubscription;
 mod pings;
