@@ -46,22 +46,26 @@ impl Updates {
 
     /// Records that the logic has handled the update.
     pub(super) fn on_handled(&mut self, status: &TaskStatus) {
-        assert!(
-            !self.was_handled(status),
-            "an update was handed to the logic twice"
-        );
-        if let Some(id) = status.update_id {
-            let task = self.tasks.entry(status.task_id.clone()).or_default();
-            if task.handled.len() == REMEMBERED_PER_TASK {
-                task.handled.remove(0);
+        let task = match status.update_id {
+            Some(id) => {
+                let task = self.tasks.entry(status.task_id.clone()).or_default();
+                assert!(
+                    !task.handled.contains(&id),
+                    "an update was handed to the logic twice"
+                );
+                if task.handled.len() == REMEMBERED_PER_TASK {
+                    task.handled.remove(0);
+                }
+                task.handled.push(id);
+                Some(task)
             }
-            task.handled.push(id);
-        }
+            None => self.tasks.get_mut(&status.task_id),
+        };
         // An unreachable or unknown task may never get another update. Treat it as ended, so that
         // its record is eventually removed.
         let over = status.state.is_terminal()
             || matches!(status.state, TaskState::Unreachable | TaskState::Unknown);
-        if let Some(task) = self.tasks.get_mut(&status.task_id)
+        if let Some(task) = task
             && over
             && !task.completed
         {

@@ -1,5 +1,6 @@
 //! How frameworks answer offers, and request or suppress them.
 
+use crate::ids::OfferId;
 use crate::message::scheduler::Call;
 use crate::model::{Filters, Offer, OfferOperation, TaskInfo};
 use crate::outbox::Outbox;
@@ -52,33 +53,27 @@ pub fn answer(
     filters: Filters,
     out: &mut Outbox<Action>,
 ) {
-    let unused = accept(offers, tasks, filters, out);
+    let mut unused = Vec::new();
+    for (offer, tasks) in offers.iter().zip(tasks) {
+        if tasks.is_empty() {
+            unused.push(offer.id.clone());
+        } else {
+            out.push(accept(offer.id.clone(), tasks, filters));
+        }
+    }
     if !unused.is_empty() {
         out.push(Action::Call(Call::Decline {
-            offer_ids: unused.iter().map(|offer| offer.id.clone()).collect(),
+            offer_ids: unused,
             filters,
         }));
     }
 }
 
-/// Accepts the offers that have tasks, as [`answer`] does. Returns the others.
-pub(super) fn accept(
-    offers: &[Arc<Offer>],
-    tasks: Vec<Vec<Arc<TaskInfo>>>,
-    filters: Filters,
-    out: &mut Outbox<Action>,
-) -> Vec<Arc<Offer>> {
-    let mut unused = Vec::new();
-    for (offer, tasks) in offers.iter().zip(tasks) {
-        if tasks.is_empty() {
-            unused.push(Arc::clone(offer));
-            continue;
-        }
-        out.push(Action::Call(Call::Accept {
-            offer_ids: vec![offer.id.clone()],
-            operations: vec![OfferOperation::Launch(tasks)],
-            filters,
-        }));
-    }
-    unused
+/// The call that launches tasks on one offer.
+pub(super) fn accept(offer_id: OfferId, tasks: Vec<Arc<TaskInfo>>, filters: Filters) -> Action {
+    Action::Call(Call::Accept {
+        offer_ids: vec![offer_id],
+        operations: vec![OfferOperation::Launch(tasks)],
+        filters,
+    })
 }

@@ -87,7 +87,7 @@ impl TaskTemplate {
     /// If the template's name is invalid; see [`Self::validate`].
     #[must_use]
     pub fn task_id(&self, part: u64, serial: u64) -> TaskId {
-        TaskId::new(&format!("{}.{part}.{serial}", self.name))
+        TaskId::format(format_args!("{}.{part}.{serial}", self.name))
             .expect("a validated name and two numbers make an id")
     }
 

@@ -159,9 +159,11 @@ impl Arrivals {
         match self {
             Arrivals::Random(random) => {
                 let mut length = rng.fork(&format!("length-{number}"));
-                let mut luck = rng.fork(&format!("luck-{number}-{attempt}"));
                 let runs_for = length.between(random.duration_min, random.duration_max);
-                let fails = luck.chance(u64::from(random.failures_per_mille), 1_000);
+                let fails = random.failures_per_mille > 0 && {
+                    let mut luck = rng.fork(&format!("luck-{number}-{attempt}"));
+                    luck.chance(u64::from(random.failures_per_mille), 1_000)
+                };
                 Script::exit(runs_for, u8::from(fails)).to_command()
             }
             Arrivals::List(jobs) => {

@@ -43,7 +43,9 @@ pub(super) const INVARIANTS: &[Invariant<Batch>] = &[
                 if run.attempt == 0 || run.attempt > outstanding.attempts {
                     return Err(format!("job {job} never had start {}", run.attempt));
                 }
-                if batch.unwanted.contains(&batch.task_id(*job, run.attempt)) {
+                if !batch.unwanted.is_empty()
+                    && batch.unwanted.contains(&batch.task_id(*job, run.attempt))
+                {
                     return Err(format!("the start of job {job} is being killed"));
                 }
             }

@@ -27,7 +27,7 @@ impl Batch {
             return;
         }
         let offers = core::mem::take(&mut self.kept);
-        self.kept = self.place(&offers, cx);
+        self.kept = self.place(offers, cx);
     }
 
     /// Keeps some of the unused offers for the next jobs, and declines the rest.

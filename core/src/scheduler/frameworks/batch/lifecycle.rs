@@ -11,7 +11,6 @@ use crate::scheduler::KillCause;
 use crate::time::Now;
 use crate::timers::Timers;
 use alloc::sync::Arc;
-use alloc::vec;
 use alloc::vec::Vec;
 
 impl Batch {
@@ -102,45 +101,69 @@ impl Batch {
 
     /// Starts waiting jobs in the order of their arrival, and keeps or declines unused offers.
     pub(super) fn on_offers(&mut self, offers: &[Arc<Offer>], cx: &mut Context<'_>) {
-        let unused = self.place(offers, cx);
+        let unused = self.place(offers.to_vec(), cx);
         self.keep_or_decline(unused, cx);
     }
 
     /// Starts waiting jobs on offers. Returns the unused offers.
-    pub(super) fn place(&mut self, offers: &[Arc<Offer>], cx: &mut Context<'_>) -> Vec<Arc<Offer>> {
-        let mut tasks: Vec<Vec<Arc<TaskInfo>>> = vec![Vec::new(); offers.len()];
+    pub(super) fn place(
+        &mut self,
+        mut offers: Vec<Arc<Offer>>,
+        cx: &mut Context<'_>,
+    ) -> Vec<Arc<Offer>> {
         let mut launches = Vec::new();
-        let alike = self.config.arrivals.are_alike();
-        for (offer, tasks) in offers.iter().zip(&mut tasks) {
-            let mut room = Room::new(&offer.resources);
-            // Sizes that did not fit this offer are not tried again on it.
-            let mut too_large: Vec<Resources> = Vec::new();
-            let mut next = self.waiting.first().copied();
-            while let Some(job) = next {
-                let wanted = self
-                    .config
-                    .arrivals
-                    .resources(job)
-                    .unwrap_or(&self.config.task.resources);
-                let is_known = too_large.contains(wanted);
-                let taken = if is_known { None } else { room.take(wanted) };
-                if let Some(resources) = taken {
-                    let (launch, task) = self.start(job, offer, resources, cx);
-                    tasks.push(task);
-                    launches.push(launch);
-                } else if alike {
-                    break;
-                } else if !is_known {
-                    too_large.push(wanted.clone());
-                }
-                next = self.waiting.range(job + 1..).next().copied();
+        let mut used = Vec::new();
+        offers.retain(|offer| {
+            if self.waiting.is_empty() {
+                return true;
             }
-        }
+            let tasks = self.fill(offer, &mut launches, cx);
+            if tasks.is_empty() {
+                return true;
+            }
+            used.push((offer.id.clone(), tasks));
+            false
+        });
         if !launches.is_empty() {
             cx.persist(&Record::Launched(launches));
         }
         let filters = filters(self.waiting.is_empty(), self.config.refuse);
-        accept(offers, tasks, filters, cx.fx)
+        for (offer_id, tasks) in used {
+            cx.push(accept(offer_id, tasks, filters));
+        }
+        offers
+    }
+
+    /// Starts the waiting jobs that fit on an offer, and adds them to `launches`. Returns their
+    /// tasks.
+    fn fill(
+        &mut self,
+        offer: &Offer,
+        launches: &mut Vec<Launch>,
+        cx: &mut Context<'_>,
+    ) -> Vec<Arc<TaskInfo>> {
+        let mut tasks = Vec::new();
+        let mut room = Room::new(&offer.resources);
+        // Sizes that did not fit this offer are not tried again on it.
+        let mut too_large: Vec<Resources> = Vec::new();
+        let mut next = self.waiting.first().copied();
+        while let Some(job) = next {
+            let own = self.config.arrivals.resources(job);
+            let wanted = own.unwrap_or(&self.config.task.resources);
+            let is_known = too_large.contains(wanted);
+            let taken = if is_known { None } else { room.take(wanted) };
+            if let Some(resources) = taken {
+                let (launch, task) = self.start(job, offer, resources, cx);
+                tasks.push(task);
+                launches.push(launch);
+            } else if self.are_alike {
+                break;
+            } else if !is_known {
+                too_large.push(wanted.clone());
+            }
+            next = self.waiting.range(job + 1..).next().copied();
+        }
+        tasks
     }
 
     /// Starts a job on an offer, with resources taken from it.

@@ -98,6 +98,8 @@ pub struct Waiting {
 #[derive(Clone, Debug)]
 pub struct Batch {
     config: Config,
+    /// Whether all jobs need the same resources.
+    are_alike: bool,
     rng: Rng,
     outstanding: BTreeMap<u64, Outstanding>,
     /// Jobs without a task that may be started now, in order of arrival.
@@ -126,6 +128,7 @@ impl Batch {
     pub fn new(config: Config, rng: &Rng) -> Result<Batch, ConfigError> {
         config.validate()?;
         Ok(Batch {
+            are_alike: config.arrivals.are_alike(),
             rng: rng.fork("jobs"),
             outstanding: BTreeMap::new(),
             waiting: BTreeSet::new(),

@@ -2,9 +2,9 @@ use super::placement::Census;
 use super::{Service, Timer};
 use crate::invariant::{Cost, Invariant};
 use crate::model::TaskState;
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 /// The invariants of a service.
 pub(super) const INVARIANTS: &[Invariant<Service>] = &[
@@ -50,20 +50,25 @@ pub(super) const INVARIANTS: &[Invariant<Service>] = &[
 ];
 
 fn serials_are_unique(service: &Service) -> Result<(), String> {
-    let mut ids = BTreeSet::new();
+    let mut tasks = Vec::new();
     for (number, instance) in &service.instances {
         if let Some(run) = &instance.run {
-            ids.insert(service.task_id(*number, run));
+            tasks.push((run.serial, u64::from(*number)));
         }
     }
-    ids.extend(service.unwanted.ids().cloned());
-    let mut seen = BTreeSet::new();
-    let parsed = ids.iter().filter_map(|id| service.config.task.parse(id));
-    for (_, serial) in parsed {
+    for id in service.unwanted.ids() {
+        if let Some((number, serial)) = service.config.task.parse(id) {
+            tasks.push((serial, number));
+        }
+    }
+    tasks.sort_unstable();
+    tasks.dedup();
+    let mut previous = None;
+    for (serial, _) in tasks {
         if serial > service.serial {
             return Err(format!("serial {serial} was never given out"));
         }
-        if !seen.insert(serial) {
+        if previous.replace(serial) == Some(serial) {
             return Err(format!("serial {serial} was given out twice"));
         }
     }
