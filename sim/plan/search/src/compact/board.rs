@@ -14,7 +14,7 @@ use tepui_core::placement::{Devices, Free, Shape};
 const TREES_MAX: usize = 1024;
 
 /// Which scores a tournament holds.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 enum Scores {
     /// All machines with enough free resources have the same score, so the first one wins.
     Equal,
@@ -50,8 +50,9 @@ pub(super) struct Board<'a> {
     /// inverse permutation.
     order: Vec<usize>,
     rank: Vec<u32>,
-    /// The scores of all machines, by a task's shape and the reservations that it may use.
-    trees: BTreeMap<(Scores, Shape, Vec<u32>), Tournament>,
+    /// The scores of all machines, by [`Scores`], a task's shape and the reservations that it may
+    /// use.
+    trees: [BTreeMap<(Shape, Vec<u32>), Tournament>; 2],
     changes: Vec<u32>,
     marks: (Vec<u64>, u64),
 }
@@ -85,7 +86,7 @@ impl<'a> Board<'a> {
             steps: 0,
             order: (0..count).collect(),
             rank: (0..count as u32).collect(),
-            trees: BTreeMap::new(),
+            trees: Default::default(),
             changes: Vec::new(),
             marks: (vec![0; count], 0),
         }
@@ -98,7 +99,7 @@ impl<'a> Board<'a> {
             self.rank[*machine] = rank as u32;
         }
         self.order = order;
-        self.trees.clear();
+        self.trees = Default::default();
     }
 
     /// Charges the work so far to a budget. Returns whether the search may continue.
@@ -199,7 +200,14 @@ impl<'a> Board<'a> {
     pub(super) fn first(&mut self, task: usize) -> Option<Placement> {
         // The charge is that of trying the machines in order, whatever was remembered.
         let before = self.steps;
-        let rank = self.winner(task, Scores::Equal, |_, _| 0);
+        let rank = if self.trees[Scores::Equal as usize].len() < TREES_MAX {
+            self.winner(task, Scores::Equal, |_, _| 0)
+        } else {
+            // With so many shapes, updating their trees costs more than trying the machines.
+            let shape = self.shape(task);
+            let mut all = self.order.iter();
+            all.position(|one| self.free[*one].fits(shape) && self.allows(task, *one))
+        };
         self.steps = before + 5 + rank.unwrap_or(self.order.len()) as u64 / 2;
         Some(self.usual(task, self.order[rank?]))
     }
@@ -224,10 +232,8 @@ impl<'a> Board<'a> {
         scores: Scores,
         score: impl Fn(&mut Board<'a>, usize) -> i64,
     ) -> Option<usize> {
-        let chain = self.tenant(task).chain().to_vec();
-        let key = (scores, *self.shape(task), chain);
-        let mut tree = self
-            .trees
+        let key = (*self.shape(task), self.tenant(task).chain().to_vec());
+        let mut tree = self.trees[scores as usize]
             .remove(&key)
             .unwrap_or_else(|| Tournament::new(self.free.len()));
         let ((mut marks, mark), changes) = (take(&mut self.marks), take(&mut self.changes));
@@ -246,8 +252,9 @@ impl<'a> Board<'a> {
             self.allows(task, self.order[rank])
         });
         self.steps += steps;
-        if self.trees.len() < TREES_MAX {
-            self.trees.insert(key, tree);
+        let trees = &mut self.trees[scores as usize];
+        if trees.len() < TREES_MAX {
+            trees.insert(key, tree);
         }
         rank
     }
