@@ -287,8 +287,8 @@ impl Spread {
         })
     }
 
-    /// The text of each constraint.
-    pub(crate) fn texts(&self) -> Vec<String> {
+    /// Each constraint as a string.
+    pub(crate) fn strings(&self) -> Vec<String> {
         let all = self.constraints.iter();
         all.map(|one| one.column.constraint.to_string()).collect()
     }

@@ -64,7 +64,7 @@ pub(super) struct Fitter<'a> {
     /// The last demand. The next two fields are valid for its shape and role.
     last: Option<&'a Demand>,
     by_resources: Vec<Fits>,
-    /// The shared results, by the texts of the constraints.
+    /// The shared results, by the constraints as strings.
     known: BTreeMap<Vec<String>, Rc<Common>>,
     computed: usize,
 }
@@ -116,8 +116,8 @@ impl<'a> Fitter<'a> {
 
     /// Shares the result for an application without instances, and corrects it where they run.
     fn with_exceptions(&mut self, spread: &Spread) -> Fitting {
-        let texts = spread.texts();
-        if !self.known.contains_key(&texts) {
+        let strings = spread.strings();
+        if !self.known.contains_key(&strings) {
             let empty = spread.without_instances();
             let mut fits = self.by_resources.clone();
             for (machine, fits) in fits.iter_mut().enumerate() {
@@ -128,9 +128,9 @@ impl<'a> Fitter<'a> {
             }
             let total = fits.iter().map(|(fit, _)| fit).sum();
             let common = self.common(fits, total);
-            self.known.insert(texts.clone(), common);
+            self.known.insert(strings.clone(), common);
         }
-        let common = Rc::clone(&self.known[&texts]);
+        let common = Rc::clone(&self.known[&strings]);
         let in_use = spread.machines_in_use().into_iter();
         let rooms = in_use.map(|machine| (machine, spread.room_on(machine)));
         let exceptions = rooms.filter(|(machine, room)| *room < common.fits[*machine].0);

@@ -283,8 +283,8 @@ impl<'a> Mixed<'a> {
 }
 
 impl Alike {
-    /// Adds a kind with this many tasks. Calls `forbidden` for the machines on which the rules allow
-    /// fewer tasks than fit, with the allowed number, unless an earlier kind has the same result.
+    /// Adds a kind with this many tasks. Calls `forbidden` for the machines on which the rules
+    /// allow fewer tasks than fit, with that number, unless an earlier kind has the same result.
     fn add(&mut self, tasks: usize, fitting: &Fitting, mut forbidden: impl FnMut(usize, i64)) {
         let group = self.groups.entry(fitting.common.number).or_default();
         if group.kinds == 0 && fitting.is_ruled() {
