@@ -13,7 +13,8 @@
 //! Before a release, also upgrade a running cluster from the previous release, and downgrade it:
 //!
 //! ```sh
-//! TEPUI_FORMER=/usr/local/bin/tepui cargo test -p tepui --test releases -- --include-ignored rolling
+//! TEPUI_FORMER=/usr/local/bin/tepui \
+//!     cargo test -p tepui --test releases -- --include-ignored rolling
 //! ```
 
 mod archive;
