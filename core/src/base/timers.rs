@@ -262,9 +262,12 @@ mod tests {
             assert_eq!(timers.next(), plain.values().min().copied());
             assert_eq!(timers.len(), plain.len());
             if step % 50 == 0 {
-                let by_time: BTreeSet<_> = plain.iter().map(|(key, at)| (*at, *key)).collect();
+                let trees = Trees {
+                    by_key: plain.clone(),
+                    by_time: plain.iter().map(|(key, at)| (*at, *key)).collect(),
+                };
                 let bytes = wire::encode(&timers);
-                assert_eq!(bytes, wire::encode(&(&plain, by_time)));
+                assert_eq!(bytes, wire::encode(&trees));
                 timers = wire::decode(&bytes).unwrap();
             }
         }

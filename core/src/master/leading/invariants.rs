@@ -16,8 +16,6 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-const NO_DOUBLE_OFFER: &str = "master.no-double-offer";
-
 /// The invariants of a leader. They hold after every input.
 pub const INVARIANTS: &[Invariant<Leading>] = &[
     Invariant {
@@ -68,7 +66,7 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
         holds: offers_name_the_living,
     },
     Invariant {
-        id: NO_DOUBLE_OFFER,
+        id: "master.no-double-offer",
         why: "For each agent, total == free + held + offered + used, so nothing is offered or used \
               twice.",
         cost: Cost::Linear,

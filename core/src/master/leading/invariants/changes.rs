@@ -4,7 +4,7 @@
 //! The changes are found by comparing the terms of each sum with those of the previous check. So
 //! the result is the same as that of a full check, and the leader keeps no record of its changes.
 
-use super::{Agent, INVARIANTS, Leading, NO_DOUBLE_OFFER, agent_books_balance};
+use super::{Agent, INVARIANTS, Leading, agent_books_balance};
 use crate::allocator;
 use crate::invariant::{self, Cost, Violation};
 use crate::master::arena::AgentIndex;
@@ -12,6 +12,9 @@ use crate::resources::Resources;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+/// The id of the invariant that adds up the resources of each agent.
+const NO_DOUBLE_OFFER: &str = "master.no-double-offer";
 
 /// What earlier checks of a leader have found to add up. The default leads to a full check.
 #[derive(Debug, Default)]
