@@ -141,7 +141,7 @@ impl Allocator {
         self.quota.update_bound(bound as usize, consumed);
     }
 
-    /// The indices of the cluster-wide minimums for offers that `limits` leave no room for.
+    /// The indices of the cluster-wide minimums for offers that would exceed `limits`.
     fn minimums_beyond(&self, limits: &Limits, consumed: &Quantities) -> Bits {
         let exceeds = |(name, milli): (&str, i64)| {
             let limit = limits.milli(name);

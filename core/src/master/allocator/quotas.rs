@@ -23,7 +23,7 @@ pub(super) struct Bound {
     pub(super) consumed: Quantities,
     /// The part of the role's guarantees that was unmet when `consumed` was last computed.
     pub(super) unmet: Quantities,
-    /// The indices of the cluster-wide minimums for offers that the limits left no room for when
+    /// The indices of the cluster-wide minimums for offers that would have exceeded the limits when
     /// `consumed` was last computed.
     pub(super) exhausted: Bits,
     /// The role's consumption at the end of the last cycle.
@@ -43,7 +43,7 @@ pub(super) struct Quotas {
     pub(super) beyond: Bits,
     /// Indices in `bounds` whose `consumed` may differ from their `settled`.
     unsettled: Bits,
-    /// For each cluster-wide minimum for offers, the clients whose limits leave no room for it.
+    /// For each cluster-wide minimum for offers, the clients whose limits it would exceed.
     pub(super) exhausted: Vec<Bits>,
     /// All clients to which a quota applies.
     pub(super) bound_clients: Bits,
