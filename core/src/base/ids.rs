@@ -129,7 +129,7 @@ impl Hash for Text {
 fn compare(left: &[u8], right: &[u8]) -> Ordering {
     let common = left.len().min(right.len());
     let Some(last) = common.checked_sub(8) else {
-        return left.iter().cmp(right);
+        return left.cmp(right);
     };
     let word = |bytes: &[u8], at: usize| {
         u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
