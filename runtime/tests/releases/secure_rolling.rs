@@ -92,7 +92,7 @@ fn write(nodes: &Nodes, file: &str, text: &str) {
 /// Creates three hosts that each run a master, an agent and both schedulers, and fills them.
 fn create(binary: &Path) -> Nodes {
     let mut nodes = Nodes::new(binary);
-    // Tasks run as `nobody`, and reach their volumes through this directory.
+    // The volumes are inside this directory, so the tasks' user `nobody` must be able to enter it.
     fs::set_permissions(nodes.directory(), PermissionsExt::from_mode(0o755)).unwrap();
     for (number, master) in (1..).zip(MASTERS) {
         let address = format!("127.0.0.{number}:5050");

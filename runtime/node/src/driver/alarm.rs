@@ -34,7 +34,7 @@ impl Alarm {
         }
     }
 
-    /// Waits until `deadline`, or forever if there is none. The wait may be cancelled.
+    /// Waits until `deadline`, or forever if there is none. The future is cancel-safe.
     pub async fn until(&mut self, deadline: Option<Instant>) {
         let Some(deadline) = deadline else {
             return std::future::pending().await;
