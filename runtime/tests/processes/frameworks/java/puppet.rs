@@ -5,6 +5,7 @@ use super::super::{fixture, library, spark_home};
 use crate::support::needs::available;
 use crate::support::{binary, until};
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -31,13 +32,27 @@ impl Java {
     }
 
     fn compile(jar: &Path) -> Java {
-        let classes = binary().with_file_name("puppet-classes");
-        let mut javac = Command::new("javac");
-        javac.args(["-J-XX:TieredStopAtLevel=1", "-nowarn", "-proc:none", "-cp"]);
-        javac.arg(jar).arg("-d").arg(&classes);
         let sources = ["java/Puppet.java", "java/Worker.java"].map(fixture);
-        let output = javac.args(sources).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        let mut inputs = DefaultHasher::new();
+        jar.hash(&mut inputs);
+        for source in &sources {
+            fs::read(source).unwrap().hash(&mut inputs);
+        }
+        let classes = binary().with_file_name(format!("puppet-classes-{:x}", inputs.finish()));
+        if !classes.exists() {
+            // Tests in other processes load these classes, so the directory appears complete and
+            // is never written again.
+            let draft = tempfile::tempdir_in(classes.parent().unwrap()).unwrap();
+            let output = draft.path().join("classes");
+            let mut javac = Command::new("javac");
+            javac.args(["-J-XX:TieredStopAtLevel=1", "-nowarn", "-proc:none", "-cp"]);
+            javac.arg(jar).arg("-d").arg(&output);
+            let result = javac.args(sources).output().unwrap();
+            assert!(result.status.success(), "{result:?}");
+            if let Err(error) = fs::rename(&output, &classes) {
+                assert!(classes.exists(), "{}: {error}", classes.display());
+            }
+        }
         let class_path = format!("{}:{}", classes.display(), jar.display());
         Java { class_path }
     }
