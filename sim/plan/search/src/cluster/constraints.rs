@@ -224,6 +224,20 @@ struct Column {
     allowed: Vec<bool>,
 }
 
+/// A constraint that counts the instances of several machines together, such as those of a rack.
+pub(crate) struct Grouped<'a> {
+    pub(crate) constraint: &'a Constraint,
+    /// By machine: the index of its attribute value in `instances`.
+    pub(crate) group_of: &'a [u32],
+    /// The number of instances on each attribute value.
+    pub(crate) instances: Vec<u32>,
+}
+
+/// An application's constraints, each with the number of instances on each attribute value. The
+/// default stands for no constraints.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SpreadKey(Vec<(String, BTreeMap<u32, u32>)>);
+
 /// A cache of the per-machine data of each constraint, which applications with equal constraints
 /// share. It is valid for only one list of machines.
 #[derive(Debug, Default)]
@@ -271,26 +285,27 @@ impl Spread {
         all.map(|one| one.column.group_of[machine]).collect()
     }
 
-    /// Returns four things for each constraint: the constraint, the index of each machine's
-    /// attribute value, whether each value is allowed, and the number of instances on each value.
-    /// Constraints that depend only on the machine do not count instances.
-    pub fn tables(&self) -> impl Iterator<Item = (&Constraint, &[u32], &[bool], Vec<u32>)> {
-        self.constraints.iter().map(|one| {
-            let column = &*one.column;
-            let values = &column.group_of[..];
-            let allowed = &column.allowed[..];
-            let mut instances = vec![0; allowed.len()];
+    /// The constraints that count the instances of several machines together.
+    pub(crate) fn across_machines(&self) -> impl Iterator<Item = Grouped<'_>> {
+        let all = self.constraints.iter();
+        all.filter(|one| !one.column.is_local()).map(|one| {
+            let mut instances = vec![0; one.column.allowed.len()];
             for (group, count) in &one.instances {
                 instances[*group as usize] = *count;
             }
-            (&column.constraint, values, allowed, instances)
+            Grouped {
+                constraint: &one.column.constraint,
+                group_of: &one.column.group_of,
+                instances,
+            }
         })
     }
 
-    /// Each constraint as a string.
-    pub(crate) fn strings(&self) -> Vec<String> {
+    /// Returns a value that is equal for applications with the same constraints and counts.
+    pub(crate) fn key(&self) -> SpreadKey {
         let all = self.constraints.iter();
-        all.map(|one| one.column.constraint.to_string()).collect()
+        let parts = all.map(|one| (one.column.constraint.to_string(), one.instances.clone()));
+        SpreadKey(parts.collect())
     }
 
     /// The same constraints, for an application that has no instances.
@@ -304,11 +319,11 @@ impl Spread {
 
     /// Whether instances on one machine never affect what the constraints allow on another.
     pub(crate) fn is_local(&self) -> bool {
-        let mut columns = self.constraints.iter().map(|one| &one.column);
-        columns.all(|column| column.constraint.is_fixed() || column.most_per_machine().is_some())
+        self.constraints.iter().all(|one| one.column.is_local())
     }
 
-    /// How many more instances the constraints allow on a machine. They must be local.
+    /// How many more instances the constraints allow on a machine, without regard to the counts in
+    /// [`Spread::across_machines`].
     pub(crate) fn room_on(&self, machine: usize) -> i64 {
         let room = |one: &Counted| {
             let group = one.column.group_of[machine] as usize;
@@ -363,6 +378,10 @@ impl Spread {
 }
 
 impl Column {
+    fn is_local(&self) -> bool {
+        self.constraint.is_fixed() || self.most_per_machine().is_some()
+    }
+
     /// The constraint's limit on instances, if each machine has an attribute value of its own.
     fn most_per_machine(&self) -> Option<u32> {
         match self.constraint.condition {

@@ -18,6 +18,7 @@ mod words;
 mod workload;
 
 pub use constraints::{BadConstraint, Columns, Constraint, Spread, per_host};
+pub(crate) use constraints::{Grouped, SpreadKey};
 pub use daemons::Daemons;
 pub(crate) use daemons::can_run;
 pub use machine::{Machine, Sums, attribute_names, is_host, same_name};

@@ -1,36 +1,30 @@
 //! Computes how many more instances constraints allow, without placing them.
 
-use crate::cluster::{Condition, Spread};
+use crate::cluster::{Condition, Grouped, Spread};
 
 /// Returns how many more instances may start in total, or `None` if that depends on the order in
 /// which they start. On entry, `each` holds the number of instances that fit on each machine; it is
 /// lowered to the number that the constraints allow there.
 pub(super) fn allowed(spread: Option<&Spread>, each: &mut [i64]) -> Option<i64> {
-    let mut shared = Vec::new();
-    for (constraint, values, accepted, running) in spread.into_iter().flat_map(Spread::tables) {
-        // Detect a limit that applies per machine, because each machine has a value of its own.
-        // `accepted` has one extra entry, for machines without the attribute, so it is then longer
-        // than `each`.
-        let most = match constraint.condition {
-            Condition::AtMost(most) if accepted.len() > each.len() => Some(most),
-            _ => None,
-        };
-        for (fit, value) in each.iter_mut().zip(values.iter().map(|one| *one as usize)) {
-            let left = most.map(|most| i64::from(most.saturating_sub(running[value])));
-            *fit = i64::from(accepted[value]) * left.map_or(*fit, |left| left.min(*fit));
+    let mut grouped = Vec::new();
+    if let Some(spread) = spread {
+        for (machine, fit) in each.iter_mut().enumerate() {
+            *fit = spread.room_on(machine).min(*fit);
         }
-        if most.is_none() && !constraint.is_fixed() {
-            shared.push((constraint, values, running));
-        }
+        grouped.extend(spread.across_machines());
     }
-    let (constraint, values, running) = match &shared[..] {
+    let Grouped {
+        constraint,
+        group_of,
+        instances,
+    } = match &grouped[..] {
         [] => return Some(each.iter().sum()),
         [one] => one,
         _ => return None,
     };
-    let running = running.iter().map(|count| i64::from(*count));
+    let running = instances.iter().map(|count| i64::from(*count));
     let mut more = vec![0; running.len()];
-    for (fit, value) in each.iter().zip(*values) {
+    for (fit, value) in each.iter().zip(*group_of) {
         more[*value as usize] += fit;
     }
     let level = match constraint.condition {
@@ -57,7 +51,7 @@ pub(super) fn allowed(spread: Option<&Spread>, each: &mut [i64]) -> Option<i64> 
     for (more, now) in more.iter_mut().zip(running) {
         *more = (level - now).clamp(0, *more);
     }
-    for (fit, value) in each.iter_mut().zip(*values) {
+    for (fit, value) in each.iter_mut().zip(*group_of) {
         *fit = more[*value as usize].min(*fit);
     }
     Some(more.iter().sum())

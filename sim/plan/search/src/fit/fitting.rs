@@ -3,11 +3,18 @@
 //!
 //! Applications with the same shape, role and constraints usually differ only on the machines where
 //! their own instances run. So they share one result, and each has a short list of exceptions.
+//!
+//! Under a constraint such as `zone:GROUP_BY`, one instance affects what fits on all machines. Such
+//! applications share a result only if they have equally many instances in each zone.
 
 use super::occupied::{Cause, Fits, Occupied};
-use crate::cluster::{Demand, Spread, Tenant};
+use crate::cluster::{Demand, Spread, SpreadKey, Tenant};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+
+/// Results that depend on an application's instances are no longer cached once the cache has this
+/// many entries. Each takes memory for every machine, and may never be used again.
+const KNOWN_MAX: usize = 128;
 
 /// A result that several applications may share.
 pub(super) struct Common {
@@ -64,8 +71,8 @@ pub(super) struct Fitter<'a> {
     /// The last demand. The next two fields are valid for its shape and role.
     last: Option<&'a Demand>,
     by_resources: Vec<Fits>,
-    /// The shared results, by the constraints as strings.
-    known: BTreeMap<Vec<String>, Rc<Common>>,
+    /// The shared results.
+    known: BTreeMap<SpreadKey, Rc<Common>>,
     computed: usize,
 }
 
@@ -99,38 +106,44 @@ impl<'a> Fitter<'a> {
         }
     }
 
-    /// Visits every machine. Applications without constraints share the result.
+    /// Visits every machine, unless the result for the same constraints and counts is cached.
     fn exact(&mut self, tenant: &Tenant) -> Rc<Common> {
-        let is_shared = !tenant.is_constrained();
-        if is_shared && let Some(common) = self.known.get(&Vec::new()) {
+        let spread = self.occupied.rules.spread(tenant);
+        let key = spread.map(Spread::key).unwrap_or_default();
+        if let Some(common) = self.known.get(&key) {
             return Rc::clone(common);
         }
         let mut fits = self.by_resources.clone();
         let total = self.occupied.more(tenant, &mut fits);
         let common = self.common(fits, total);
-        if is_shared {
-            self.known.insert(Vec::new(), Rc::clone(&common));
+        if spread.is_none() || self.known.len() < KNOWN_MAX {
+            self.known.insert(key, Rc::clone(&common));
         }
+        common
+    }
+
+    /// The result for local constraints that count no instances.
+    fn without_instances(&mut self, empty: &Spread) -> Rc<Common> {
+        let key = empty.key();
+        if let Some(common) = self.known.get(&key) {
+            return Rc::clone(common);
+        }
+        let mut fits = self.by_resources.clone();
+        for (machine, fits) in fits.iter_mut().enumerate() {
+            let room = empty.room_on(machine);
+            if room < fits.0 {
+                *fits = (room, Cause::Forbidden);
+            }
+        }
+        let total = fits.iter().map(|(fit, _)| fit).sum();
+        let common = self.common(fits, total);
+        self.known.insert(key, Rc::clone(&common));
         common
     }
 
     /// Shares the result for an application without instances, and corrects it where they run.
     fn with_exceptions(&mut self, spread: &Spread) -> Fitting {
-        let strings = spread.strings();
-        if !self.known.contains_key(&strings) {
-            let empty = spread.without_instances();
-            let mut fits = self.by_resources.clone();
-            for (machine, fits) in fits.iter_mut().enumerate() {
-                let room = empty.room_on(machine);
-                if room < fits.0 {
-                    *fits = (room, Cause::Forbidden);
-                }
-            }
-            let total = fits.iter().map(|(fit, _)| fit).sum();
-            let common = self.common(fits, total);
-            self.known.insert(strings.clone(), common);
-        }
-        let common = Rc::clone(&self.known[&strings]);
+        let common = self.without_instances(&spread.without_instances());
         let in_use = spread.machines_in_use().into_iter();
         let rooms = in_use.map(|machine| (machine, spread.room_on(machine)));
         let exceptions = rooms.filter(|(machine, room)| *room < common.fits[*machine].0);
@@ -156,6 +169,7 @@ impl<'a> Fitter<'a> {
 mod tests {
     use super::*;
     use crate::cluster::{Machine, Running, Snapshot, Task};
+    use std::collections::BTreeSet;
     use std::sync::Arc;
     use tepui_core::placement::{Capacity, Devices, Shape};
     use tepui_core::rng::SplitMix64;
@@ -248,5 +262,18 @@ mod tests {
     #[test]
     fn machines_are_visited_once_for_each_shape_and_list_of_constraints() {
         assert_eq!(compare(&cluster(1, &["", "hostname:MAX_PER:2"])), 4);
+    }
+
+    #[test]
+    fn applications_with_equal_counts_in_each_rack_share_a_result() {
+        let snapshot = cluster(1, &["rack:GROUP_BY"]);
+        let mut counts: BTreeMap<Demand, [usize; 3]> = BTreeMap::new();
+        for running in &snapshot.running {
+            counts.entry(Demand::of(&running.task)).or_default()[running.machine % 3] += 1;
+        }
+        let states = counts.iter().map(|(demand, racks)| (demand.shape, racks));
+        let states = BTreeSet::from_iter(states);
+        assert!(states.len() < counts.len());
+        assert_eq!(compare(&snapshot), states.len());
     }
 }
