@@ -16,6 +16,10 @@ use std::sync::Arc;
 /// replaces the oldest.
 const TICKETS_MAX: usize = 512;
 
+/// The largest session that a server stores. A session contains the client's certificates, which
+/// are not verified yet, so any client could fill the store with long chains.
+const SESSION_BYTES_MAX: usize = 8 << 10;
+
 /// Unused tickets, oldest first. A key may occur several times, so that a client can open many
 /// connections to one server at once.
 pub(super) struct Tickets<K, V>(Mutex<VecDeque<(K, V)>>);
@@ -60,6 +64,9 @@ impl<K, V> fmt::Debug for Tickets<K, V> {
 /// key exchange, and lose forward secrecy.
 impl StoresServerSessions for ServerTickets {
     fn put(&self, id: Vec<u8>, session: Vec<u8>) -> bool {
+        if session.len() > SESSION_BYTES_MAX {
+            return false;
+        }
         self.add(id, session);
         true
     }
@@ -122,5 +129,14 @@ mod tests {
         assert_eq!(tickets.remove_newest(&0), None);
         assert_eq!(tickets.remove_newest(&1), Some(()));
         assert_eq!(tickets.remove_newest(&1), None);
+    }
+
+    #[test]
+    fn a_server_issues_no_ticket_for_a_large_session() {
+        let tickets = ServerTickets::new();
+        assert!(tickets.put(vec![1], vec![0; SESSION_BYTES_MAX]));
+        assert!(!tickets.put(vec![2], vec![0; SESSION_BYTES_MAX + 1]));
+        assert!(tickets.take(&[1]).is_some());
+        assert!(tickets.take(&[2]).is_none());
     }
 }
