@@ -16,6 +16,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// A deletion transfers the whole list. So during a long series of changes, the pause is this time
 /// for each listed secret, which keeps the work per second constant.
 const PAUSE_PER_SECRET: Duration = Duration::from_micros(200);
+/// The least pause during a long series in which each list has several secrets, such as an import.
+/// Each list costs a new connection, and makes the scheduler look through all its apps or jobs.
+const PAUSE_IN_SERIES: Duration = Duration::from_millis(100);
 /// The sum of such pauses that is skipped after a quiet time, so that single changes are not
 /// delayed.
 const BURST: Duration = Duration::from_secs(2);
@@ -32,7 +35,10 @@ impl Pace {
     fn pause(&mut self, secrets: usize, now: Instant) -> Duration {
         let earned = now.saturating_duration_since(self.since);
         let credit = BURST.min(self.credit + earned);
-        let cost = PAUSE_PER_SECRET.saturating_mul(u32::try_from(secrets).unwrap_or(u32::MAX));
+        let mut cost = PAUSE_PER_SECRET.saturating_mul(u32::try_from(secrets).unwrap_or(u32::MAX));
+        if secrets > 1 {
+            cost = cost.max(PAUSE_IN_SERIES);
+        }
         let debt = cost.saturating_sub(credit);
         self.credit = credit.saturating_sub(cost);
         self.since = now + debt;
@@ -211,5 +217,26 @@ mod tests {
         assert_eq!(pauses[..3], [PAUSE; 3]);
         assert_eq!(pauses[5..], [PAUSE_PER_SECRET * 3_000; 5]);
         assert_eq!(pace.pause(3_000, now + BURST), PAUSE);
+    }
+
+    #[test]
+    fn an_import_is_fetched_in_batches_but_single_changes_never_wait() {
+        let pauses = |secrets: usize| {
+            let mut now = Instant::now();
+            let mut pace = Pace {
+                credit: BURST,
+                since: now,
+            };
+            let mut pauses = Vec::new();
+            for _ in 0..40 {
+                let pause = pace.pause(secrets, now);
+                now += pause;
+                pauses.push(pause);
+            }
+            pauses
+        };
+        assert_eq!(pauses(1), [PAUSE; 40]);
+        assert_eq!(pauses(20)[..20], [PAUSE; 20]);
+        assert_eq!(pauses(20)[30..], [PAUSE_IN_SERIES; 10]);
     }
 }
