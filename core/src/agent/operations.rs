@@ -6,8 +6,9 @@ use super::{Context, Effect, LostMaster, Notice, Probe, Write};
 use crate::ids::{FrameworkId, OperationId, OperationUuid, UpdateId};
 use crate::message::agent::{OperationReport, ToMaster};
 use crate::model::{OperationState, OperationStatus, ResourceOperation};
-use crate::resources::{Resources, ResourcesError};
+use crate::resources::{Conversion, Reservation, Resource, Resources, ResourcesError};
 use crate::time::doubled;
+use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -28,6 +29,20 @@ impl AgentNode {
     /// # Errors
     /// If the sum is invalid, which is a bug.
     pub(super) fn used(&self) -> Result<Resources, ResourcesError> {
+        self.used_where(|_| true)
+    }
+
+    /// The part of [`AgentNode::used`] that `steps` could take from its users: what has the same
+    /// reservations as a resource that they consume.
+    pub(super) fn used_beside(&self, steps: &[Conversion]) -> Result<Resources, ResourcesError> {
+        let consumed = steps.iter().flat_map(|step| &step.consumed);
+        let stacks: BTreeSet<&Vec<Reservation>> =
+            consumed.map(|item| &item.kind.reservations).collect();
+        // Revocable resources are not part of the total.
+        self.used_where(|item| !item.kind.revocable && stacks.contains(&item.kind.reservations))
+    }
+
+    fn used_where(&self, counts: impl Fn(&Resource) -> bool) -> Result<Resources, ResourcesError> {
         let frameworks = self.checkpoint.frameworks.values();
         let mut used = Resources::default();
         for framework in frameworks.filter(|framework| !framework.torn_down) {
@@ -39,7 +54,9 @@ impl AgentNode {
             let executors = framework.executors.values().filter(|e| !e.terminating);
             let users = tasks.map(|task| &task.info.resources);
             for user in users.chain(executors.map(|executor| &executor.info.resources)) {
-                used = used.checked_add(&user.unallocated())?;
+                for item in &user.filter(&counts).unallocated() {
+                    used.include(item)?;
+                }
             }
         }
         Ok(used)
@@ -120,9 +137,9 @@ impl AgentNode {
             .total
             .apply(&steps)
             .map_err(|error| error.to_string())?;
-        let used = self.used().map_err(|error| error.to_string())?;
-        // Revocable resources are not part of the total.
-        let used = used.filter(|item| !item.kind.revocable);
+        let used = self
+            .used_beside(&steps)
+            .map_err(|error| error.to_string())?;
         if !total.contains_single(&used) {
             return Err(String::from("the resources of the operation are in use"));
         }

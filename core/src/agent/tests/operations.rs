@@ -219,6 +219,28 @@ fn what_a_task_uses_stays_what_it_is() {
 }
 
 #[test]
+fn an_operation_adds_up_only_the_tasks_that_it_could_affect() {
+    let (mut bench, master) = Bench::registered();
+    operate(&mut bench, master, 1, reserve("cpus:2"));
+    let kept = using("kept", &reserved("cpus:1"));
+    let plain = using("plain", &resources("cpus:990"));
+    bench.run(master, &[kept, plain]);
+    let beside = |operation: ResourceOperation| {
+        let steps = operation.conversions().unwrap();
+        bench.node.used_beside(&steps).unwrap()
+    };
+    assert_eq!(beside(reserve("cpus:1")), resources("cpus:990"));
+    let unreserve = ResourceOperation::Unreserve {
+        resources: reserved("cpus:1"),
+    };
+    assert_eq!(beside(unreserve), reserved("cpus:1"));
+    let said = operate(&mut bench, master, 2, reserve("cpus:8"));
+    assert_eq!(outcomes(&said)[0].status.state, OperationState::Finished);
+    let said = operate(&mut bench, master, 3, reserve("cpus:1"));
+    assert_eq!(said, [Effect::Close { peer: master }]);
+}
+
+#[test]
 fn a_task_is_not_run_on_a_volume_that_is_not_there() {
     let (mut bench, master) = Bench::registered();
     let said = bench.run(master, &[using("t", &volume(20))]);
