@@ -53,6 +53,11 @@ impl AgentNode {
         });
     }
 
+    /// Whether the agent can store another task, at least as a rejected one.
+    pub(super) fn stores_rejections(&self) -> bool {
+        self.checkpoint.task_count() < self.config.tasks_max.saturating_mul(2)
+    }
+
     /// Reports that the agent does not run a task. The update is stored and repeated like any
     /// other, until the agent holds twice as many tasks as its limit.
     pub(super) fn reject_task(
@@ -62,7 +67,7 @@ impl AgentNode {
         status: FinalStatus<'_>,
         cx: &mut Context<'_>,
     ) {
-        if self.checkpoint.task_count() < self.config.tasks_max.saturating_mul(2) {
+        if self.stores_rejections() {
             self.end_task(framework_id, task_id, status, cx);
         } else {
             cx.probe(Probe::RejectionNotStored);

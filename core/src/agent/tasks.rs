@@ -131,7 +131,10 @@ impl AgentNode {
         if tasks.is_empty() || self.is_torn_down(&framework_id) {
             return;
         }
-        self.store_framework(framework, cx);
+        // A framework's record is removed with its last task, so it must not be added without one.
+        if self.checkpoint.frameworks.contains_key(&framework_id) || self.stores_rejections() {
+            self.store_framework(framework, cx);
+        }
         if group {
             self.run_together(&framework_id, tasks, true, cx);
         } else {

@@ -2,9 +2,9 @@
 
 use super::bench::*;
 use crate::agent::{Config, Input, Notice, Recovered};
-use crate::ids::{ExecutorId, Peer};
+use crate::ids::{ExecutorId, FrameworkId, Peer};
 use crate::message::agent::ToAgent;
-use crate::model::{StatusUpdate, TaskState};
+use crate::model::{FrameworkInfo, StatusUpdate, TaskState};
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -73,6 +73,25 @@ fn unacknowledged_tasks_are_bounded_and_every_launch_is_answered() {
         assert_eq!(status.state, TaskState::Failed);
     }
     assert_eq!(warnings(&bench)[2..], [(8, false)]);
+}
+
+#[test]
+fn a_rejection_that_is_not_stored_leaves_no_framework() {
+    let (mut bench, master) = limited();
+    for number in 0..2 * TASKS_MAX {
+        launch(&mut bench, master, number);
+    }
+    let other = FrameworkInfo {
+        id: Some(FrameworkId::new("other").unwrap()),
+        ..FrameworkInfo::clone(&framework(true))
+    };
+    let run = ToAgent::Run {
+        framework: other.into(),
+        tasks: [command_task("t")].into(),
+        group: false,
+    };
+    assert_eq!(states(&bench.master(master, run)), [TaskState::Dropped]);
+    assert_eq!(bench.node.checkpoint().frameworks.len(), 1);
 }
 
 #[test]
