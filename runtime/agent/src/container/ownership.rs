@@ -4,15 +4,15 @@
 //! of its directory.
 
 use super::launch::Containers;
-use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};
+use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry, TaskEntry};
 use rustix::fs::{XattrFlags, fgetxattr, setxattr};
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
-use tepui_core::model::{CommandInfo, FrameworkInfo};
-use tepui_core::resources::Resources;
+use tepui_core::ids::ContainerId;
+use tepui_core::model::FrameworkInfo;
 use tepui_node::access::objects::{Owner, Work};
 use tepui_node::http::amounts::role_of;
 
@@ -57,14 +57,14 @@ impl AgentHistory {
     /// The executor of this container, even if it has exited.
     #[must_use]
     pub fn run_in(&self, container_id: &str) -> Option<(&FrameworkEntry, &ExecutorEntry)> {
+        if let Some(running) = self.executor_in(&ContainerId::new(container_id).ok()?) {
+            return Some((self.frameworks.get(&running.info.framework_id)?, running));
+        }
         let completed = self.completed_frameworks.iter().map(|(_, entry)| entry);
         let mut frameworks = self.frameworks.values().chain(completed);
         frameworks.find_map(|framework| {
-            let mut all = framework
-                .executors
-                .values()
-                .chain(&framework.completed_executors);
-            let found = all.find(|executor| executor.container_id.as_str() == container_id)?;
+            let mut exited = framework.completed_executors.iter();
+            let found = exited.find(|executor| executor.container_id.as_str() == container_id)?;
             Some((framework, found))
         })
     }
@@ -75,34 +75,48 @@ impl Containers {
     /// needs permission for every one of them.
     #[must_use]
     pub fn owners(&self, info: Option<&FrameworkInfo>, executor: &ExecutorEntry) -> Vec<Ownership> {
-        let of_executor = self.user_name(&executor.info.command, info.map_or("", |own| &own.user));
-        let ownership = |id: &str, resources: &Resources, command: Option<&CommandInfo>| {
-            // Ignore the task's command if the executor is a custom one. Such an executor runs all
-            // its tasks itself, so they have the executor's user.
-            let command = if executor.is_custom() { None } else { command };
-            let user = command.and_then(|command| command.user.as_deref());
-            Ownership {
-                id: id.to_owned(),
-                role: role_of(resources).map(str::to_owned),
-                user: named(user.unwrap_or(of_executor)).to_owned(),
-                principal: info.and_then(|info| info.principal.clone()),
-            }
-        };
         let tasks = executor.tasks.values().chain(&executor.completed_tasks);
-        let mut owners = Vec::from_iter(tasks.map(|task| {
-            let info = &task.info;
-            ownership(
-                info.task_id.as_str(),
-                &info.resources,
-                info.command.as_ref(),
-            )
-        }));
+        let mut owners =
+            Vec::from_iter(tasks.map(|task| self.owner_of(info, executor, Some(task))));
         owners.dedup_by(|one, other| one.work().object() == other.work().object());
         if owners.is_empty() {
-            let info = &executor.info;
-            owners.push(ownership(info.executor_id.as_str(), &info.resources, None));
+            owners.push(self.owner_of(info, executor, None));
         }
         owners
+    }
+
+    /// The first of [`Containers::owners`]. Its cost does not depend on the number of tasks.
+    #[must_use]
+    pub fn first_owner(&self, info: Option<&FrameworkInfo>, executor: &ExecutorEntry) -> Ownership {
+        let mut tasks = executor.tasks.values().chain(&executor.completed_tasks);
+        self.owner_of(info, executor, tasks.next())
+    }
+
+    /// The owner of a task, or without one, of its executor.
+    fn owner_of(
+        &self,
+        info: Option<&FrameworkInfo>,
+        executor: &ExecutorEntry,
+        task: Option<&TaskEntry>,
+    ) -> Ownership {
+        let of_executor = self.user_name(&executor.info.command, info.map_or("", |own| &own.user));
+        let (id, resources) = match task {
+            Some(task) => (task.info.task_id.as_str(), &task.info.resources),
+            None => (executor.info.executor_id.as_str(), &executor.info.resources),
+        };
+        // Ignore the task's command if the executor is a custom one. Such an executor runs all its
+        // tasks itself, so they have the executor's user.
+        let command = match task {
+            Some(task) if !executor.is_custom() => task.info.command.as_ref(),
+            _ => None,
+        };
+        let user = command.and_then(|command| command.user.as_deref());
+        Ownership {
+            id: id.to_owned(),
+            role: role_of(resources).map(str::to_owned),
+            user: named(user.unwrap_or(of_executor)).to_owned(),
+            principal: info.and_then(|info| info.principal.clone()),
+        }
     }
 
     /// Stores the owners of a new sandbox, in a secure cluster.

@@ -103,7 +103,7 @@ impl Recognizer {
         let executor = history.executor_in(container_id)?;
         let info = &executor.info;
         let framework = history.frameworks.get(&info.framework_id)?.info.as_deref();
-        let owner = self.agent.executors.owners(framework, executor).remove(0);
+        let owner = self.agent.executors.first_owner(framework, executor);
         let all = || vec![String::from("%")];
         let rights = Rights {
             may: vec![Verb::Run],

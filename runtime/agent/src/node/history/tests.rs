@@ -85,6 +85,23 @@ fn a_retired_agent_leaves_no_containers() {
 }
 
 #[test]
+fn a_container_is_found_while_it_runs_and_afterwards() {
+    let mut history = AgentHistory::replay(&running());
+    let running_executors = |history: &AgentHistory, container_id: &str| {
+        let (framework, executor) = history.run_in(container_id)?;
+        assert_eq!(executor.container_id.as_str(), container_id);
+        Some(framework.executors.len())
+    };
+    assert_eq!(running_executors(&history, "c"), Some(1));
+    history.apply(&Write::ExecutorExited {
+        framework_id: framework_id(),
+        executor_id: ExecutorId::new("e").unwrap(),
+    });
+    assert_eq!(running_executors(&history, "c"), Some(0));
+    assert_eq!(running_executors(&history, "other"), None);
+}
+
+#[test]
 fn a_snapshot_contains_the_states_of_tasks() {
     let checkpoint = Checkpoint::replay(&running());
     let history = AgentHistory::replay(&[Write::Snapshot(Arc::new(checkpoint))]);
