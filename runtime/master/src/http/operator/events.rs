@@ -1,7 +1,7 @@
 //! Sends the events of a cluster to the clients that subscribed to them.
 //!
 //! The node's thread does as little as possible. Without listeners it does nothing. Otherwise it
-//! collects references to the objects that a notice names, and queues them. A separate tokio task
+//! collects references to the objects that a notice names, and queues them. A separate thread
 //! converts them to messages, encodes each message once per codec, and puts it into the bounded
 //! queue of every listener. A listener that reads too slowly is disconnected and delays no other.
 
@@ -56,8 +56,7 @@ struct Shared {
     noticed: Mutex<Vec<Of>>,
 }
 
-/// An item for the tokio task that encodes events. The items are in the order in which they
-/// happened.
+/// An item for the thread that encodes events. The items are in the order in which they happened.
 #[derive(Debug)]
 enum Item {
     Joined(Listener),
@@ -184,7 +183,8 @@ impl Events {
             Some(sender) => sender.clone(),
             None => {
                 let (sender, items) = mpsc::channel(WAITING_MAX);
-                tokio::spawn(write(items));
+                // An ordinary tokio task would run on the node's thread.
+                tokio::task::spawn_blocking(move || write(items));
                 *writer = Some(sender.clone());
                 sender
             }
@@ -322,9 +322,9 @@ fn synthesized_status(
 }
 
 /// Encodes events and sends them to the listeners until the queue is closed.
-async fn write(mut items: mpsc::Receiver<Item>) {
+fn write(mut items: mpsc::Receiver<Item>) {
     let mut listeners: Vec<Listener> = Vec::new();
-    while let Some(item) = items.recv().await {
+    while let Some(item) = items.blocking_recv() {
         match item {
             Item::Joined(listener) => {
                 // Remove listeners that have disconnected. While there are no events, nothing else
@@ -479,5 +479,24 @@ mod tests {
             cut: Arc::default(),
         });
         assert!(events.0.noticed.lock().is_empty());
+    }
+
+    #[tokio::test]
+    async fn events_are_encoded_while_the_nodes_thread_is_busy() {
+        let events = Events::default();
+        let (records, mut queue) = mpsc::channel(1);
+        events.join(Listener {
+            limited: None,
+            codec: Codec::Json,
+            records,
+            cut: Arc::default(),
+        });
+        let removed = ClusterEvent::AgentRemoved(AgentId::new("S1").unwrap());
+        events.hand_over(Item::ClusterEvent(Box::new(removed), None));
+        let (sender, received) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(queue.blocking_recv()));
+        let record = received.recv_timeout(std::time::Duration::from_secs(60));
+        let record = record.unwrap().unwrap();
+        assert!(String::from_utf8_lossy(&record).contains("AGENT_REMOVED"));
     }
 }
