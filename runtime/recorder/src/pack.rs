@@ -9,10 +9,15 @@ pub use crate::hidden::Key;
 use crate::hidden::{self, FieldCache, Hidden, TOKEN_BYTES, quick_hash};
 use serde::ser::{self, Serialize};
 use std::fmt;
+use std::ops::Range;
+use tepui_core::wire::repeated;
 
 /// A node's state is written out in pieces while it is being packed. A piece is written once it has
 /// reached this size.
 const PIECE_BYTES: usize = 256 << 10;
+
+/// How many of the latest [`repeated`] values are remembered.
+const REPEATED_MAX: usize = 4;
 
 /// The error for a value that cannot be recorded: either it cannot be encoded, or a piece of it
 /// could not be written to the recording's directory.
@@ -35,6 +40,14 @@ impl ser::Error for Refused {
 
 pub type Packed = Result<(), Refused>;
 
+/// Identifies a [`repeated`] value during one call of [`Packer::pack`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Origin {
+    address: usize,
+    size: usize,
+    hidden: Hidden,
+}
+
 /// The recorder's serializer. There is only this one, so that each type's serialization code is
 /// compiled only once for the recorder.
 #[derive(Debug)]
@@ -46,6 +59,8 @@ pub struct Packer {
     hidden: Hidden,
     /// `None` in a packer that packs only a few values.
     fields: Option<FieldCache>,
+    /// The latest [`repeated`] values, and where they are in `bytes`.
+    repeated: Vec<(Origin, Range<usize>)>,
     /// Whether the current value is an element of a list. This is how a list of `u8` is recognized
     /// as a byte string.
     is_listed: bool,
@@ -68,6 +83,7 @@ impl Packer {
             key,
             hidden: Hidden::Nothing,
             fields: None,
+            repeated: Vec::new(),
             is_listed: false,
             is_label_readable: false,
             is_checksum: false,
@@ -90,7 +106,34 @@ impl Packer {
     pub fn pack<T: Serialize + ?Sized>(&mut self, value: &T) -> Packed {
         self.hidden = Hidden::Nothing;
         self.is_listed = false;
+        // After the previous call, its values may have been changed or dropped.
+        self.repeated.clear();
         value.serialize(self)
+    }
+
+    /// Packs a value, or copies its bytes if it was packed just before.
+    #[inline]
+    fn pack_repeated<T: Serialize + ?Sized>(&mut self, value: &T) -> Packed {
+        if self.directory.is_some() {
+            // The earlier bytes of a state may have been written to the disk already.
+            return value.serialize(self);
+        }
+        let origin = Origin {
+            address: std::ptr::from_ref(value).addr(),
+            size: size_of_val(value),
+            hidden: self.hidden,
+        };
+        if let Some((_, range)) = self.repeated.iter().find(|(known, _)| *known == origin) {
+            self.bytes.extend_from_within(range.clone());
+            return Ok(());
+        }
+        let start = self.bytes.len();
+        value.serialize(&mut *self)?;
+        if self.repeated.len() == REPEATED_MAX {
+            self.repeated.remove(0);
+        }
+        self.repeated.push((origin, start..self.bytes.len()));
+        Ok(())
     }
 
     /// The checksum of what `pack` appends. The appended bytes are then discarded.
@@ -350,7 +393,10 @@ impl<'a> ser::Serializer for &'a mut Packer {
     }
 
     #[inline]
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Packed {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: Name, value: &T) -> Packed {
+        if name == repeated::NAME {
+            return self.pack_repeated(value);
+        }
         // While digests are being hidden, do not hide a newtype value. Digests are plain numbers,
         // so a newtype that appears beside one is a log position.
         if self.hidden == Hidden::Digests {

@@ -173,6 +173,54 @@ impl Tap {
     }
 }
 
+/// The work for each step. These functions are not inlined, so that a profile shows their cost.
+impl Tap {
+    #[inline(never)]
+    fn record_input<M: Recorded>(&mut self, now: Now, input: &M::Input) {
+        self.now = now;
+        let Some(packer) = &mut self.packer else {
+            return;
+        };
+        match (packer.pack(&(now, input)), packer.key) {
+            (Ok(()), Some(key)) => {
+                self.ending = Some(Ending::Whole);
+                tape::record(key);
+            }
+            _ => {
+                self.packer = None;
+                self.writer.interrupt("an input could not be recorded");
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn record_effect<M: Recorded>(&mut self, effect: &M::Effect) {
+        if let Some(packer) = &mut self.packer {
+            let checksum = packer.checksum(|to| M::pack_effect(effect, to));
+            self.checksums.extend_from_slice(&checksum.to_le_bytes());
+        }
+        if let Some(line) = M::line(effect) {
+            self.add_line(line);
+        }
+    }
+
+    #[inline(never)]
+    fn record_end<M: Recorded>(&mut self, machine: &M) {
+        if self.ending.is_some() {
+            self.measure(machine);
+        }
+        let has_restored = M::IS_SCHEDULER && !self.was_active && machine.is_active();
+        self.was_active = M::IS_SCHEDULER && machine.is_active();
+        let is_cut = has_restored && self.ending.is_some();
+        if is_cut {
+            self.ending = Some(Ending::Restored);
+        }
+        if self.end_step() || is_cut {
+            self.begin_segment(machine);
+        }
+    }
+}
+
 impl Drop for Tap {
     fn drop(&mut self) {
         // A step is still open only if the node panicked in it. Record that step, because it is the
@@ -188,20 +236,8 @@ impl Drop for Tap {
 impl<M: Recorded, P: Ports<M>> Ports<M> for Tapped<P> {
     fn on_input(&mut self, now: Now, input: &M::Input) {
         self.ports.on_input(now, input);
-        let Some(tap) = &mut self.tap else { return };
-        tap.now = now;
-        let Some(packer) = &mut tap.packer else {
-            return;
-        };
-        match (packer.pack(&(now, input)), packer.key) {
-            (Ok(()), Some(key)) => {
-                tap.ending = Some(Ending::Whole);
-                tape::record(key);
-            }
-            _ => {
-                tap.packer = None;
-                tap.writer.interrupt("an input could not be recorded");
-            }
+        if let Some(tap) = &mut self.tap {
+            tap.record_input::<M>(now, input);
         }
     }
 
@@ -209,13 +245,7 @@ impl<M: Recorded, P: Ports<M>> Ports<M> for Tapped<P> {
         let Some(tap) = self.tap.as_mut().filter(|tap| tap.ending.is_some()) else {
             return self.ports.perform(now, effect);
         };
-        if let Some(packer) = &mut tap.packer {
-            let checksum = packer.checksum(|to| M::pack_effect(&effect, to));
-            tap.checksums.extend_from_slice(&checksum.to_le_bytes());
-        }
-        if let Some(line) = M::line(&effect) {
-            tap.add_line(line);
-        }
+        tap.record_effect::<M>(&effect);
         let flow = self.ports.perform(now, effect);
         if flow.is_break() {
             tap.ending = Some(Ending::Halted);
@@ -233,18 +263,7 @@ impl<M: Recorded, P: Ports<M>> Ports<M> for Tapped<P> {
 
     fn observe(&mut self, machine: &M) {
         if let Some(tap) = &mut self.tap {
-            if tap.ending.is_some() {
-                tap.measure(machine);
-            }
-            let has_restored = M::IS_SCHEDULER && !tap.was_active && machine.is_active();
-            tap.was_active = M::IS_SCHEDULER && machine.is_active();
-            let is_cut = has_restored && tap.ending.is_some();
-            if is_cut {
-                tap.ending = Some(Ending::Restored);
-            }
-            if tap.end_step() || is_cut {
-                tap.begin_segment(machine);
-            }
+            tap.record_end(machine);
         }
         self.ports.observe(machine);
     }

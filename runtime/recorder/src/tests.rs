@@ -5,6 +5,7 @@ use crate::pack::{Key, Packed, Packer};
 use crate::unpack::Unpacker;
 use crate::writer::Writer;
 use crate::{Ending, Listed, Recorded, Recording, Tapped, list};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt;
@@ -15,6 +16,7 @@ use tepui_core::machine::Machine;
 use tepui_core::model::CommandInfo;
 use tepui_core::outbox::Outbox;
 use tepui_core::time::{Now, Time};
+use tepui_core::wire::repeated::Repeated;
 use tepui_node::driver::{Driven, Ended, NodeLoop, Ports};
 
 fn again<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T, key: Option<Key>) -> T {
@@ -87,6 +89,34 @@ fn placeholders_keep_lengths_and_equality_and_depend_on_the_key() {
     let checksum = |value: &CommandInfo, key| Packer::new(key).checksum(|to| to.pack(value));
     assert_eq!(checksum(&command, key), checksum(&hidden, None));
     assert_ne!(checksum(&command, key), checksum(&command, None));
+}
+
+#[test]
+fn a_repeated_value_is_packed_once_and_gives_the_same_bytes() {
+    struct Counted<'a>(CommandInfo, &'a Cell<u32>);
+
+    impl serde::Serialize for Counted<'_> {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            self.1.set(self.1.get() + 1);
+            self.0.serialize(serializer)
+        }
+    }
+
+    let count = Cell::new(0);
+    let command = |number| Counted(CommandInfo::shell(&format!("serve {number}")), &count);
+    let mut values: Vec<_> = (0..6).map(command).collect();
+    let order = [0, 1, 0, 1, 0, 2, 3, 4, 5, 5, 0];
+    let mut plain = Packer::new(Some(Key([1, 2])));
+    let mut marked = Packer::new(Some(Key([1, 2])));
+    for changed in [7, 8] {
+        // A later call must not reuse the bytes of an earlier value at the same address.
+        values[0] = command(changed);
+        plain.pack(&order.map(|at| &values[at])).unwrap();
+        count.set(0);
+        marked.pack(&order.map(|at| Repeated(&values[at]))).unwrap();
+        assert_eq!(count.get(), 7);
+        assert_eq!(marked.bytes, plain.bytes);
+    }
 }
 
 #[test]

@@ -41,6 +41,7 @@ mod encode;
 mod error;
 mod format;
 mod former;
+pub mod repeated;
 mod roots;
 
 pub use error::DecodeError;

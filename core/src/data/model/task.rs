@@ -1,12 +1,13 @@
 use super::CommandInfo;
 use crate::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
 use crate::resources::Resources;
+use crate::wire::repeated::Repeated;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use strum::{IntoStaticStr, VariantArray};
 
 /// A name with an optional value, for display and for tools.
@@ -52,9 +53,11 @@ pub struct TaskInfo {
     /// The agent that runs the task, as named in the offer.
     pub agent_id: AgentId,
     /// The resources that the task uses.
+    #[serde(serialize_with = "repeated_resources")]
     pub resources: Resources,
     /// The executor that runs the task. `None` for a command task, which runs on the agent's own
     /// command executor.
+    #[serde(serialize_with = "repeated_executor")]
     pub executor: Option<Arc<ExecutorInfo>>,
     /// The command to run; required if there is no executor.
     pub command: Option<CommandInfo>,
@@ -69,6 +72,17 @@ pub struct TaskInfo {
     /// preserves the fields that the core does not use. Empty if there is no original.
     #[serde(with = "crate::wire::bytes")]
     pub verbatim: Arc<[u8]>,
+}
+
+fn repeated_resources<S: Serializer>(resources: &Resources, to: S) -> Result<S::Ok, S::Error> {
+    Repeated(resources.iter().as_slice()).serialize(to)
+}
+
+fn repeated_executor<S: Serializer>(
+    executor: &Option<Arc<ExecutorInfo>>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    executor.as_deref().map(Repeated).serialize(to)
 }
 
 /// The states of a task, with Mesos' names.
