@@ -74,6 +74,37 @@ impl Profile {
 /// Runs a program to completion and samples it. `None` if `perf` is missing or has no permission.
 #[must_use]
 pub fn of(program: &Path, arguments: &[&str], parts: Parts, scratch: &Path) -> Option<Profile> {
+    shares(&sample(program, arguments, "ip,sym", scratch)?, parts)
+}
+
+/// Like [`of`], for one of the processes that the program starts: the first that is found in a
+/// function whose name contains `marker`.
+#[must_use]
+pub fn of_process(
+    program: &Path,
+    arguments: &[&str],
+    marker: &str,
+    parts: Parts,
+    scratch: &Path,
+) -> Option<Profile> {
+    let samples = sample(program, arguments, "pid,ip,sym", scratch)?;
+    shares(&stacks_of_process(&samples, marker)?, parts)
+}
+
+/// Selects the stacks of one process. Each of the `samples` has a process ID in its first line.
+fn stacks_of_process(samples: &str, marker: &str) -> Option<String> {
+    let samples = samples.split("\n\n");
+    let mut samples: Vec<_> = samples
+        .filter_map(|sample| sample.trim_start().split_once('\n'))
+        .collect();
+    let (wanted, _) = *samples.iter().find(|(_, stack)| stack.contains(marker))?;
+    samples.retain(|(pid, _)| *pid == wanted);
+    let stacks: Vec<&str> = samples.iter().map(|(_, stack)| *stack).collect();
+    Some(stacks.join("\n\n"))
+}
+
+/// Runs a program to completion, and returns these `fields` of its samples from `perf script`.
+fn sample(program: &Path, arguments: &[&str], fields: &str, scratch: &Path) -> Option<String> {
     std::fs::create_dir_all(scratch).ok()?;
     let data = scratch.join("perf.data");
     let mut record = Command::new("perf");
@@ -91,10 +122,10 @@ pub fn of(program: &Path, arguments: &[&str], parts: Parts, scratch: &Path) -> O
     quiet.status().ok().filter(ExitStatus::success)?;
     let mut script = Command::new("perf");
     // Resolving inlined functions takes minutes in this large program.
-    script.args(["script", "--no-inline", "-F", "ip,sym", "-i"]);
+    script.args(["script", "--no-inline", "-F", fields, "-i"]);
     script.arg(&data);
     let stacks = script.stderr(Stdio::null()).output().ok()?;
-    shares(&String::from_utf8_lossy(&stacks.stdout), parts)
+    Some(String::from_utf8_lossy(&stacks.stdout).into_owned())
 }
 
 /// Computes the shares from the output of `perf script`: the innermost function of a stack comes
@@ -136,6 +167,14 @@ fn shares(stacks: &str, parts: Parts) -> Option<Profile> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_samples_of_other_processes_are_left_out() {
+        let samples = " 7 \n\t1 client\n\n 8 \n\t1 malloc\n\n 8 \n\t1 x\n\t2 server\n\n";
+        let stacks = stacks_of_process(samples, "server");
+        assert_eq!(stacks.unwrap(), "\t1 malloc\n\n\t1 x\n\t2 server");
+        assert_eq!(stacks_of_process(samples, "other"), None);
+    }
 
     #[test]
     fn a_sample_belongs_to_the_innermost_part_that_has_a_name() {

@@ -7,19 +7,15 @@ use clap::Args;
 use serde::Deserialize;
 use tepui_render::Table;
 
+const STATE_MACHINE: (&str, &str) = ("tepui_core::master", "the master's state machine");
+
 /// The parts of the CPU profile: the recorder's work and, for comparison, the master's state
 /// machine.
 const PARTS: profile::Parts = &[
     ("Tap::begin_segment", "recorder: copying the state"),
-    (
-        "tepui_recorder::writer",
-        "recorder: packing states, writing",
-    ),
-    (
-        "tepui_recorder::pack",
-        "recorder: packing inputs and effects",
-    ),
-    ("tepui_core::master", "the master's state machine"),
+    ("tepui_recorder::tap::Tap::", "recorder: packing steps"),
+    ("tepui_recorder::writer", "recorder: its own thread"),
+    STATE_MACHINE,
 ];
 
 /// How large the cluster is, and how often it is measured.
@@ -60,6 +56,14 @@ fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
     [0, values.len() / 2, values.len() - 1].map(|index| values[index])
+}
+
+/// The recorder's CPU time, in percent of the master's other CPU time.
+fn cost(profile: &Profile) -> f64 {
+    let (_, other) = STATE_MACHINE;
+    let parts = profile.parts.iter().filter(|(name, _)| *name != other);
+    let share: f64 = parts.map(|(_, percent)| percent).sum();
+    100.0 * share / (100.0 - share)
 }
 
 /// Measures and writes `recording.md`.
@@ -117,13 +121,17 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.table(table);
     if options.perf {
         let run = ["measure", "tasks", "--agents", &agents, "--tasks", &tasks];
-        let profile = profile::of(
-            setup.tepui()?,
-            &run,
-            PARTS,
-            &target_directory().join("profile"),
-        );
-        let sampled = "one run, with the process that simulates the agents and the scheduler";
+        let scratch = target_directory().join("profile");
+        let (marker, _) = STATE_MACHINE;
+        let profile = profile::of_process(setup.tepui()?, &run, marker, PARTS, &scratch);
+        if let Some(profile) = &profile {
+            report.text(format!(
+                "By a profile, which a noisy host affects less, the recorder adds {:.1} % to the \
+                 master's CPU time. That leaves out its effect on the processor's caches.",
+                cost(profile)
+            ));
+        }
+        let sampled = "the master's threads in one run";
         Profile::show(profile, sampled, &mut report);
     }
     report.write(setup, "recording")

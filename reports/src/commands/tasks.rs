@@ -15,6 +15,10 @@ pub struct Options {
     /// How many tasks are launched.
     #[arg(long, default_value_t = 2_000_000)]
     tasks: u32,
+    /// The master's --recording_size. With the master's default, the recorder pauses during the
+    /// run.
+    #[arg(long, default_value = "4GB")]
+    recording_size: String,
 }
 
 /// The output of `tepui measure tasks`.
@@ -27,6 +31,16 @@ struct Measured {
     bytes_before: u64,
     bytes_peak: u64,
     progress: Vec<Point>,
+    /// `None` if the binary is of a release that does not report it.
+    recording: Option<Recording>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Recording {
+    Off,
+    Partial,
+    Complete,
 }
 
 #[derive(Deserialize)]
@@ -59,7 +73,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let agents = options.agents.to_string();
     let tasks = options.tasks.to_string();
     let arguments = ["tasks", "--agents", &agents, "--tasks", &tasks];
-    let measured: Measured = setup.measure(&arguments)?;
+    let size = options.recording_size.as_str();
+    let measured: Measured = setup.measure_with(&[("TEPUI_RECORDING_SIZE", size)], &arguments)?;
     let mut report = Report::new("Millions of tasks on one master", SIMULATED);
     report.text(format!(
         "One master, a real process, launches {} tasks on {} agents, and all of them run in the \
@@ -70,6 +85,15 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
          no containers, and report each task as running at once. Everything shares the cores of \
          one host.",
         measured.tasks, measured.agents
+    ));
+    let recorded = match measured.recording {
+        Some(Recording::Complete) => "Its flight recorder recorded the whole run",
+        Some(Recording::Partial) => "Its recording lacks a part of the run",
+        Some(Recording::Off) => "Its flight recorder recorded nothing",
+        None => "This release does not report how much its flight recorder recorded",
+    };
+    report.text(format!(
+        "The master ran with `--recording_size={size}`. {recorded}."
     ));
     results(&measured, &mut report);
     costs(&measured, &mut report);

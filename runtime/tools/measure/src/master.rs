@@ -4,6 +4,7 @@ use super::cluster::own_binary;
 use super::secure;
 use nix::sys::resource::{Resource as Limit, getrlimit, setrlimit};
 use std::fs;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -75,6 +76,14 @@ impl Master {
     #[must_use]
     pub fn address(&self) -> &str {
         &self.node.api.0
+    }
+
+    /// The directory of the master's flight recorder.
+    pub(crate) fn recording_directory(&self) -> PathBuf {
+        match std::env::var_os("TEPUI_RECORDING_DIR") {
+            Some(directory) => PathBuf::from(directory),
+            None => self.node.work_dir.join("recording"),
+        }
     }
 
     /// The master's resident memory, in bytes.

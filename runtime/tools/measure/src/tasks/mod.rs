@@ -6,7 +6,10 @@
 //! exits, so all of them are running at the end.
 
 mod progress;
+mod recording;
 mod scheduler;
+
+pub use recording::Recording;
 
 use super::master::{Master, cpu_of, cpu_of_host};
 use super::{agents, simulated_agent};
@@ -15,6 +18,7 @@ use progress::Progress;
 use serde::Serialize;
 use std::sync::Arc;
 use tepui_core::message::agent::ToAgent;
+use tepui_node::driver::Clock;
 
 /// The parameters of a task measurement.
 #[derive(Clone, Copy, Debug, Args)]
@@ -45,6 +49,8 @@ pub struct Report {
     pub bytes_peak: u64,
     /// Samples of the number of running tasks over the course of the measurement.
     pub progress: Vec<Point>,
+    /// How much of the measurement the master's flight recorder has recorded.
+    pub recording: Recording,
 }
 
 /// The CPU time that each part of the cluster used during the measurement, in seconds.
@@ -90,6 +96,7 @@ pub(crate) async fn measure(plan: Plan) -> Result<Report, String> {
     let bytes_before = master.memory();
     let cpu = || [master.cpu(), cpu_of("self"), cpu_of_host()].map(|time| time.as_secs_f64());
     let before = cpu();
+    let began = Clock::wall();
     let address = master.address().to_owned();
     let launching = tokio::task::spawn_blocking(move || scheduler::launch(&address, plan.tasks));
     let launched = launching.await.map_err(|error| error.to_string())??;
@@ -108,6 +115,8 @@ pub(crate) async fn measure(plan: Plan) -> Result<Report, String> {
         .collect();
     let [of_master, own, host] = [0, 1, 2].map(|part| after[part] - before[part]);
     let scheduler = launched.cpu.as_secs_f64();
+    let recording = Recording::read(&master.recording_directory(), began);
+    let recording = recording.map_err(|error| format!("cannot read the recording: {error}"))?;
     Ok(Report {
         agents: plan.agents,
         tasks: plan.tasks,
@@ -121,5 +130,6 @@ pub(crate) async fn measure(plan: Plan) -> Result<Report, String> {
         bytes_before,
         bytes_peak: master.memory_peak(),
         progress,
+        recording,
     })
 }
