@@ -2,12 +2,13 @@
 //! code is skipped, so running the command again resumes after an interruption.
 
 use crate::catalog::Requirement::{Baseline, Binary, External, Optimised, Root, Script, Spark};
-use crate::catalog::{Entry, MUTANTS, REPORTS, SOAK, SOAK_FLAGS, known, own_inputs};
+use crate::catalog::{Entry, MUTANTS, REPORTS, SOAK, SOAK_FLAGS, known};
 use crate::commands::containers::cost::BASELINE_VARIABLE;
 use crate::commands::frameworks::SPARK_HOME;
 use crate::commands::{Error, at, external_input, mutants, target_directory};
+use crate::inputs::Inputs;
 use crate::page::commit_of;
-use crate::setup::{Setup, is_current, is_published, uncommitted};
+use crate::setup::{Setup, is_published, uncommitted};
 use crate::{overview, topics};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
@@ -44,8 +45,9 @@ impl Entry {
         let Some(text) = topics::read(out, self.name) else {
             return Some(String::from("missing"));
         };
+        let inputs = Inputs::of_report(Path::new("."), self.name);
         match commit_of(&text) {
-            Some(commit) if is_current(commit, own_inputs(self.name)) => None,
+            Some(commit) if inputs.are_unchanged_since(commit) => None,
             Some(commit) => Some(format!("of {commit}")),
             None => Some(String::from("states no commit")),
         }

@@ -97,13 +97,51 @@ pub(crate) const MUTANTS: &str = "mutants";
 pub(crate) const SOAK: &str = "soak";
 pub(crate) const SOAK_FLAGS: [&str; 3] = ["--minutes=60", "--secure", "--apps"];
 
-/// The paths that affect this report, although they affect no other. See
-/// [`is_current`](crate::setup::is_current).
+/// The package whose example searches for planted bugs.
+pub(crate) const BUG_PACKAGE: &str = "sim/schedulers";
+
+/// The report's module in `commands`.
+pub(crate) fn module(report: &str) -> String {
+    match report {
+        "launch-cost" => String::from("containers"),
+        "predictions-real" | "verdicts" => String::from("predictions"),
+        _ => report.replace('-', "_"),
+    }
+}
+
+/// The directory of the package that the report builds and runs, if it measures nothing else.
+pub(crate) fn only_package(report: &str) -> Option<&'static str> {
+    match report {
+        "fuzz" => Some("runtime/fuzz"),
+        "predictions" => Some("runtime/tools/predictions"),
+        _ => None,
+    }
+}
+
+/// The scripts, scenarios and tests that the report reads or runs.
 pub(crate) fn own_inputs(report: &str) -> &'static [&'static str] {
     match report {
         "frameworks" => &["runtime/tests/processes/frameworks/spark/conf", ".ci/tools"],
         "fuzz" => &["runtime/fuzz"],
-        "network" => &["runtime/agent/network/tests"],
+        "lost-host" => &[
+            "reports/lost-host",
+            "runtime/deploy/package",
+            "runtime/deploy/release",
+            "runtime/deploy/trials/hosts.sh",
+        ],
+        "network" => &[
+            "reports/lost-host/report.sh",
+            "runtime/agent/network/tests",
+            "runtime/deploy/package",
+            "runtime/deploy/release",
+            "runtime/deploy/trials/hosts.sh",
+            "runtime/deploy/trials/network",
+        ],
+        "nomad" => &["reports/nomad"],
+        "queue-cost" => &["reports/nomad", "reports/queue-cost"],
+        "swarm" => &["scenarios", "sim/schedulers/scenarios"],
+        "timings" => &["reports/timings"],
+        "verdicts" => &["sim/trials/rehearsals"],
         _ => &[],
     }
 }

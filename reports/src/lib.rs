@@ -10,6 +10,7 @@ pub mod all;
 mod catalog;
 pub mod commands;
 pub mod criterion;
+mod inputs;
 mod markdown;
 pub mod overview;
 pub mod page;

@@ -16,21 +16,6 @@ pub const PUBLISHED: &str = "reports/published";
 /// A git pathspec that excludes the reports, which do not affect the measured code.
 const NOT_PUBLISHED: &str = ":!reports/published";
 
-const GUIDES: &str = ":!*.md";
-
-/// Git pathspecs that exclude the files on which a measurement does not depend.
-const UNMEASURED: [&str; 8] = [
-    NOT_PUBLISHED,
-    GUIDES,
-    ":!*/tests/*",
-    ":!*/tests.rs",
-    ":!.ci",
-    ":!runtime/fuzz",
-    ":!sim/mutants",
-    // This one is compared package by package.
-    ":!Cargo.lock",
-];
-
 /// How long the host's load is observed. The kernel counts CPU time in steps of 10 ms.
 const LOAD_WINDOW: Duration = Duration::from_millis(500);
 
@@ -189,30 +174,6 @@ pub fn is_published(directory: &Path) -> bool {
             .ok()
     };
     resolved(directory) == resolved(Path::new(PUBLISHED))
-}
-
-/// Whether a result that was measured at `commit` is up to date, which means that nothing has
-/// changed since but [`UNMEASURED`] files. `own_inputs` are those of them that do affect this
-/// result. A commit that ends in `+` had uncommitted changes and is not a valid revision, so its
-/// results are never up to date.
-pub(crate) fn is_current(commit: &str, own_inputs: &[&str]) -> bool {
-    let is_same = |paths: &[&str], exceptions: &[&str]| {
-        git(&[&["diff", "--quiet", commit, "--"], paths, exceptions].concat()).is_some()
-    };
-    is_same(&["."], &UNMEASURED)
-        && (own_inputs.is_empty() || is_same(own_inputs, &[GUIDES]))
-        && has_same_packages(commit)
-}
-
-/// Whether each package in the `Cargo.lock` of `commit` is unchanged. A frozen release adds a
-/// package, on which no other one depends.
-fn has_same_packages(commit: &str) -> bool {
-    let previous = git(&["show", &format!("{commit}:Cargo.lock")]).unwrap_or_default();
-    let current = fs::read_to_string("Cargo.lock").unwrap_or_default();
-    let current: Vec<&str> = current.trim_end().split("\n\n").collect();
-    previous
-        .split("\n\n")
-        .all(|package| current.contains(&package))
 }
 
 /// Describes this host's processor, cores, memory and kernel.

@@ -69,7 +69,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             let mut children = Vec::new();
             for target in group {
                 let mut command = Command::new(SCRIPT);
-                command.args([target, &options.seconds.to_string()]);
+                // With its own features, each target would compile the shared packages again.
+                command.arg("--all-features").arg(target);
+                command.arg(options.seconds.to_string());
                 children.push(at(
                     SCRIPT,
                     command.stderr(File::create(log(target))?).spawn(),

@@ -1,8 +1,8 @@
 //! Compares launching tasks through the scheduler API of a real cluster with Mesos.
 
 use super::{
-    Error, Figures, LAUNCH_DRIVER, LAUNCH_OR_CONTAINERS, MESOS_ISOLATION, at, external_input,
-    real_isolation,
+    Error, Figures, LAUNCH_DRIVER, LAUNCH_OR_CONTAINERS, MESOS_IDLE_LAUNCH_MS, MESOS_ISOLATION, at,
+    external_input, real_isolation,
 };
 use crate::{Report, Setup};
 use clap::Args;
@@ -72,9 +72,6 @@ const fn mesos(rate: f64, p50_ms: f64, p99_ms: f64) -> Mesos {
         p99_ms: Some(p99_ms),
     }
 }
-
-/// The median time from ACCEPT to RUNNING for one command task on an idle Mesos cluster.
-pub(super) const MESOS_IDLE_LAUNCH_MS: f64 = 114.0;
 
 const SHARED_500: Trial = Trial {
     name: "500 tasks on one shared executor, one ACCEPT",

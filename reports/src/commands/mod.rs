@@ -6,6 +6,7 @@ pub mod append;
 pub mod clusters;
 pub mod colocation;
 pub mod containers;
+mod driver;
 pub mod failover;
 pub mod frameworks;
 pub mod fuzz;
@@ -30,7 +31,7 @@ pub mod swarm;
 pub mod tasks;
 pub mod timings;
 
-use containers::real_isolation;
+use driver::real_isolation;
 use serde::Deserialize;
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -47,6 +48,9 @@ const SIMULATED: &str = "none: tasks are simulated";
 const NO_TASKS: &str = "none: no task runs";
 const MESOS_ISOLATION: &str = "Mesos 1.12.0: its default, posix/cpu and posix/mem, which enforces \
     no limits and creates no namespaces.";
+
+/// The median time from ACCEPT to RUNNING for one command task on an idle Mesos cluster.
+const MESOS_IDLE_LAUNCH_MS: f64 = 114.0;
 
 /// A paragraph that appears in both the `launch` and the `containers` report, and explains why
 /// their launch times differ.

@@ -1,8 +1,8 @@
 //! Compares the CPU time that the agents of two binaries need for a task.
 
-use super::driver::{Driver, Work};
 use super::idle::stat_numbers;
-use super::{describe_isolation, launches};
+use super::launches;
+use crate::commands::driver::{Driver, Work, describe_isolation};
 use crate::commands::{Error, at, children_cpu};
 use crate::setup::version_of;
 use crate::{Report, Setup};

@@ -1,7 +1,7 @@
 //! Measures the CPU time and memory that idle containers cost.
 
-use super::driver::{Driver, Work};
 use crate::commands::Error;
+use crate::commands::driver::{Driver, Work};
 use std::fs;
 use std::time::{Duration, Instant};
 use tepui_testkit::left::processes_with;

@@ -1,8 +1,8 @@
 //! How fast containers start, one by one and many at a time.
 
 use super::Figures;
-use super::driver::{Driver, Work};
 use crate::commands::Error;
+use crate::commands::driver::{Driver, Work};
 use serde_json::json;
 use std::collections::VecDeque;
 use std::time::Instant;

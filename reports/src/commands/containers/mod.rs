@@ -1,7 +1,6 @@
 //! Measures containers: their start time, their memory overhead, and how well they are isolated.
 
 pub mod cost;
-mod driver;
 mod idle;
 mod launches;
 mod neighbours;
@@ -9,11 +8,10 @@ mod neighbours;
 pub(super) use idle::stat_numbers;
 pub use neighbours::answer;
 
-use super::launch::MESOS_IDLE_LAUNCH_MS;
-use super::{Error, LAUNCH_OR_CONTAINERS};
+use super::driver::{Driver, Work, describe_isolation};
+use super::{Error, LAUNCH_OR_CONTAINERS, MESOS_IDLE_LAUNCH_MS};
 use crate::{Report, Setup};
 use clap::Args;
-use driver::{Driver, Work};
 use std::time::Duration;
 use tepui_render::Table;
 
@@ -93,21 +91,6 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     separation(options, &mut driver, &mut report)?;
     drop(driver);
     report.write(setup, "containers")
-}
-
-/// How the measured binary isolates tasks on this host. This starts an agent, because the answer
-/// depends on the user and on the kernel.
-pub(super) fn real_isolation(setup: &Setup) -> Result<String, Error> {
-    let directory = tempfile::tempdir()?;
-    let driver = Driver::start(setup.tepui()?, directory.path())?;
-    describe_isolation(&driver)
-}
-
-fn describe_isolation(driver: &Driver) -> Result<String, Error> {
-    let names = driver.isolation()?.replace(',', ", ");
-    Ok(format!(
-        "Tepui: all that its agent can apply on this host: {names}."
-    ))
 }
 
 fn launches(options: &Options, driver: &mut Driver, report: &mut Report) -> Result<(), Error> {

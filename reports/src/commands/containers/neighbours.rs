@@ -2,7 +2,7 @@
 //! requests.
 
 use super::Figures;
-use super::driver::{Driver, Work};
+use crate::commands::driver::{Driver, Work};
 use crate::commands::{Error, at};
 use serde_json::json;
 use std::io::{BufRead, BufReader, Write};

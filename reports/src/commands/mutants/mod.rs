@@ -16,7 +16,7 @@ mod copy;
 mod shrink;
 
 use super::{Error, SIMULATED, at};
-use crate::setup::is_current;
+use crate::inputs::Inputs;
 use crate::{Report, Setup};
 use clap::Args;
 use serde::{Deserialize, Serialize};
@@ -54,7 +54,7 @@ pub struct Options {
     #[arg(long, default_value_t = 600)]
     seconds: u64,
     /// How many searches to run for each bug, each starting from a different seed; the table shows
-    /// their median.
+    /// their median. After a search has given up, no further one starts for that bug.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     repeats: u64,
     /// Also shrink the first run that finds a bug. The scenario and its page stay in the directory
@@ -72,6 +72,8 @@ struct Mutant {
     what: String,
     breaks: String,
     scenario: String,
+    /// The files that the patch changes, sorted.
+    files: Vec<String>,
 }
 
 /// The results of all searches for one bug.
@@ -132,7 +134,8 @@ struct Row {
 
 impl Row {
     fn is_current(&self, mutant: &Mutant) -> bool {
-        is_current(&self.commit, &[&format!("{PATCHES}/{}.patch", mutant.name)])
+        let patch = format!("{PATCHES}/{}.patch", mutant.name);
+        Inputs::of_bug(Path::new("."), &patch, &mutant.scenario).are_unchanged_since(&self.commit)
     }
 }
 
@@ -252,11 +255,15 @@ fn select<'a>(
         let row = rows.get(&mutant.name);
         options.resume && row.is_some_and(|row| row.missed == 0 && row.is_current(mutant))
     };
-    let selected = all
+    let mut selected: Vec<&Mutant> = all
         .iter()
         .filter(|mutant| only.is_empty() || only.iter().any(|part| mutant.name.contains(part)))
-        .filter(|mutant| !is_done(mutant));
-    Ok(selected.collect())
+        .filter(|mutant| !is_done(mutant))
+        .collect();
+    // Each build also removes the previous bug. If both are in the same package, the packages below
+    // it are not compiled again.
+    selected.sort_by(|one, other| one.files.cmp(&other.files));
+    Ok(selected)
 }
 
 fn write(
@@ -355,6 +362,9 @@ fn read_mutant(patch: &Path) -> Result<Mutant, Error> {
             ))
         })
     };
+    let files = text.lines().filter_map(|line| line.strip_prefix("+++ b/"));
+    let mut files: Vec<String> = files.map(String::from).collect();
+    files.sort();
     Ok(Mutant {
         name: patch
             .file_stem()
@@ -365,6 +375,7 @@ fn read_mutant(patch: &Path) -> Result<Mutant, Error> {
         what: field("What")?,
         breaks: field("Breaks")?,
         scenario: field("Run")?,
+        files,
     })
 }
 
@@ -449,7 +460,11 @@ fn search(
                     mutant.scenario
                 )));
             }
-            None => found.missed.push(count),
+            None => {
+                // The bug now counts as missed, whatever further searches would find.
+                found.missed.push(count);
+                break;
+            }
         }
     }
     found.seeds.sort_unstable();
@@ -489,6 +504,25 @@ mod tests {
         assert_eq!(named.promise(), "master.no-double-offer");
         let unnamed = line("no-panic", "index out of bounds");
         assert_eq!(unnamed.promise(), "no-panic");
+    }
+
+    #[test]
+    fn bugs_are_planted_in_the_order_of_their_files() {
+        #[derive(clap::Parser)]
+        struct Arguments {
+            #[command(flatten)]
+            options: Options,
+        }
+        let directory = tempfile::tempdir().unwrap();
+        for (name, file) in [("a", "core/x.rs"), ("b", "sim/y.rs"), ("c", "core/x.rs")] {
+            let text = format!("What: x\nBreaks: y\nRun: z\n\n--- a/{file}\n+++ b/{file}\n");
+            fs::write(directory.path().join(format!("{name}.patch")), text).unwrap();
+        }
+        let all = read_mutants(directory.path()).unwrap();
+        let Arguments { options } = clap::Parser::parse_from(["mutants"]);
+        let selected = select(&options, &all, &BTreeMap::new()).unwrap();
+        let names: Vec<&str> = selected.iter().map(|one| one.name.as_str()).collect();
+        assert_eq!(names, ["a", "c", "b"]);
     }
 
     #[test]

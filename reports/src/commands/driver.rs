@@ -1,6 +1,7 @@
 //! A master, an agent and a framework that launches containers one by one or many at a time.
 
-use crate::commands::Error;
+use super::Error;
+use crate::Setup;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -219,6 +220,21 @@ impl Driver {
         }
         Ok(())
     }
+}
+
+/// How the measured binary isolates tasks on this host. This starts an agent, because the answer
+/// depends on the user and on the kernel.
+pub(super) fn real_isolation(setup: &Setup) -> Result<String, Error> {
+    let directory = tempfile::tempdir()?;
+    let driver = Driver::start(setup.tepui()?, directory.path())?;
+    describe_isolation(&driver)
+}
+
+pub(super) fn describe_isolation(driver: &Driver) -> Result<String, Error> {
+    let names = driver.isolation()?.replace(',', ", ");
+    Ok(format!(
+        "Tepui: all that its agent can apply on this host: {names}."
+    ))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Error> {
