@@ -14,6 +14,26 @@ fn root() -> PathBuf {
 struct Hunk {
     before: Vec<String>,
     changes: bool,
+    /// How many unchanged lines precede the first change.
+    leading: usize,
+    /// How many unchanged lines follow the last change.
+    trailing: usize,
+}
+
+impl Hunk {
+    fn add_context(&mut self, line: &str) {
+        self.before.push(line.to_owned());
+        if self.changes {
+            self.trailing += 1;
+        } else {
+            self.leading += 1;
+        }
+    }
+
+    fn add_change(&mut self) {
+        self.changes = true;
+        self.trailing = 0;
+    }
 }
 
 /// The hunks of a patch, by the file that they change.
@@ -37,13 +57,13 @@ fn hunks(patch: &str) -> BTreeMap<String, Vec<Hunk>> {
         }
         let hunk = hunks.last_mut().expect("lines follow the head of a hunk");
         match line.split_at_checked(1) {
-            Some((" ", text)) => hunk.before.push(text.to_owned()),
+            Some((" ", text)) => hunk.add_context(text),
             Some(("-", text)) => {
                 hunk.before.push(text.to_owned());
-                hunk.changes = true;
+                hunk.add_change();
             }
-            Some(("+", _)) => hunk.changes = true,
-            _ => hunk.before.push(String::new()),
+            Some(("+", _)) => hunk.add_change(),
+            _ => hunk.add_context(""),
         }
     }
     files
@@ -73,6 +93,12 @@ fn faults(patch: &str) -> Vec<String> {
             let mut places = lines.windows(hunk.before.len().max(1));
             if !hunk.changes || !places.any(|place| place == hunk.before) {
                 faults.push(format!("hunk {} does not fit {name}", number + 1));
+            }
+            // `patch` applies such a hunk only at the end of its file.
+            let end = &lines[lines.len().saturating_sub(hunk.before.len())..];
+            if hunk.trailing < hunk.leading && end != hunk.before {
+                let number = number + 1;
+                faults.push(format!("hunk {number} needs more context after its change"));
             }
         }
     }
@@ -104,5 +130,10 @@ fn a_patch_that_does_not_fit_is_found() {
     };
     assert!(faults(&patch("[workspace]")).is_empty());
     assert_eq!(faults(&patch("[work]")).len(), 1);
+    let uneven = patch("resolver = \"3\"").replace("@@\n", "@@\n [workspace]\n");
+    assert_eq!(
+        faults(&uneven),
+        ["hunk 1 needs more context after its change"]
+    );
     assert_eq!(faults("What: x\nBreaks: A1\nRun: nowhere.yaml\n").len(), 2);
 }
