@@ -131,7 +131,7 @@ const COMPARISONS: &[Figure] = &[
         Quotient("Slurm", "Tepui", QUEUE_CPU),
     ),
     figure(
-        "HyperQueue, the same",
+        "HyperQueue, CPU for an array",
         "queue-cost",
         Quotient("HyperQueue", "Tepui", QUEUE_CPU),
     ),
@@ -253,9 +253,9 @@ pub fn update(directory: &Path) -> Result<(), Error> {
     if !overview.bars.is_empty() {
         let plot = Plot {
             title: String::from("Tepui beside other systems"),
-            x: String::from("ratio: above 1 favours Tepui"),
+            x: String::from("ratio: bars to the right favour Tepui, to the left the other system"),
             y: String::new(),
-            shape: Shape::Bars(overview.bars),
+            shape: Shape::Ratios(overview.bars),
         };
         let svg = at(PICTURE, plot.svg())?;
         at(PICTURE, fs::write(directory.join(PICTURE), svg))?;

@@ -72,15 +72,18 @@ impl Plot {
         Ok(())
     }
 
+    /// The bars start at `origin`, or at the left end of the axis if that is `None`.
     pub(super) fn draw_bars<B: DrawingBackend>(
         &self,
         area: &DrawingArea<B, Shift>,
         bars: &[(String, f64)],
+        origin: Option<f64>,
     ) -> Drawn
     where
         B::ErrorType: Send + Sync + 'static,
     {
-        let x = range(bars.iter().map(|bar| bar.1))?;
+        let x = range(bars.iter().map(|bar| bar.1).chain(origin))?;
+        let start = origin.unwrap_or(x.0);
         let rows = bars.len();
         let widest = bars.iter().map(|bar| bar.0.len()).max().unwrap_or(0) as u32;
         let mut chart = ChartBuilder::on(area)
@@ -113,22 +116,30 @@ impl Plot {
         chart.draw_series(bars.iter().enumerate().map(|(index, (name, value))| {
             let place = owners.iter().position(|known| *known == owner(name));
             let color = COLORS[place.unwrap_or(0) % COLORS.len()];
-            let corners = [(x.0, middle(index) - 0.32), (*value, middle(index) + 0.32)];
+            let corners = [
+                (value.min(start), middle(index) - 0.32),
+                (value.max(start), middle(index) + 0.32),
+            ];
             Rectangle::new(corners, color.filled())
         }))?;
         chart.draw_series(bars.iter().enumerate().map(|(index, (_, value))| {
             // Write the value to the right of the bar, or inside the bar if it does not fit there.
-            let far = (value / x.0).ln() > 0.92 * (x.1 / x.0).ln();
+            let right = value.max(start);
+            let far = (right / x.0).ln() > 0.92 * (x.1 / x.0).ln();
             let (at, color) = if far {
-                (x.0 * 1.05, &WHITE)
+                (value.min(start) * 1.05, &WHITE)
             } else {
-                (value * 1.03, &BLACK)
+                (right * 1.03, &BLACK)
             };
             let style = TextStyle::from((FONT, 14))
                 .color(color)
                 .pos(Pos::new(HPos::Left, VPos::Center));
             Text::new(short(*value), (at, middle(index)), style)
         }))?;
+        if let Some(origin) = origin {
+            let ends = [(origin, -0.5), (origin, rows as f64 - 0.5)];
+            chart.draw_series([PathElement::new(ends, BLACK.stroke_width(1))])?;
+        }
         Ok(())
     }
 }
@@ -277,6 +288,20 @@ mod tests {
         let svg = plot(Shape::Bars(bars)).svg().unwrap();
         assert_eq!(svg.matches("fill=\"#0072B2\"").count(), 2);
         assert_eq!(svg.matches("fill=\"#E69F00\"").count(), 1);
+    }
+
+    #[test]
+    fn a_ratio_below_one_points_to_the_left() {
+        let bars = vec![("a".into(), 0.3), ("b".into(), 30.0)];
+        let svg = plot(Shape::Ratios(bars)).svg().unwrap();
+        let bar = |color: &str, attribute: &str| -> u32 {
+            let mut lines = svg.lines().filter(|line| line.starts_with("<rect"));
+            let line = lines.find(|line| line.contains(color)).unwrap();
+            let (_, rest) = line.split_once(&format!(" {attribute}=\"")).unwrap();
+            rest.split('"').next().unwrap().parse().unwrap()
+        };
+        let end_of_first = bar("#E69F00", "x") + bar("#E69F00", "width");
+        assert_eq!(end_of_first, bar("#009E73", "x"));
     }
 
     #[test]

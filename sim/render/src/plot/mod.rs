@@ -42,6 +42,8 @@ pub enum Shape {
     Lines(Vec<Series>),
     /// One bar for each name, over a logarithmic axis.
     Bars(Vec<(String, f64)>),
+    /// Like `Bars`, but each bar starts at 1, so that a ratio below 1 points to the left.
+    Ratios(Vec<(String, f64)>),
     /// Lines over linear axes, with their names at their ends.
     Curves(Curves),
     /// Bars side by side.
@@ -117,7 +119,7 @@ impl Plot {
     fn lay_out(&self, narrow: bool) -> ((u32, u32), Option<Sheet>) {
         sheet::register_fonts();
         let sheet = match &self.shape {
-            Shape::Lines(_) | Shape::Bars(_) => return (log::SIZE, None),
+            Shape::Lines(_) | Shape::Bars(_) | Shape::Ratios(_) => return (log::SIZE, None),
             Shape::Curves(curves) => curves.sheet(self),
             Shape::Groups(groups) => groups.sheet(self, narrow),
             Shape::Stacks(stacks) => stacks.sheet(self, narrow),
@@ -134,7 +136,8 @@ impl Plot {
         area.fill(&WHITE)?;
         match (&self.shape, sheet) {
             (Shape::Lines(series), _) => self.draw_lines(area, series)?,
-            (Shape::Bars(bars), _) => self.draw_bars(area, bars)?,
+            (Shape::Bars(bars), _) => self.draw_bars(area, bars, None)?,
+            (Shape::Ratios(bars), _) => self.draw_bars(area, bars, Some(1.0))?,
             (_, Some(sheet)) => sheet.render(area)?,
             (_, None) => return Err("nothing is laid out".into()),
         }
