@@ -4,7 +4,7 @@
 use crate::catalog::Requirement::{Baseline, Binary, External, Optimised, Root, Script, Spark};
 use crate::catalog::{Entry, MUTANTS, REPORTS, SOAK, SOAK_FLAGS, known};
 use crate::commands::containers::cost::BASELINE_VARIABLE;
-use crate::commands::frameworks::SPARK_HOME;
+use crate::commands::frameworks::spark_home;
 use crate::commands::{Error, at, external_input, mutants, target_directory};
 use crate::inputs::Inputs;
 use crate::page::commit_of;
@@ -67,8 +67,9 @@ impl Entry {
                 External(name) if !external_input(name).exists() => Some(format!(
                     "skipped: requires $TEPUI_SHARED/{name}; see reports/README.md"
                 )),
-                Spark if !Path::new(SPARK_HOME).exists() => Some(format!(
-                    "skipped: requires Spark in {SPARK_HOME}; run .ci/tools to install it"
+                Spark if !spark_home().exists() => Some(format!(
+                    "skipped: requires Spark in {}; run .ci/tools to install it",
+                    spark_home().display()
                 )),
                 Script(path) => Some(format!("skipped: run {path}; see reports/README.md")),
                 _ => None,

@@ -18,14 +18,13 @@ pub struct Options {
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     /// Spark's home directory. The default is where `.ci/tools` installs Spark.
-    #[arg(long, default_value = SPARK_HOME)]
+    #[arg(long, default_value_os_t = spark_home())]
     spark: PathBuf,
     /// The `libmesos.so` to measure [default: the one of this checkout, built for release].
     #[arg(long)]
     library: Option<PathBuf>,
 }
 
-pub(crate) const SPARK_HOME: &str = "target/tools/spark/home";
 const SETTINGS: &str = "runtime/tests/processes/frameworks/spark/conf";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -50,6 +49,15 @@ const ROWS: [&str; 6] = [
     "what Tepui adds: the three rows above",
     "from `kill -9` of the leader to subscribed",
 ];
+
+/// Where `.ci/tools` installs Spark.
+pub(crate) fn spark_home() -> PathBuf {
+    let tools = match std::env::var_os("TEPUI_TOOLS") {
+        Some(tools) => PathBuf::from(tools),
+        None => target_directory().join("tools"),
+    };
+    tools.join("spark/home")
+}
 
 /// Measures and writes `frameworks.md`.
 ///
