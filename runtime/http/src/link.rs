@@ -16,8 +16,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
@@ -57,6 +58,19 @@ pub async fn connect(network: Option<&Path>, address: &str) -> io::Result<TcpStr
     stream.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out"))?
 }
 
+/// The `Authorization` for the server of `wire`. Getting it may take a request to a master. In that
+/// case `wire` is flushed first, so that the server's handshake does not wait for it.
+async fn authorization_of(wire: &mut Wire) -> io::Result<Option<String>> {
+    let server = wire.server().cloned();
+    let mut authorizing = pin!(secure::authorization_for(server.as_ref()));
+    tokio::select! {
+        biased;
+        authorization = &mut authorizing => return authorization,
+        flushed = wire.flush() => flushed?,
+    }
+    authorizing.await
+}
+
 /// An HTTP connection to a server, without timeouts. The connection closes once both this value and
 /// its last response have been dropped.
 pub struct Link {
@@ -75,20 +89,20 @@ impl Link {
     /// # Errors
     /// If the server cannot be reached, or is not what the caller expects.
     pub async fn open(expect: &Expect, address: &str) -> io::Result<Link> {
-        Link::over(secure::connect(address, expect).await?, address).await
+        // hyper flushes the connection as soon as it starts, even if there is no request yet.
+        Link::over(secure::connect_unflushed(address, expect).await?, address).await
     }
 
     /// Uses a connection to the server at `address`. Every request inside the cluster starts here.
     ///
     /// # Errors
     /// If `address` is not valid in a header, or the process' credentials fail.
-    pub async fn over(wire: Wire, address: &str) -> io::Result<Link> {
+    pub async fn over(mut wire: Wire, address: &str) -> io::Result<Link> {
         // Disable Nagle's algorithm, so that keystrokes are sent at once. If this fails, the link
         // is only slower.
         let _ = wire.tcp().set_nodelay(true);
-        let authorization = secure::authorization(&wire)
-            .await?
-            .map(HeaderValue::try_from);
+        let authorization = authorization_of(&mut wire).await?;
+        let authorization = authorization.map(HeaderValue::try_from);
         let mut authorization = authorization.transpose().map_err(io::Error::other)?;
         authorization
             .iter_mut()

@@ -1,6 +1,7 @@
 //! Performs the TLS handshakes of clients and servers.
 
 use super::sessions::{ClientTickets, ServerTickets, TicketsFor};
+use super::socket::{Sending, Socket};
 use super::turns::Turns;
 use super::wire::Stream;
 use super::{Expect, FIRST_BYTE, Name, Peer, Pin, Trust, Wire, denied, key_digest};
@@ -8,14 +9,18 @@ use rustls::client::{Resumption, TicketRequest};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CipherSuite, ClientConfig, ClientConnection, NamedGroup, OtherError, ServerConfig};
+use rustls::{
+    CipherSuite, ClientConfig, ClientConnection, NamedGroup, OtherError, ProtocolVersion,
+    ServerConfig,
+};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use webpki::EndEntityCert;
 
 /// Limits the concurrent handshakes of this process' servers: in total, and per client address.
@@ -161,6 +166,21 @@ impl Context {
         protocol: Protocol,
         requires_tls: bool,
     ) -> io::Result<Wire> {
+        let opening = self.open_unflushed(dial, expect, protocol, requires_tls);
+        // Box the large handshake future, so that the futures of all callers stay small.
+        let mut wire = Box::pin(opening).await?;
+        wire.flush().await?;
+        Ok(wire)
+    }
+
+    /// Like [`Context::open`], but the handshake's last message waits for the first write or flush.
+    pub(super) async fn open_unflushed<F: Future<Output = io::Result<TcpStream>>>(
+        &self,
+        dial: impl Fn() -> F,
+        expect: &Expect,
+        protocol: Protocol,
+        requires_tls: bool,
+    ) -> io::Result<Wire> {
         let Wire {
             stream: Stream::Plain(tcp),
             arrival,
@@ -173,12 +193,13 @@ impl Context {
         // message, without waiting for an acknowledgement.
         tcp.set_nodelay(true)?;
         let client = self.connector(arrival.from, protocol);
-        let handshake = client.connect(arrival.from.ip().into(), tcp);
+        let handshake = client.connect(arrival.from.ip().into(), Socket::for_handshake(tcp));
         let error = match timeout(CLIENT_TIMEOUT, handshake)
             .await
             .map_err(|_| handshake_timeout())?
         {
-            Ok(tls) => {
+            Ok(mut tls) => {
+                tls.get_mut().0.sending = Sending::AtOnce;
                 let name = self.expected(tls.get_ref().1, expect)?;
                 return Ok(Wire::encrypted(tls.into(), &arrival, None, Some(name)));
             }
@@ -249,7 +270,7 @@ impl Context {
         let turn = timeout(SERVER_TIMEOUT, TURNS.take(arrival.from.ip())).await;
         let _turn = turn.ok().flatten().ok_or_else(handshake_timeout)?;
         // Box the large handshake future, so that the tasks of plain connections stay small.
-        let handshake = Box::pin(TlsAcceptor::from(server).accept(tcp));
+        let handshake = Box::pin(accept_tls(server, tcp));
         let tls = timeout(SERVER_TIMEOUT, handshake)
             .await
             .map_err(|_| handshake_timeout())??;
@@ -262,8 +283,20 @@ impl Context {
             let key = key_digest(&own.subject_public_key_info());
             Some(Peer { key, name, signers })
         });
-        Ok(Wire::encrypted(tls.into(), &arrival, peer, None))
+        Ok(Wire::encrypted(tls, &arrival, peer, None))
     }
+}
+
+async fn accept_tls(config: Arc<ServerConfig>, tcp: TcpStream) -> io::Result<TlsStream<Socket>> {
+    let socket = Socket::for_handshake(tcp);
+    let mut tls = TlsAcceptor::from(config).accept(socket).await?;
+    tls.get_mut().0.sending = Sending::AtOnce;
+    // In TLS 1.2, the client waits for the server's last message. In TLS 1.3, at most a ticket
+    // remains, which is sent with the first response.
+    if tls.get_ref().1.protocol_version() != Some(ProtocolVersion::TLSv1_3) {
+        tls.flush().await?;
+    }
+    Ok(tls.into())
 }
 
 /// The cryptography inside the cluster. P-384 is disabled: a rustls server insists on it if both

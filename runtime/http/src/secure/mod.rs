@@ -16,6 +16,7 @@ mod context;
 mod name;
 mod pem;
 mod sessions;
+mod socket;
 pub mod token;
 mod trust;
 mod turns;
@@ -108,6 +109,17 @@ pub async fn connect(address: &str, expect: &Expect) -> io::Result<Wire> {
     connect_by(|| crate::dial(address), address, expect, Protocol::Http).await
 }
 
+/// Like [`connect`], but the handshake's last message waits, to share a packet with the request.
+/// The caller must write or flush at once, because the server's handshake has a timeout.
+pub(crate) async fn connect_unflushed(address: &str, expect: &Expect) -> io::Result<Wire> {
+    let Some(context) = context() else {
+        return connect(address, expect).await;
+    };
+    let requires_tls = TLS_ONLY.read().contains(address);
+    let dial = || crate::dial(address);
+    Box::pin(context.open_unflushed(dial, expect, Protocol::Http, requires_tls)).await
+}
+
 /// Like [`connect`]. `dial` opens the TCP connection. It is called a second time, for a plain
 /// connection, if the server has no TLS and the setup allows that.
 ///
@@ -137,8 +149,13 @@ pub async fn connect_by<F: Future<Output = io::Result<TcpStream>>>(
 /// # Errors
 /// If the [`Credentials`] fail.
 pub async fn authorization(wire: &Wire) -> io::Result<Option<String>> {
+    authorization_for(wire.server()).await
+}
+
+/// Like [`authorization`], for the result of [`Wire::server`].
+pub(crate) async fn authorization_for(server: Option<&Name>) -> io::Result<Option<String>> {
     let credentials = CREDENTIALS.read().clone();
-    match (wire.server(), credentials) {
+    match (server, credentials) {
         (Some(server), Some(credentials)) => {
             let header = credentials.authorization(server).await;
             header.map_err(|error| denied(error.to_string()))

@@ -1,5 +1,6 @@
 //! A connection inside the cluster, with or without TLS.
 
+use super::socket::{Sending, Socket};
 use super::{Arrival, Name, Peer, Protocol};
 use rustls::HandshakeKind;
 use std::io;
@@ -20,7 +21,7 @@ pub struct Wire {
 
 pub(super) enum Stream {
     Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<Socket>>),
 }
 
 impl From<TcpStream> for Wire {
@@ -45,7 +46,7 @@ impl From<TcpStream> for Wire {
 impl Wire {
     /// Wraps a connection after its TLS handshake. The addresses are taken from `plain`.
     pub(super) fn encrypted(
-        tls: TlsStream<TcpStream>,
+        tls: TlsStream<Socket>,
         plain: &Arrival,
         client: Option<Peer>,
         server: Option<Name>,
@@ -102,7 +103,7 @@ impl Wire {
     pub fn tcp(&self) -> &TcpStream {
         match &self.stream {
             Stream::Plain(tcp) => tcp,
-            Stream::Tls(tls) => tls.get_ref().0,
+            Stream::Tls(tls) => &tls.get_ref().0.tcp,
         }
     }
 
@@ -115,12 +116,20 @@ impl Wire {
             Stream::Plain(tcp) => Stream::Plain(TcpStream::from_std(tcp.into_std()?)?),
             // The socket cannot be taken out of a TLS stream, so a duplicate replaces it.
             Stream::Tls(mut tls) => {
-                let tcp = tls.get_mut().0;
+                let tcp = &mut tls.get_mut().0.tcp;
                 *tcp = TcpStream::from_std(tcp.as_fd().try_clone_to_owned()?.into())?;
                 Stream::Tls(tls)
             }
         };
         Ok(self)
+    }
+
+    /// Lets small TLS records wait until the next flush or shutdown, so that the last response and
+    /// the closing alert share a packet.
+    pub(crate) fn hold_until_flush(&mut self) {
+        if let Stream::Tls(tls) = &mut self.stream {
+            tls.get_mut().0.sending = Sending::AtFlush;
+        }
     }
 
     fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {

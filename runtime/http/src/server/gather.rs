@@ -130,7 +130,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for &Gathered<S> {
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut buffered = self.0.lock();
-        ready!(buffered.poll_send(context))?;
+        // A shutdown also flushes. A separate flush would cost TLS one more packet.
+        ready!(buffered.poll_drain(context))?;
         Pin::new(&mut buffered.stream).poll_shutdown(context)
     }
 }

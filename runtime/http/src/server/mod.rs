@@ -117,6 +117,7 @@ async fn converse(mut stream: Wire, served: Served, connection: Connection, hang
             Ok::<_, Infallible>(answer.map(|body| AnswerBody::new(body, answering)))
         }
     });
+    stream.hold_until_flush();
     let watched = Watched::new(&mut stream, connection.clone(), head_bytes_max);
     let gathered = Gathered::new(watched);
     let serving = hyper::server::conn::http1::Builder::new()
