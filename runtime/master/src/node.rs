@@ -30,7 +30,7 @@ use tepui_node::net::Wire;
 use tepui_node::net::connection::{converse, converse_batching};
 use tepui_node::net::framing::FrameError;
 use tepui_node::net::masters::{ClusterIdentity, MasterLinks};
-use tepui_node::net::{FrameReader, Hello, Kind, Links};
+use tepui_node::net::{Answers, FrameReader, Hello, Kind, Links};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::{Notify, mpsc};
 
@@ -376,15 +376,22 @@ impl MasterPeers {
 
     async fn serve_agent(&self, peer: Peer, stream: FrameReader<Wire>, admitted: &Admitted) {
         let requests = self.agents.open(peer);
-        let to_input = |message| {
+        // Schedulers send acknowledgements one by one, so each would cost a write of its own.
+        let is_acknowledgement =
+            |message: &agent::ToAgent| matches!(message, agent::ToAgent::Acknowledge { .. });
+        let answers = Answers::new(is_acknowledgement);
+        let to_input = |message: agent::ToMaster| {
+            if let agent::ToMaster::Update(update) = &message
+                && update.status.update_id.is_some()
+            {
+                answers.expect_one();
+            }
             let message = admitted.stamped(message);
             Input::FromAgent { peer, message }
         };
-        // Schedulers send acknowledgements one by one, so each would cost a write of its own.
-        let may_wait =
-            |message: &agent::ToAgent| matches!(message, agent::ToAgent::Acknowledge { .. });
+        let node = &self.node;
         let ended = tokio::select! {
-            ended = converse_batching(stream.split(), requests, &self.node, to_input, may_wait) => {
+            ended = converse_batching(stream.split(), requests, node, to_input, Some(&answers)) => {
                 Some(ended)
             }
             () = admitted.cut() => None,

@@ -2,7 +2,7 @@
 //! are bounded.
 
 use super::framing::{FrameError, encode_frame};
-use super::{FrameReader, Wire};
+use super::{Answers, FrameReader, Wire};
 use crate::driver::Handle;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,8 +17,7 @@ use tokio::time::Instant;
 /// How many messages are encoded into one write.
 const WRITE_BATCH_MAX: usize = 256;
 
-/// A connection counts as busy for this long after a write. It is also the longest delay of a
-/// message that may wait for others.
+/// A connection counts as busy for this long after a write.
 const BUSY_TIME: Duration = Duration::from_millis(10);
 
 /// The initial capacity for the bytes of one write. Most writes fit, so they are not moved.
@@ -73,17 +72,17 @@ where
     In: DeserializeOwned,
     Out: Serialize,
 {
-    converse_batching(stream, requests, node, to_input, |_| false).await
+    converse_batching(stream, requests, node, to_input, None).await
 }
 
-/// As [`converse`]. While many messages are being sent, those for which `may_wait` is true wait a
-/// moment for others, so that they share one write.
+/// As [`converse`]. While the peer expects many `answers`, each waits a moment for the others, so
+/// that they share one write.
 pub async fn converse_batching<M, In, Out>(
     stream: Stream,
     requests: Requests<Out>,
     node: &Handle<M>,
     to_input: impl Fn(In) -> M::Input,
-    may_wait: fn(&Out) -> bool,
+    answers: Option<&Answers<Out>>,
 ) -> Conversation
 where
     M: Machine + 'static,
@@ -105,7 +104,7 @@ where
             }
         }
     });
-    let mut speaking = pin!(speak(writer, queue, may_wait));
+    let mut speaking = pin!(speak(writer, queue, answers));
     let mut kill = pin!(kill);
     let mut killable = true;
     loop {
@@ -129,10 +128,9 @@ where
 async fn speak<Out: Serialize>(
     mut writer: WriteHalf<Wire>,
     mut queue: mpsc::Receiver<Out>,
-    may_wait: fn(&Out) -> bool,
+    answers: Option<&Answers<Out>>,
 ) -> Result<(), FrameError> {
     let mut busy_until = Instant::now();
-    let mut previous_count = 0;
     loop {
         // Idle connections keep no buffers: there may be ten thousand.
         let mut batch = Vec::new();
@@ -148,13 +146,11 @@ async fn speak<Out: Serialize>(
             {
                 batch.push(message);
             }
-            // Messages that come one by one may each cause the next, so waiting would gain nothing.
-            if previous_count > 1 {
-                wait_for_more(&mut queue, &mut batch, may_wait, busy_until).await;
-            }
+        }
+        if let Some(answers) = answers {
+            answers.gather(&mut queue, &mut batch).await;
         }
         busy_until = Instant::now() + BUSY_TIME;
-        previous_count = batch.len();
         let mut bytes = Vec::with_capacity(USUAL_BYTES);
         for message in batch {
             // The peer only sees that the connection ends, so the cause must be logged here.

@@ -1,6 +1,7 @@
 //! The network: one port for everything. A connection that begins with our preface carries frames
 //! of `wire` envelopes; any other is HTTP. In a secure cluster either of them may be inside TLS.
 
+mod answers;
 pub mod connection;
 pub mod dial;
 pub mod framing;
@@ -11,6 +12,7 @@ pub mod reader;
 mod refusal;
 pub mod socket;
 
+pub use answers::Answers;
 pub use connection::{Conversation, converse};
 pub use framing::FrameError;
 pub use links::{AGENT_QUEUE_MAX, Links, SCHEDULER_QUEUE_MAX};
