@@ -147,6 +147,17 @@ impl<Id, T> Arena<Id, T> {
         place.item.as_ref()
     }
 
+    /// The item that is in this slot now.
+    pub fn in_slot(&self, slot: u32) -> Option<(Index<Id>, &T)> {
+        let place = self.slots.get(slot as usize)?;
+        let index = Index {
+            slot,
+            generation: place.generation,
+            of: PhantomData,
+        };
+        Some((index, place.item.as_ref()?))
+    }
+
     pub fn get_mut(&mut self, index: Index<Id>) -> Option<&mut T> {
         let place = self.slots.get_mut(index.slot as usize)?;
         if place.generation != index.generation {

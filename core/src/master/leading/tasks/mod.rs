@@ -4,6 +4,7 @@
 mod changes;
 mod history;
 mod parts;
+mod recent;
 mod reconcile;
 mod records;
 mod statuses;

@@ -5,6 +5,7 @@ mod invariants;
 use super::super::config::Config;
 use super::history::History;
 use super::parts::{Parts, reuse};
+use super::recent::Recent;
 use super::task::{Arrival, Ended, Kill, Refused, Task};
 use crate::ids::{AgentId, FrameworkId, TaskId};
 use crate::master::arena::{AgentIndex, Arena, FrameworkIndex, Table, TaskIndex};
@@ -46,6 +47,8 @@ struct Own {
 pub struct Tasks {
     arena: Arena<TaskId, Task>,
     parts: Parts,
+    #[serde(skip)]
+    recent: Recent,
     /// How many tasks are in each state.
     tally: [usize; TaskState::COUNT],
     of_framework: Table<FrameworkId, Own>,
@@ -72,6 +75,7 @@ impl Tasks {
         Tasks {
             arena: Arena::default(),
             parts: Parts::default(),
+            recent: Recent::default(),
             tally: [0; TaskState::COUNT],
             of_framework: Table::default(),
             on_agent: Table::default(),
@@ -94,6 +98,13 @@ impl Tasks {
     }
 
     pub fn find(&self, framework: FrameworkIndex, id: &TaskId) -> Option<TaskIndex> {
+        if let Some(slot) = self.recent.guess(id)
+            && let Some((index, task)) = self.arena.in_slot(slot)
+            && task.framework == framework
+            && task.info.task_id == *id
+        {
+            return Some(index);
+        }
         self.of_framework[framework].by_id.get(id).copied()
     }
 
@@ -155,6 +166,7 @@ impl Tasks {
             kill: None,
             lost_as: None,
         });
+        self.recent.note(&task_id, index.slot(), self.arena.len());
         let own = &mut self.of_framework.row(framework).by_id;
         let before = own.insert(task_id, index);
         assert!(before.is_none(), "a framework's task ids are unique");
