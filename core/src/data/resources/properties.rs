@@ -105,6 +105,13 @@ proptest! {
     }
 
     #[test]
+    fn a_received_list_is_added_up(mut items in prop::collection::vec(resource(), 0..4)) {
+        prop_assert_eq!(Resources::try_from(items.clone()), Resources::new(items.clone()));
+        items.sort();
+        prop_assert_eq!(Resources::try_from(items.clone()), Resources::new(items));
+    }
+
+    #[test]
     fn the_summary_agrees_with_the_items(a in resources(), b in special(), c in special()) {
         let mut all = a.clone();
         for item in &b {

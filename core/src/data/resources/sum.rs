@@ -560,6 +560,16 @@ fn covers(ours: &Resource, item: &Resource) -> bool {
 impl TryFrom<Vec<Resource>> for Resources {
     type Error = ResourcesError;
     fn try_from(items: Vec<Resource>) -> Result<Resources, ResourcesError> {
+        // Nodes send and store canonical lists, which need no copy.
+        let is_kept_as_it_is = |item: &Resource| {
+            item.copies == 1 && !item.value.is_empty() && item.kind.validate().is_ok()
+        };
+        if items.len() <= RESOURCES_MAX
+            && items.is_sorted_by(|one, next| one.kind < next.kind)
+            && items.iter().all(is_kept_as_it_is)
+        {
+            return Ok(Resources::of(items));
+        }
         Resources::new(items)
     }
 }
