@@ -64,6 +64,35 @@ pub fn decode<M: Message>(bytes: &[u8]) -> Result<M, ProtobufError> {
     Ok(message)
 }
 
+/// One occurrence of a field in an encoded message.
+#[derive(Clone, Copy, Debug)]
+pub struct EncodedField<'a> {
+    /// The field's number.
+    pub number: u32,
+    /// All its bytes, from the key on.
+    pub bytes: &'a [u8],
+    /// The value without its length, if it is a string, bytes or a message.
+    pub content: Option<&'a [u8]>,
+}
+
+/// Removes the first field from an encoded message, without decoding its value.
+///
+/// # Errors
+/// If `message` does not begin with a whole field.
+pub fn take_field<'a>(message: &mut &'a [u8]) -> Result<EncodedField<'a>, ProtobufError> {
+    let whole = *message;
+    let (number, wire_type) = read_key(message)?;
+    let content = match read_raw(wire_type, number, message)? {
+        Raw::Bytes(content) => Some(content),
+        Raw::Varint(_) | Raw::Fixed64(_) | Raw::Other => None,
+    };
+    Ok(EncodedField {
+        number,
+        bytes: &whole[..whole.len() - message.len()],
+        content,
+    })
+}
+
 /// The state of decoding one message, with all that it contains.
 #[derive(Default)]
 struct Reading {
@@ -126,7 +155,8 @@ fn write_key(number: u32, wire_type: u8, out: &mut Vec<u8>) {
     write_varint(u64::from(number) << 3 | u64::from(wire_type), out);
 }
 
-fn write_bytes(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
+/// Appends a field whose value is a string, bytes or an encoded message.
+pub fn write_bytes(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
     write_key(number, BYTES, out);
     write_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);

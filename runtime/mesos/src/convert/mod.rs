@@ -14,6 +14,7 @@ pub mod offer;
 pub mod operation;
 pub mod resources;
 pub mod scheduler;
+pub mod similar_tasks;
 pub mod status;
 pub mod task;
 pub mod time;

@@ -31,6 +31,7 @@ use tepui_core::message::scheduler::{Call, CallId, Event, ToMaster, ToScheduler}
 use tepui_http::secure::Arrival;
 use tepui_http::server::Routes;
 use tepui_mesos::convert::scheduler::{Called, call_to_core};
+use tepui_mesos::convert::similar_tasks;
 use tepui_mesos::media::{self, Codec, Headers, Refusal};
 use tepui_mesos::v1::scheduler::{Call as Wire, call::Type};
 use tepui_node::access::{Caller, Credential, WatchedByHandler};
@@ -117,6 +118,15 @@ async fn read(
     let codec = media.map_err(IntoAnswer::into_answer)?.request;
     let body = bodies.read(body, BODY_TIMEOUT).await?;
     let decoding = tepui_node::http::body::aside(body.len(), move || {
+        if codec == Codec::Protobuf
+            && let Some(called) = similar_tasks::accept_to_core(&body)
+        {
+            let head = Head {
+                r#type: Some(Type::Accept),
+                framework_id: called.framework_id.as_ref().map(ToString::to_string),
+            };
+            return Ok((head, Ok(called)));
+        }
         let call: Wire = codec.decode(&body)?;
         let converted = call_to_core(&call);
         let head = Head {
