@@ -78,7 +78,8 @@ pub fn of(program: &Path, arguments: &[&str], parts: Parts, scratch: &Path) -> O
 }
 
 /// Like [`of`], for one of the processes that the program starts: the first that is found in a
-/// function whose name contains `marker`.
+/// function whose name contains `marker`. Each stack also contains `thread NAME`, because `perf`
+/// often cannot unwind a child process' stack through the C library.
 #[must_use]
 pub fn of_process(
     program: &Path,
@@ -87,20 +88,24 @@ pub fn of_process(
     parts: Parts,
     scratch: &Path,
 ) -> Option<Profile> {
-    let samples = sample(program, arguments, "pid,ip,sym", scratch)?;
+    let samples = sample(program, arguments, "comm,pid,ip,sym", scratch)?;
     shares(&stacks_of_process(&samples, marker)?, parts)
 }
 
-/// Selects the stacks of one process. Each of the `samples` has a process ID in its first line.
+/// Selects the stacks of one process. The first line of each sample has the thread's name and the
+/// process ID.
 fn stacks_of_process(samples: &str, marker: &str) -> Option<String> {
-    let samples = samples.split("\n\n");
-    let mut samples: Vec<_> = samples
-        .filter_map(|sample| sample.trim_start().split_once('\n'))
-        .collect();
-    let (wanted, _) = *samples.iter().find(|(_, stack)| stack.contains(marker))?;
-    samples.retain(|(pid, _)| *pid == wanted);
-    let stacks: Vec<&str> = samples.iter().map(|(_, stack)| *stack).collect();
-    Some(stacks.join("\n\n"))
+    let mut parsed = Vec::new();
+    for sample in samples.split("\n\n") {
+        if let Some((head, stack)) = sample.trim_start().split_once('\n')
+            && let Some((thread, pid)) = head.trim_end().rsplit_once(' ')
+        {
+            parsed.push((pid, format!("{stack}\nthread {}\n\n", thread.trim_end())));
+        }
+    }
+    let (wanted, _) = parsed.iter().find(|(_, stack)| stack.contains(marker))?;
+    let own = parsed.iter().filter(|(pid, _)| pid == wanted);
+    Some(own.map(|(_, stack)| stack.as_str()).collect())
 }
 
 /// Runs a program to completion, and returns these `fields` of its samples from `perf script`.
@@ -170,9 +175,9 @@ mod tests {
 
     #[test]
     fn the_samples_of_other_processes_are_left_out() {
-        let samples = " 7 \n\t1 client\n\n 8 \n\t1 malloc\n\n 8 \n\t1 x\n\t2 server\n\n";
-        let stacks = stacks_of_process(samples, "server");
-        assert_eq!(stacks.unwrap(), "\t1 malloc\n\n\t1 x\n\t2 server");
+        let samples = "a  7 \n\t1 client\n\nb  8 \n\t1 malloc\n\nc  8 \n\t1 server\n\n";
+        let expected = "\t1 malloc\nthread b\n\n\t1 server\nthread c\n\n";
+        assert_eq!(stacks_of_process(samples, "server").unwrap(), expected);
         assert_eq!(stacks_of_process(samples, "other"), None);
     }
 

@@ -14,7 +14,7 @@ const STATE_MACHINE: (&str, &str) = ("tepui_core::master", "the master's state m
 const PARTS: profile::Parts = &[
     ("Tap::begin_segment", "recorder: copying the state"),
     ("tepui_recorder::tap::Tap::", "recorder: packing steps"),
-    ("tepui_recorder::writer", "recorder: its own thread"),
+    ("thread recorder", "recorder: its own thread"),
     STATE_MACHINE,
 ];
 
@@ -127,7 +127,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         if let Some(profile) = &profile {
             report.text(format!(
                 "By a profile, which a noisy host affects less, the recorder adds {:.1} % to the \
-                 master's CPU time. That leaves out its effect on the processor's caches.",
+                 master's CPU time. That leaves out its effect on the processor's caches, and \
+                 may leave out a part of the time that it spends copying memory.",
                 cost(profile)
             ));
         }
