@@ -10,7 +10,7 @@ use crate::container::record;
 use crate::container::sandbox::{create_passable, create_private};
 use crate::container::user::User;
 use axum::http::StatusCode;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
@@ -108,13 +108,17 @@ impl Directories {
         for key in keys {
             let volume_dir = self.root.join(&key);
             // Access the disk before taking the lock, so that a hung disk blocks only this thread.
-            let _ = Directory::at(&volume_dir);
+            let found = Directory::at(&volume_dir);
             let ledger = &mut self.ledger.lock().current;
-            match ledger.volumes.get(&key).map(|entry| entry.state) {
-                Some(State::Destroyed) => self.retry_deletion(ledger, &volume_dir),
+            let Some(entry) = ledger.volumes.get(&key).copied() else {
+                continue;
+            };
+            let is_unchanged = found.is_ok_and(|found| entry.describes(found));
+            if entry.state == State::Destroyed {
+                self.retry_deletion(ledger, &volume_dir);
+            } else if !is_unchanged || self.problem(&volume_dir).is_some() {
                 // `examine` logs and records any problem, so ignore its result.
-                Some(State::Unused | State::Used) => drop(self.examine(ledger, &volume_dir)),
-                None => {}
+                let _ = self.examine(ledger, &volume_dir);
             }
         }
         self.store(&mut self.ledger.lock());
@@ -145,6 +149,9 @@ impl Directories {
             create(volume_dir).map_err(failed)?;
             user.give(volume_dir)?;
             self.examine(&mut ledger.current, volume_dir)?;
+            // Let the launches that wait for the lock create their directories first, so that one
+            // write of the ledger covers all of them.
+            MutexGuard::bump(&mut ledger);
         }
         self.store(&mut ledger);
         Ok(())
@@ -225,7 +232,12 @@ impl Directories {
             }
             self.problems.lock().remove(&volume_dir);
         }
-        self.store(&mut ledger);
+        // Each write contains all volumes, so a series of new ones is stored with its last. After a
+        // crash in between, their entries are rebuilt from the journal.
+        let is_last = self.changes.lock().is_empty();
+        if is_destroy || is_last {
+            self.store(&mut ledger);
+        }
     }
 
     /// Ensures that a new volume starts empty. If the journal was lost or restored, the path may

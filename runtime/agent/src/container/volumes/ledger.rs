@@ -88,6 +88,15 @@ impl Directory {
 }
 
 impl Entry {
+    /// Whether `found` is just what this entry expects at the volume's path.
+    pub(super) fn describes(&self, found: Option<Directory>) -> bool {
+        match self.state {
+            State::Unused => found.is_none(),
+            State::Used => found.is_some() && found == self.directory,
+            State::Destroyed => false,
+        }
+    }
+
     /// Whether `found` is an empty directory that replaced one with files, as when a disk is
     /// unmounted. A different directory that has files is accepted as an operator's copy.
     pub(super) fn is_replaced_by(&self, found: &Directory) -> bool {

@@ -151,6 +151,67 @@ fn a_volume_may_be_copied_by_an_operator_and_emptied_by_its_task() {
 }
 
 #[test]
+fn the_periodic_check_notices_that_a_directory_disappears_and_returns() {
+    let bench = Bench::new();
+    let directories = bench.restart();
+    let has_problem = || {
+        directories.check_all();
+        directories.problem(&bench.directory).is_some()
+    };
+    assert!(!has_problem());
+    bench.unmount();
+    assert!(has_problem());
+    bench.mount();
+    assert!(!has_problem());
+}
+
+#[test]
+fn a_series_of_new_volumes_is_stored_once_and_survives_a_crash() {
+    let root = tempfile::tempdir().unwrap();
+    let stored = || {
+        let text = fs::read_to_string(root.path().join("meta/volumes"));
+        text.unwrap_or_default().matches("volumes/roles").count()
+    };
+    let directories = started(root.path(), &[]);
+    let series = ["a", "b", "c"].map(|id| volume(id, "data"));
+    let mut journal = Vec::new();
+    let mut kept = Resources::EMPTY;
+    for volumes in series.clone() {
+        kept = kept.checked_add(&volumes).unwrap();
+        let write = settled(ResourceOperation::Create { volumes }, kept.clone());
+        directories.note_write(&write);
+        journal.push(write);
+    }
+    for (volumes, expected) in series.iter().zip([0, 0, 3]) {
+        directories.apply(volumes);
+        assert_eq!(stored(), expected);
+    }
+
+    fs::remove_file(root.path().join("meta/volumes")).unwrap();
+    let restarted = started(root.path(), &journal);
+    assert_eq!(stored(), 3);
+    assert!(find(&restarted, &kept, &User::default()).is_ok());
+}
+
+#[test]
+fn concurrent_launches_each_return_with_their_volume_stored() {
+    let root = tempfile::tempdir().unwrap();
+    let directories = started(root.path(), &[]);
+    let launch = |id: &str| {
+        find(&directories, &volume(id, "data"), &User::default()).unwrap();
+        let bytes = fs::read(root.path().join("meta/volumes")).unwrap();
+        let ledger: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
+        let key = format!("volumes/roles/web a/{id}");
+        assert_eq!(ledger["volumes"][key]["state"], "used");
+    };
+    thread::scope(|scope| {
+        for id in ["a", "b", "c", "d"] {
+            scope.spawn(move || launch(id));
+        }
+    });
+}
+
+#[test]
 fn the_volumes_of_a_release_without_a_ledger_are_adopted() {
     let bench = Bench::new();
     fs::remove_file(bench.root.path().join("meta/volumes")).unwrap();
