@@ -351,7 +351,7 @@ impl AgentHistory {
         let Some(executor) = framework.and_then(|it| it.executor_of(&status.task_id)) else {
             return;
         };
-        executor.change_task(&status.task_id, |tasks| {
+        let add = |tasks: &mut BTreeMap<TaskId, TaskEntry>| {
             if let Some(task) = tasks.get_mut(&status.task_id) {
                 if task.state() == status.state {
                     task.statuses.pop();
@@ -359,7 +359,13 @@ impl AgentHistory {
                 task.statuses.push(Arc::clone(status));
                 task.received += 1;
             }
-        });
+        };
+        if status.state.is_terminal() {
+            executor.change_task(&status.task_id, add);
+        } else {
+            // The task stays live, so its executor needs the same resources as before.
+            add(&mut executor.tasks);
+        }
     }
 
     fn acknowledge(&mut self, framework_id: &FrameworkId, task_id: &TaskId) {

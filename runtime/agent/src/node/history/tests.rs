@@ -102,6 +102,40 @@ fn a_container_is_found_while_it_runs_and_afterwards() {
 }
 
 #[test]
+fn an_executor_needs_the_resources_of_a_task_until_its_terminal_update() {
+    let mut writes = running();
+    let resources: Resources = "cpus:1".parse().unwrap();
+    let [
+        _,
+        Write::TaskLaunched { task, .. },
+        Write::UpdateReceived { status, .. },
+        _,
+    ] = &mut writes[..]
+    else {
+        panic!("the journal has a launch and an update");
+    };
+    Arc::make_mut(task).resources = resources.clone();
+    let finished = Write::UpdateReceived {
+        framework_id: framework_id(),
+        status: Arc::new(TaskStatus {
+            state: TaskState::Finished,
+            ..TaskStatus::clone(status)
+        }),
+    };
+    let mut history = AgentHistory::default();
+    let mut needed_after = |write: &Write| {
+        history.apply(write);
+        let executor = history.executor_in(&ContainerId::new("c").unwrap());
+        executor.unwrap().needs().share().requested
+    };
+    assert_eq!(needed_after(&writes[0]), Resources::EMPTY);
+    for write in &writes[1..] {
+        assert_eq!(needed_after(write), resources);
+    }
+    assert_eq!(needed_after(&finished), Resources::EMPTY);
+}
+
+#[test]
 fn a_snapshot_contains_the_states_of_tasks() {
     let checkpoint = Checkpoint::replay(&running());
     let history = AgentHistory::replay(&[Write::Snapshot(Arc::new(checkpoint))]);
