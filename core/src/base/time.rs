@@ -46,6 +46,20 @@ impl Add<Duration> for Time {
     }
 }
 
+/// The earliest of the deadlines that are set.
+// Drivers ask for deadlines after every input, and `flatten().min()` on an array is much slower.
+#[must_use]
+#[inline]
+pub fn earliest(deadlines: &[Option<Time>]) -> Option<Time> {
+    let mut first = Time::MAX;
+    let mut is_any_set = false;
+    for deadline in deadlines {
+        first = first.min(deadline.unwrap_or(Time::MAX));
+        is_any_set |= deadline.is_some();
+    }
+    is_any_set.then_some(first)
+}
+
 /// The wait before a retry: `first`, doubled `times` times, but at most `most`.
 #[must_use]
 pub fn doubled(first: Duration, times: u32, most: Duration) -> Duration {
@@ -81,5 +95,18 @@ impl Now {
         let earlier = self.mono.since(at);
         let wall = self.wall.0.saturating_add(millis(later));
         Wall(wall.saturating_sub(millis(earlier)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_earliest_deadline_ignores_those_that_are_not_set() {
+        assert_eq!(earliest(&[None, None]), None);
+        assert_eq!(earliest(&[None, Some(Time::MAX)]), Some(Time::MAX));
+        let deadlines = [Some(Time(7)), None, Some(Time(3)), Some(Time(5))];
+        assert_eq!(earliest(&deadlines), Some(Time(3)));
     }
 }

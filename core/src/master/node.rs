@@ -22,7 +22,7 @@ use crate::model::MasterInfo;
 use crate::outbox::Outbox;
 use crate::registry::{self, Registrar, Registry};
 use crate::rng::Rng;
-use crate::time::{Now, Time};
+use crate::time::{Now, Time, earliest};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::sync::Arc;
@@ -490,6 +490,6 @@ impl Machine for MasterNode {
             _ => None,
         };
         let deadlines = [log, registrar, leading, self.handover.deadline()];
-        deadlines.into_iter().flatten().min()
+        earliest(&deadlines)
     }
 }

@@ -14,7 +14,7 @@ use crate::model::{FrameworkInfo, MasterInfo};
 use crate::outbox::Outbox;
 use crate::resources::Role;
 use crate::rng::Rng;
-use crate::time::{Now, Time, doubled};
+use crate::time::{Now, Time, doubled, earliest};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -240,10 +240,7 @@ impl SchedulerDriver {
         };
         let stopping = self.stopping.as_ref().map(|stopping| stopping.deadline);
         let silence = self.watch.deadline();
-        [link, silence, stopping, self.reconciler.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        earliest(&[link, silence, stopping, self.reconciler.deadline()])
     }
 
     /// Handles all deadlines that have passed.

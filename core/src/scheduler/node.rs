@@ -11,7 +11,7 @@ use crate::machine::Machine;
 use crate::model::FrameworkInfo;
 use crate::outbox::Outbox;
 use crate::rng::Rng;
-use crate::time::{Now, Time};
+use crate::time::{Now, Time, earliest};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -284,6 +284,6 @@ impl<F: Logic> Machine for FrameworkNode<F> {
         } else {
             self.logic.deadline()
         };
-        [self.driver.deadline(), logic].into_iter().flatten().min()
+        earliest(&[self.driver.deadline(), logic])
     }
 }

@@ -5,7 +5,7 @@ use crate::message::executor::Event;
 use crate::model::{Reason, TaskInfo, TaskState, Termination};
 use crate::outbox::Outbox;
 use crate::rng::Rng;
-use crate::time::{Now, Time};
+use crate::time::{Now, Time, earliest};
 use crate::timers::Timers;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -500,6 +500,6 @@ impl Machine for CommandExecutor {
             return None;
         }
         let deadlines = [self.driver.deadline(), self.timers.next()];
-        deadlines.into_iter().flatten().min()
+        earliest(&deadlines)
     }
 }

@@ -12,7 +12,7 @@ use crate::log::message::Message;
 use crate::log::out::Out;
 use crate::log::replica::Contradiction;
 use crate::log::status::Status;
-use crate::time::Time;
+use crate::time::{Time, earliest};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -374,10 +374,7 @@ impl Node {
     pub(super) fn following_deadline(&self) -> Option<Time> {
         let acts = self.may_campaign() || self.is_outside();
         let election = acts.then(|| self.election.deadline());
-        [election, self.fetch.retry_at()]
-            .into_iter()
-            .flatten()
-            .min()
+        earliest(&[election, self.fetch.retry_at()])
     }
 
     /// Records how far a peer has learned, without fetching anything.

@@ -11,7 +11,7 @@ use crate::log::effect::{Demotion, Effect, Reject};
 use crate::log::message::Message;
 use crate::log::out::Out;
 use crate::log::pipeline::{Batch, Proposal};
-use crate::time::Time;
+use crate::time::{Time, earliest};
 use alloc::sync::Arc;
 
 impl Node {
@@ -317,7 +317,7 @@ impl Node {
                     store,
                     leading.fences.resend_at(),
                 ];
-                deadlines.into_iter().flatten().min()
+                earliest(&deadlines)
             }
         }
     }

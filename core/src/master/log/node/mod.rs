@@ -38,7 +38,7 @@ use crate::log::invariants::INVARIANTS;
 use crate::machine::Machine;
 use crate::outbox::Outbox;
 use crate::rng::Rng;
-use crate::time::{Now, Time};
+use crate::time::{Now, Time, earliest};
 use alloc::collections::VecDeque;
 use change::Retirement;
 use compact::Compaction;
@@ -469,6 +469,6 @@ impl Machine for Node {
             self.retiring_deadline(),
             self.flush_at,
         ];
-        deadlines.into_iter().flatten().min()
+        earliest(&deadlines)
     }
 }

@@ -31,7 +31,7 @@ use crate::model::{Offer, TaskState};
 use crate::outbox::Outbox;
 use crate::rng::Rng;
 use crate::scheduler::{Action, ConfigError, Event, Exit, KillCause, Logic, Notice};
-use crate::time::{Now, Time};
+use crate::time::{Now, Time, earliest};
 use crate::timers::Timers;
 use crate::wire::{self, DecodeError};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -273,7 +273,7 @@ impl Logic for Batch {
 
     fn deadline(&self) -> Option<Time> {
         let deadlines = [self.timers.next(), self.unwanted.deadline()];
-        deadlines.into_iter().flatten().min()
+        earliest(&deadlines)
     }
 
     fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {

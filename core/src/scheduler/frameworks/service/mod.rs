@@ -29,7 +29,7 @@ use crate::invariant::Invariant;
 use crate::model::TaskState;
 use crate::outbox::Outbox;
 use crate::scheduler::{Action, ConfigError, Event, KillCause, Logic, Notice};
-use crate::time::{Now, Time};
+use crate::time::{Now, Time, earliest};
 use crate::timers::Timers;
 use crate::wire::{self, DecodeError};
 use alloc::boxed::Box;
@@ -254,7 +254,7 @@ impl Logic for Service {
 
     fn deadline(&self) -> Option<Time> {
         let deadlines = [self.timers.next(), self.unwanted.deadline()];
-        deadlines.into_iter().flatten().min()
+        earliest(&deadlines)
     }
 
     fn on_request(&mut self, now: Now, body: &[u8], out: &mut Outbox<Action>) {
