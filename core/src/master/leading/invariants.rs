@@ -202,10 +202,13 @@ fn require(holds: bool, found: impl FnOnce() -> String) -> Result<(), String> {
 
 fn missing_agents_are_timed(leading: &Leading) -> Result<(), String> {
     let agents = &leading.agents;
+    if agents.recovered().is_empty() {
+        return Ok(());
+    }
     let timed = leading.timers.at(&Timer::Reregister).is_some()
         || agents.removals() > 0
         || !agents.pending.is_empty();
-    require(agents.recovered().is_empty() || timed, || {
+    require(timed, || {
         format!(
             "no timer is running for {} missing agents",
             agents.recovered().len()
@@ -249,37 +252,72 @@ fn agents_are_pinged(leading: &Leading) -> Result<(), String> {
 
 fn books_balance(leading: &Leading) -> Result<(), String> {
     for (index, agent) in leading.agents.iter() {
-        agent_books_balance(leading, index, agent).map_err(|why| format!("{}: {why}", agent.id))?;
+        sum_of_used(leading, index, agent)
+            .and_then(|used| agent_books_balance(leading, index, agent, &used))
+            .map_err(|why| format!("{}: {why}", agent.id))?;
     }
     Ok(())
 }
 
-fn agent_books_balance(leading: &Leading, index: AgentIndex, agent: &Agent) -> Result<(), String> {
+/// The resources of each offer of an agent.
+fn offered(leading: &Leading, index: AgentIndex) -> impl Iterator<Item = &Resources> {
+    let numbers = leading.offers.of_agent(index).iter();
+    numbers.map(|number| &leading.offers[*number].offer.resources)
+}
+
+/// The resources of each task and executor that uses a part of an agent.
+fn used<'a>(
+    leading: &'a Leading,
+    index: AgentIndex,
+    agent: &'a Agent,
+) -> impl Iterator<Item = &'a Resources> {
+    let tasks = leading.tasks.on_agent(index).iter();
+    let tasks = tasks
+        .map(|task| &leading.tasks[*task])
+        .filter(|task| task.charged);
+    let executors = agent.executors.values().filter(|executor| executor.charged);
+    let tasks = tasks.map(|task| &task.info.resources);
+    tasks.chain(executors.map(|executor| &executor.info.resources))
+}
+
+/// Adds `more` to `sum`. Shared volumes are not added, but must exist on the agent.
+fn add_term(sum: &mut Resources, more: &Resources, agent: &Agent) -> Result<(), String> {
+    let shared = more.shared();
+    if !shared.is_empty() && !agent.shrank && !agent.total.contains_single(&shared) {
+        return Err(format!("{shared} is held, but is not there"));
+    }
+    if sum.is_empty() {
+        *sum = more.exclusive();
+        return Ok(());
+    }
+    let mut items = more.iter().filter(|item| !item.kind.shared);
+    items.try_for_each(|item| sum.include(item).map_err(|error| error.to_string()))
+}
+
+fn sum_of_used(leading: &Leading, index: AgentIndex, agent: &Agent) -> Result<Resources, String> {
+    let mut sum = Resources::EMPTY;
+    for resources in used(leading, index, agent) {
+        add_term(&mut sum, &resources.unallocated(), agent)?;
+    }
+    Ok(sum)
+}
+
+/// `used` is the result of [`sum_of_used`].
+fn agent_books_balance(
+    leading: &Leading,
+    index: AgentIndex,
+    agent: &Agent,
+    used: &Resources,
+) -> Result<(), String> {
     let Some(free) = leading.allocation.free(index) else {
         return Err(String::from("the allocator does not know it"));
     };
     let mut sum = free.exclusive();
-    let mut include = |more: &Resources| -> Result<(), String> {
-        let shared = more.shared();
-        if !shared.is_empty() && !agent.shrank && !agent.total.contains_single(&shared) {
-            return Err(format!("{shared} is held, but is not there"));
-        }
-        let mut items = more.iter().filter(|item| !item.kind.shared);
-        items.try_for_each(|item| sum.include(item).map_err(|error| error.to_string()))
-    };
-    for number in leading.offers.of_agent(index) {
-        include(&leading.offers[*number].offer.resources)?;
+    for resources in offered(leading, index) {
+        add_term(&mut sum, resources, agent)?;
     }
-    include(&leading.claims.held_on(index))?;
-    for task in leading.tasks.on_agent(index) {
-        let task = &leading.tasks[*task];
-        if task.charged {
-            include(&task.info.resources.unallocated())?;
-        }
-    }
-    for executor in agent.executors.values().filter(|e| e.charged) {
-        include(&executor.info.resources.unallocated())?;
-    }
+    add_term(&mut sum, &leading.claims.held_on(index), agent)?;
+    add_term(&mut sum, used, agent)?;
     let total = &agent.total.exclusive();
     // If an agent returned with fewer resources, its tasks may use more than it has.
     let balanced = sum == *total || agent.shrank && sum.contains(total);

@@ -4,7 +4,7 @@
 //! The changes are found by comparing the terms of each sum with those of the previous check. So
 //! the result is the same as that of a full check, and the leader keeps no record of its changes.
 
-use super::{Agent, INVARIANTS, Leading, agent_books_balance};
+use super::{Agent, INVARIANTS, Leading, agent_books_balance, offered, sum_of_used, used};
 use crate::allocator;
 use crate::invariant::{self, Cost, Violation};
 use crate::master::arena::AgentIndex;
@@ -21,83 +21,109 @@ const NO_DOUBLE_OFFER: &str = "master.no-double-offer";
 pub struct Checked {
     /// By the agent's slot.
     agents: Vec<Option<Terms>>,
-    /// How many sums were computed.
+    /// How many sums of all resources of an agent were computed.
     #[cfg(test)]
     pub(crate) sums: u64,
+    /// How many sums of used resources were computed.
+    #[cfg(test)]
+    pub(crate) sums_of_used: u64,
 }
 
-/// Everything that [`agent_books_balance`] reads. Unchanged resources share their memory with the
+/// Everything that the sums of one agent read. Unchanged resources share their memory with the
 /// leader's, so comparing them is cheap.
 #[derive(Debug)]
 struct Terms {
     total: Resources,
     shrank: bool,
+    used: Vec<Resources>,
+    /// Depends only on the fields above. Tasks change much less often than offers.
+    sum_of_used: Resources,
+    /// The terms with which `sum_of_used` has added up to `total`.
+    unused: Option<Unused>,
+}
+
+#[derive(Debug)]
+struct Unused {
     free: Option<Resources>,
     held: Resources,
     offered: Vec<Resources>,
-    used: Vec<Resources>,
-}
-
-fn offered(leading: &Leading, index: AgentIndex) -> impl Iterator<Item = &Resources> {
-    let numbers = leading.offers.of_agent(index).iter();
-    numbers.map(|number| &leading.offers[*number].offer.resources)
-}
-
-fn used<'a>(
-    leading: &'a Leading,
-    index: AgentIndex,
-    agent: &'a Agent,
-) -> impl Iterator<Item = &'a Resources> {
-    let tasks = leading.tasks.on_agent(index).iter();
-    let tasks = tasks
-        .map(|task| &leading.tasks[*task])
-        .filter(|task| task.charged);
-    let executors = agent.executors.values().filter(|executor| executor.charged);
-    let tasks = tasks.map(|task| &task.info.resources);
-    tasks.chain(executors.map(|executor| &executor.info.resources))
 }
 
 impl Terms {
-    fn of(leading: &Leading, index: AgentIndex, agent: &Agent) -> Terms {
-        Terms {
+    fn of(leading: &Leading, index: AgentIndex, agent: &Agent) -> Result<Terms, String> {
+        Ok(Terms {
             total: agent.total.clone(),
             shrank: agent.shrank,
+            used: used(leading, index, agent).cloned().collect(),
+            sum_of_used: sum_of_used(leading, index, agent)?,
+            unused: None,
+        })
+    }
+
+    /// Whether `sum_of_used` is still right.
+    fn is_use_current(&self, leading: &Leading, index: AgentIndex, agent: &Agent) -> bool {
+        self.total == agent.total
+            && self.shrank == agent.shrank
+            && used(leading, index, agent).eq(&self.used)
+    }
+}
+
+impl Unused {
+    fn of(leading: &Leading, index: AgentIndex) -> Unused {
+        Unused {
             free: leading.allocation.free(index).cloned(),
             held: leading.claims.held_on(index),
             offered: offered(leading, index).cloned().collect(),
-            used: used(leading, index, agent).cloned().collect(),
         }
     }
 
-    fn are_current(&self, leading: &Leading, index: AgentIndex, agent: &Agent) -> bool {
-        self.total == agent.total
-            && self.shrank == agent.shrank
-            && self.free.as_ref() == leading.allocation.free(index)
+    fn is_current(&self, leading: &Leading, index: AgentIndex) -> bool {
+        self.free.as_ref() == leading.allocation.free(index)
             && self.held == leading.claims.held_on(index)
             && offered(leading, index).eq(&self.offered)
-            && used(leading, index, agent).eq(&self.used)
     }
 }
 
 impl Checked {
     fn books_balance(&mut self, leading: &Leading) -> Result<(), String> {
         for (index, agent) in leading.agents.iter() {
-            let slot = index.slot() as usize;
-            if self.agents.len() <= slot {
-                self.agents.resize_with(slot + 1, || None);
-            }
-            let known = self.agents[slot].as_ref();
-            if known.is_some_and(|terms| terms.are_current(leading, index, agent)) {
-                continue;
-            }
-            #[cfg(test)]
-            {
-                self.sums += 1;
-            }
-            agent_books_balance(leading, index, agent)
+            self.check_agent(leading, index, agent)
                 .map_err(|why| format!("{}: {why}", agent.id))?;
-            self.agents[slot] = Some(Terms::of(leading, index, agent));
         }
+        Ok(())
+    }
+
+    fn check_agent(
+        &mut self,
+        leading: &Leading,
+        index: AgentIndex,
+        agent: &Agent,
+    ) -> Result<(), String> {
+        let slot = index.slot() as usize;
+        if self.agents.len() <= slot {
+            self.agents.resize_with(slot + 1, || None);
+        }
+        let terms = match &mut self.agents[slot] {
+            Some(terms) if terms.is_use_current(leading, index, agent) => terms,
+            outdated => {
+                #[cfg(test)]
+                {
+                    self.sums_of_used += 1;
+                }
+                outdated.insert(Terms::of(leading, index, agent)?)
+            }
+        };
+        if let Some(unused) = &terms.unused
+            && unused.is_current(leading, index)
+        {
+            return Ok(());
+        }
+        #[cfg(test)]
+        {
+            self.sums += 1;
+        }
+        agent_books_balance(leading, index, agent, &terms.sum_of_used)?;
+        terms.unused = Some(Unused::of(leading, index));
         Ok(())
     }
 }

@@ -41,4 +41,15 @@ fn a_check_of_changes_finds_every_drift_even_if_it_heals() {
     }
     leading.offers.insert(number, offered);
     assert!(violated(leading, &mut checked).is_empty());
+    assert_eq!(checked.sums_of_used, 2, "no task has changed");
+
+    // A task no longer counts, but its resources are not given back.
+    let (task, _) = leading.tasks.iter().next().unwrap();
+    leading.tasks.set_charged(task, false);
+    for _ in 0..2 {
+        assert!(violated(leading, &mut checked).contains(&"master.no-double-offer"));
+    }
+    leading.tasks.set_charged(task, true);
+    assert!(violated(leading, &mut checked).is_empty());
+    assert_eq!(checked.sums_of_used, 4, "one for each change of the task");
 }
