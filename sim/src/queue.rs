@@ -25,7 +25,7 @@ const KEPT_MAX: usize = 1 << 11;
 pub struct Queue<E> {
     /// The time of the last popped event.
     last: SimTime,
-    /// The events that happen at the time `last`.
+    /// Events that happen at the time `last`. Those that were added since are in the first bucket.
     due: VecDeque<E>,
     buckets: Box<[Bucket<E>; BUCKETS]>,
     /// A bit for each bucket that has events.
@@ -58,14 +58,21 @@ impl<E> Default for Queue<E> {
     }
 }
 
-impl<E> Queue<E> {
+impl<E: Copy> Queue<E> {
     /// Adds an event that happens at `at`, which must not be earlier than the last popped event.
     #[inline]
     pub fn push(&mut self, at: SimTime, event: E) {
+        // Only this line is inlined, so the caller builds the event in its place, without a copy.
+        self.admit(at).push((at, event));
+    }
+
+    /// Counts a new event, and returns the list to which the caller must add it.
+    #[inline(never)]
+    fn admit(&mut self, at: SimTime) -> &mut Vec<(SimTime, E)> {
         assert!(at >= self.last, "time never goes back");
         self.count += 1;
         self.tracer.with(|trace| trace.story.plan(at.0));
-        self.sort_in(at, event);
+        self.occupy(at)
     }
 
     /// Reports the times of all queued events to `tracer`, and stores the tracer so that later
@@ -79,19 +86,18 @@ impl<E> Queue<E> {
         self.tracer = tracer.clone();
     }
 
+    /// Returns the events of the bucket for `at`. The caller must add one at that time.
     #[inline]
-    fn sort_in(&mut self, at: SimTime, event: E) {
-        let differs = at.0 ^ self.last.0;
-        let Some(bit) = differs.checked_ilog2() else {
-            return self.due.push_back(event);
-        };
-        let place = bit / DIGIT_BITS;
+    fn occupy(&mut self, at: SimTime) -> &mut Vec<(SimTime, E)> {
+        // The time `last` itself gets the bucket of its lowest digit, which precedes all others.
+        let differs = (at.0 ^ self.last.0) | 1;
+        let place = differs.ilog2() / DIGIT_BITS;
         let digit = (at.0 >> (place * DIGIT_BITS)) as usize % DIGIT_VALUES;
         let index = place as usize * DIGIT_VALUES + digit;
+        self.occupied[index / 64] |= 1 << (index % 64);
         let bucket = &mut self.buckets[index];
         bucket.first = bucket.first.min(at);
-        bucket.events.push((at, event));
-        self.occupied[index / 64] |= 1 << (index % 64);
+        &mut bucket.events
     }
 
     /// The bucket with the earliest events.
@@ -129,9 +135,14 @@ impl<E> Queue<E> {
             return bucket.events.pop().map(|(_, event)| event);
         }
         let mut events = std::mem::take(&mut bucket.events);
-        for (at, event) in events.drain(..) {
-            self.sort_in(at, event);
+        for entry in &events {
+            if entry.0 == self.last {
+                self.due.push_back(entry.1);
+            } else {
+                self.occupy(entry.0).push(*entry);
+            }
         }
+        events.clear();
         // Reuse the emptied bucket's memory for later events, unless it is large. A burst of events
         // passes through many buckets, and each of them would otherwise keep a large allocation.
         if events.capacity() <= KEPT_MAX {
@@ -180,6 +191,26 @@ mod tests {
         }
         assert_eq!(order, ['a', 'b', 'c']);
         assert_eq!((queue.len(), queue.next_at()), (1, Some(SimTime(9))));
+    }
+
+    #[test]
+    fn an_event_for_the_current_time_follows_those_planned_earlier() {
+        let mut queue = Queue::default();
+        let now = SimTime(0x1234);
+        let next = SimTime(0x1235);
+        queue.push(next, 'z');
+        queue.push(now, 'a');
+        queue.push(now, 'b');
+        assert_eq!(queue.pop_until(next), Some((now, 'a')));
+        queue.push(now, 'c');
+        queue.push(now, 'd');
+        assert_eq!(queue.pop_until(next), Some((now, 'b')));
+        assert_eq!(queue.next_at(), Some(now));
+        assert_eq!(queue.pop_until(next), Some((now, 'c')));
+        queue.push(now, 'e');
+        assert_eq!(queue.pop_until(next), Some((now, 'd')));
+        assert_eq!(queue.pop_until(next), Some((now, 'e')));
+        assert_eq!(queue.pop_until(next), Some((next, 'z')));
     }
 
     #[test]

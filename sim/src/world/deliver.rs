@@ -20,13 +20,18 @@ impl World {
     /// If it is dead, the input is lost.
     #[inline]
     pub(super) fn deliver(&mut self, index: NodeIndex, delivery: Delivery) {
+        if self.nodes[index.slot()].process == Process::Up {
+            self.hand_over(index, delivery);
+        } else {
+            self.hold_back(index, delivery);
+        }
+    }
+
+    #[cold]
+    fn hold_back(&mut self, index: NodeIndex, delivery: Delivery) {
         let node = &mut self.nodes[index.slot()];
-        match node.process {
-            Process::Up => self.hand_over(index, delivery),
-            Process::Paused if node.backlog.len() < BACKLOG_MAX => {
-                node.backlog.push_back(delivery);
-            }
-            Process::Paused | Process::Down => {}
+        if node.process == Process::Paused && node.backlog.len() < BACKLOG_MAX {
+            node.backlog.push_back(delivery);
         }
     }
 
@@ -160,7 +165,9 @@ impl World {
         T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
     {
         self.counts.round_trips += 1;
-        let decoded = wire::decode::<T>(&wire::encode(message));
+        self.encoded.clear();
+        wire::encode_into(message, &mut self.encoded);
+        let decoded = wire::decode::<T>(&self.encoded);
         assert_eq!(
             decoded.as_ref(),
             Ok(message),

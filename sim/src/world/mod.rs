@@ -120,6 +120,8 @@ pub struct World {
     addresses: BTreeMap<String, NodeIndex>,
     masters: Vec<NodeIndex>,
     executors_free: Vec<NodeIndex>,
+    /// The buffer in which sampled messages are encoded.
+    encoded: Vec<u8>,
     log_fx: Outbox<log::Effect>,
     log_scratch: Vec<log::Effect>,
     master_fx: Outbox<master::Effect>,
@@ -171,6 +173,7 @@ impl World {
             addresses: BTreeMap::new(),
             masters: Vec::new(),
             executors_free: Vec::new(),
+            encoded: Vec::new(),
             log_fx: Outbox::new(EFFECTS_MAX),
             log_scratch: Vec::new(),
             master_fx: Outbox::new(EFFECTS_MAX),
