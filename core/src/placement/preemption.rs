@@ -6,7 +6,7 @@
 
 mod search;
 
-pub use search::choose;
+pub use search::{SITES_COMPARED, choose};
 
 use crate::model::{Limits, TaskInfo};
 use crate::resources::{Quantities, Resources, Role, Scalar};
@@ -222,7 +222,8 @@ pub fn amounts_of(parts: u32, amounts: &Quantities) -> Quantities {
 
 /// How far `room` is from holding `wanted`: the sum of the missing fractions of all resources.
 /// Zero only if nothing is missing.
-pub(crate) fn shortfall(room: &Quantities, wanted: &Quantities) -> i128 {
+#[must_use]
+pub fn shortfall(room: &Quantities, wanted: &Quantities) -> i128 {
     let lacking = wanted.beside(room).filter(|(milli, there)| milli > there);
     let fractions = lacking.map(|(milli, there)| {
         let missing = i128::from(milli - there);

@@ -13,7 +13,7 @@ use core::mem;
 
 /// How many more sites with suitable victims are compared than parts are missing. The sites that
 /// lack least are compared first, so a large cluster costs no look at each task.
-pub(super) const SITES_COMPARED: usize = 256;
+pub const SITES_COMPARED: usize = 256;
 
 /// Places as many parts of `need` as possible. `victims_of` lists the tasks that may be stopped on
 /// a site; it is called at most once for each site, and only if parts do not fit otherwise.

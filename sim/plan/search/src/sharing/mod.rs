@@ -3,6 +3,7 @@
 //!
 //! Each arrangement gets the fewest machines on which a replay keeps the same limits on waits.
 
+mod preemptible;
 mod replay;
 mod work;
 

@@ -1,15 +1,13 @@
 //! Replays work on given machines. Services are tried first, then batch work, each in the order of
 //! arrival, and whatever fits starts. Starting and stopping a task take no time.
 
+use super::preemptible::Preemptible;
 use super::work::{Kind, Work};
 use super::{Arrangement, Options};
 use crate::cluster::roles::Roles;
 use crate::cluster::{Machine, Rules};
 use crate::place::{Placement, Placer};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use tepui_core::placement::{Amounts, Need, Site, Victim, choose};
-use tepui_core::resources::{Quantities, Role};
 use tepui_core::time::Wall;
 
 /// How long the tasks of one kind have waited.
@@ -97,8 +95,7 @@ struct Replay<'a> {
     queues: [Queue; 2],
     /// When each running task ends.
     ends: BTreeSet<(i64, usize)>,
-    /// The running tasks that may be preempted, by machine.
-    preemptible: BTreeMap<usize, BTreeSet<usize>>,
+    preemptible: Preemptible,
     replayed: Replayed,
     steps: u64,
 }
@@ -128,22 +125,12 @@ pub(super) fn run(
             queue(Kind::Batch, options.batch_wait),
         ],
         ends: BTreeSet::new(),
-        preemptible: BTreeMap::new(),
+        preemptible: Preemptible::default(),
         replayed: Replayed::default(),
         steps: 0,
     };
     let result = replay.play(arrangement);
     (result, replay.steps + replay.placer.steps())
-}
-
-/// The amounts in the form in which the master counts them. Only their ratios matter.
-fn quantities(amounts: Amounts) -> Quantities {
-    let mut quantities = Quantities::ZERO;
-    for (dimension, amount) in amounts.iter().filter(|(_, amount)| *amount > 0) {
-        let milli = amount * (1000 / dimension.units());
-        quantities.add_milli(&Arc::from(dimension.name()), milli);
-    }
-    quantities
 }
 
 impl Replay<'_> {
@@ -261,10 +248,12 @@ impl Replay<'_> {
             self.ends.insert((self.now_s.saturating_add(left_s), index));
         }
         let member = &self.work.members[index];
+        let place = placement.place;
         if member.kind == Kind::Batch && !member.is_pinned {
-            let tasks = self.preemptible.entry(placement.place).or_default();
-            tasks.insert(index);
+            let at = Wall(self.now_s.saturating_mul(1000));
+            self.preemptible.add(index, place, &member.task.shape, at);
         }
+        self.preemptible.note_change(place);
     }
 
     fn stop(&mut self, index: usize) {
@@ -275,12 +264,8 @@ impl Replay<'_> {
             self.ends.remove(&end);
         }
         self.placer.remove(self.work.demand_of[index], placement);
-        if let Some(tasks) = self.preemptible.get_mut(&placement.place) {
-            tasks.remove(&index);
-            if tasks.is_empty() {
-                self.preemptible.remove(&placement.place);
-            }
-        }
+        self.preemptible.remove(index, placement.place);
+        self.preemptible.note_change(placement.place);
     }
 
     fn preempt(&mut self, index: usize) {
@@ -302,39 +287,16 @@ impl Replay<'_> {
 
     /// Stops the tasks that the master would stop for one task of a service, and places that task.
     fn preempt_for(&mut self, demand: usize) -> Option<Placement> {
-        let amounts_of = |index: usize| Amounts::of_shape(&self.work.members[index].task.shape);
-        let needed = Amounts::of_shape(self.placer.shape(demand));
-        let mut candidates = Vec::new();
-        let mut sites = Vec::new();
-        for (place, tasks) in &self.preemptible {
-            self.steps += tasks.len() as u64;
-            if self.placer.is_forbidden(demand, *place) {
-                continue;
-            }
-            let used = crate::lists::total(tasks.iter().copied().map(amounts_of));
-            candidates.push((*place, tasks));
-            sites.push(Site {
-                available: quantities(Amounts::of_free(&self.placer.free()[*place])),
-                preemptible: quantities(used),
-                kept: 0,
-            });
+        // The charge is that of looking at every task, whatever is cached.
+        self.steps += self.preemptible.count() as u64;
+        let placer = &self.placer;
+        let is_allowed = |place: usize| !placer.is_forbidden(demand, place);
+        let shape = placer.shape(demand);
+        let victims = self.preemptible.victims(shape, placer.free(), is_allowed)?;
+        for task in victims.tasks {
+            self.preempt(task);
         }
-        let victim = |index: &usize| Victim {
-            role: Role::any(),
-            amounts: quantities(amounts_of(*index)),
-            tasks: 1,
-            started_at: Wall(self.states[*index].since_s.saturating_mul(1000)),
-            group: None,
-        };
-        let victims_of = |site: usize| candidates[site].1.iter().map(victim).collect();
-        let choice = choose(&Need::new(quantities(needed), 1), &sites, victims_of);
-        let placed = choice.placed.first()?;
-        let (place, tasks) = candidates[placed.site];
-        let tasks = Vec::from_iter(tasks.iter().copied());
-        for victim in &placed.victims {
-            self.preempt(tasks[*victim]);
-        }
-        let placement = self.placer.place_on(demand, place);
+        let placement = self.placer.place_on(demand, victims.place);
         Some(placement.expect("the victims have freed enough"))
     }
 }
