@@ -238,13 +238,17 @@ impl Allocator {
         let entry = self.clients.at(client);
         let accepts = self.frameworks.at(entry.framework.slot()).accepts;
         let agent = self.agents.at_mut(slot);
+        let may_borrow = agent.traits.items;
         let (resources, quantities) = agent.take_for(&entry.role, accepts);
         assert!(!resources.is_empty(), "checked when the client was chosen");
         agent.hold(client, self.clients.generation(client), &quantities);
         if agent.free.is_empty() || !self.is_of_use(&self.agents.at(slot).free_quantities) {
             self.available.unset(slot);
         }
-        self.borrowed.add(client, &entry.role, slot, &resources);
+        // Reading the list of resources usually misses the CPU cache, and few agents need it.
+        if may_borrow {
+            self.borrowed.add(client, &entry.role, slot, &resources);
+        }
         out.push(Allocation {
             framework: entry.framework,
             role: entry.role.clone(),

@@ -7,13 +7,13 @@ use super::outcome::{Outcome, Point};
 use crate::PlanError;
 use crate::cluster::{Machine, Workload, offered};
 use crate::frameworks::Frameworks;
+use crate::lists::numbered;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::allocator::{Allocation, Options as Allocating};
-use tepui_core::frameworks::Room;
 use tepui_core::ids::AgentId;
 use tepui_core::placement::{Amounts, Devices, Free, Measure, Mix, Shape};
-use tepui_core::resources::{Resources, Role};
+use tepui_core::resources::{Resource, Resources, Role};
 use tepui_core::time::Time;
 
 /// How long a framework that has waiting tasks is not offered resources that it declined. This is
@@ -31,12 +31,23 @@ struct Running {
     machine: usize,
     shape: usize,
     devices: Devices,
+}
+
+/// What a framework returns of an offer.
+#[derive(Clone, Debug)]
+struct Declined {
+    framework: usize,
     resources: Resources,
+    refuse: Option<Duration>,
 }
 
 #[derive(Debug)]
-pub(super) struct Cluster<'a> {
-    shapes: &'a [Shape],
+pub(super) struct Cluster {
+    /// The distinct shapes. Waiting and running tasks have indices into this list.
+    shapes: Vec<Shape>,
+    /// For each of the workload's shapes, its index in `shapes`.
+    shape_of: Vec<usize>,
+    /// The resources of each of `shapes`.
     asked: Vec<Resources>,
     pub(super) frameworks: Frameworks<Arrival>,
     /// The resources of each machine that no task uses.
@@ -49,11 +60,40 @@ pub(super) struct Cluster<'a> {
     /// The running tasks, by the second in which they end.
     ends: BTreeMap<u64, Vec<Running>>,
     cycle: Vec<Allocation>,
+    /// By machine, what returns to the allocator at the end of the current cycle.
+    declined: Vec<Option<Declined>>,
     /// The budget steps that the current allocation cycle has used.
     steps: u64,
 }
 
-/// Converts amounts to the resources that agents offer and tasks request.
+/// Converts amounts to the resources that agents offer and tasks request. Equal amounts share one
+/// list, and all lists share their kinds, because cache misses take most of a large cluster's time.
+struct Lists {
+    /// Some amount of each kind.
+    kinds: Resources,
+    known: BTreeMap<[i64; 3], Resources>,
+}
+
+impl Lists {
+    fn new() -> Result<Lists, PlanError> {
+        Ok(Lists {
+            kinds: resources(1, 1, 1)?,
+            known: BTreeMap::new(),
+        })
+    }
+
+    fn of(&mut self, cpu_milli: i64, memory_mib: i64, gpus: i64) -> Result<Resources, PlanError> {
+        let own = resources(cpu_milli, memory_mib, gpus)?;
+        let items = own.iter().map(|item| {
+            let shared = self.kinds.find(&item.kind).unwrap_or(item);
+            Resource::new(shared.kind.clone(), item.value.clone())
+        });
+        let known = self.known.entry([cpu_milli, memory_mib, gpus]);
+        let known = known.or_insert_with(|| Resources::new(items).expect("they were valid"));
+        Ok(known.clone())
+    }
+}
+
 fn resources(cpu_milli: i64, memory_mib: i64, gpus: i64) -> Result<Resources, PlanError> {
     // `gpu_milli` becomes the scalar `gpus` unchanged. This simulation uses only whole GPUs, so it
     // passes their count, and not thousandths.
@@ -66,34 +106,40 @@ fn resources(cpu_milli: i64, memory_mib: i64, gpus: i64) -> Result<Resources, Pl
     offered::unreserved(&amounts).map_err(PlanError::Mismatch)
 }
 
+/// Whether a task fits on an offer, which contains all `idle` resources of its machine.
+fn fits(shape: &Shape, idle: &Free) -> bool {
+    idle.memory_mib >= shape.memory_mib && idle.runs(shape)
+}
+
 fn time(second: u64) -> Time {
     // The first cycle is one interval after time zero.
     Time::ZERO + CYCLE * u32::try_from(second + 1).expect("bounded by the options")
 }
 
-impl<'a> Cluster<'a> {
+impl Cluster {
     pub(super) fn new(
         workload: &Workload,
-        shapes: &'a [Shape],
+        shapes: &[Shape],
         options: &Options,
-    ) -> Result<Cluster<'a>, PlanError> {
+    ) -> Result<Cluster, PlanError> {
         let allocating = Allocating {
             allocation_interval: CYCLE,
             agent_order: options.order,
             ..Allocating::default()
         };
-        let asked = shapes
-            .iter()
-            .map(|s| resources(s.cpu_milli, s.memory_mib, i64::from(s.gpus)));
+        let (shapes, shape_of) = numbered(shapes.iter().copied());
+        let mut lists = Lists::new()?;
+        let mut asked = Vec::new();
+        for shape in &shapes {
+            asked.push(lists.of(shape.cpu_milli, shape.memory_mib, i64::from(shape.gpus))?);
+        }
         let agents = workload.machines.iter().map(|machine| {
             let name = &machine.name;
             let has = &machine.capacity;
             let bad = |why| PlanError::Mismatch(format!("machine '{name}': {why}"));
             let id = AgentId::new(name).map_err(bad)?;
-            Ok((
-                id,
-                resources(has.cpu_milli, has.memory_mib, has.gpus as i64)?,
-            ))
+            let total = lists.of(has.cpu_milli, has.memory_mib, has.gpus as i64)?;
+            Ok((id, total))
         });
         let roles = (0..options.frameworks).map(|number| {
             let role = Role::new(&format!("role-{number:04}")).expect("a role");
@@ -101,7 +147,8 @@ impl<'a> Cluster<'a> {
         });
         Ok(Cluster {
             shapes,
-            asked: asked.collect::<Result<_, _>>()?,
+            shape_of,
+            asked,
             frameworks: Frameworks::new(allocating, options.seed, agents, roles)?,
             idle: workload.machines.iter().map(Machine::free).collect(),
             fragments: vec![None; workload.machines.len()],
@@ -109,12 +156,14 @@ impl<'a> Cluster<'a> {
             mix: Mix::default(),
             ends: BTreeMap::new(),
             cycle: Vec::new(),
+            declined: vec![None; workload.machines.len()],
             steps: 0,
         })
     }
 
     /// Adds a waiting task, and returns whether it requests several GPUs.
-    pub(super) fn arrive(&mut self, arrival: Arrival) -> bool {
+    pub(super) fn arrive(&mut self, mut arrival: Arrival) -> bool {
+        arrival.shape = self.shape_of[arrival.shape];
         self.frameworks.all[arrival.framework].waiting.push(arrival);
         self.frameworks.update(arrival.framework);
         self.shapes[arrival.shape].gpus > 1
@@ -142,33 +191,51 @@ impl<'a> Cluster<'a> {
         for offer in &mut cycle {
             received[offer.framework.slot() as usize].push(offer);
         }
-        let mut refusals = Vec::new();
-        for (number, mut offers) in received.into_iter().enumerate() {
-            let mut wanted = self.wanted(number);
-            for offer in &mut offers {
-                // Most offers are useless, and comparing plain numbers detects that much faster
-                // than comparing resources.
-                let machine = offer.agent.slot() as usize;
-                if wanted.iter().any(|shape| self.fits(*shape, machine)) {
-                    self.launch(number, offer, second, done);
-                    wanted = self.wanted(number);
-                }
-            }
-            let refuse = (!wanted.is_empty()).then_some(REFUSE);
-            self.steps += offers.len() as u64 * (OFFER_STEPS + refuse.map_or(0, |_| FILTER_STEPS));
-            refusals.push(refuse);
+        for (number, offers) in received.into_iter().enumerate() {
+            self.answer(number, offers, second, done);
         }
         // The order of the answers has no effect. That of the machines is the order in memory.
-        cycle.sort_unstable_by_key(|offer| offer.agent.slot());
-        for offer in cycle.drain(..).filter(|one| !one.resources.is_empty()) {
-            let number = offer.framework.slot() as usize;
-            let at = (time(second), number, offer.agent.slot() as usize);
-            let refuse = refusals[number];
-            self.frameworks.give_back(at, offer.resources, refuse);
+        for (machine, declined) in self.declined.iter_mut().enumerate() {
+            if let Some(one) = declined.take() {
+                let at = (time(second), one.framework, machine);
+                self.frameworks.give_back(at, one.resources, one.refuse);
+            }
         }
+        cycle.clear();
         self.cycle = cycle;
         (0..self.frameworks.all.len()).for_each(|one| self.frameworks.update(one));
         self.steps
+    }
+
+    /// Lets a framework launch tasks on its offers, and records what it declines.
+    fn answer(
+        &mut self,
+        framework: usize,
+        mut offers: Vec<&mut Allocation>,
+        second: u64,
+        done: &mut Outcome,
+    ) {
+        let mut wanted = self.wanted(framework);
+        for offer in &mut offers {
+            // Most offers are useless, and comparing plain numbers detects that much faster than
+            // comparing resources.
+            let idle = &self.idle[offer.agent.slot() as usize];
+            let mut small = wanted.iter().take_while(|s| s.cpu_milli <= idle.cpu_milli);
+            if small.any(|shape| fits(shape, idle)) {
+                self.launch(framework, offer, second, done);
+                wanted = self.wanted(framework);
+            }
+        }
+        let refuse = (!wanted.is_empty()).then_some(REFUSE);
+        self.steps += offers.len() as u64 * (OFFER_STEPS + refuse.map_or(0, |_| FILTER_STEPS));
+        for offer in offers.into_iter().filter(|one| !one.resources.is_empty()) {
+            let before = self.declined[offer.agent.slot() as usize].replace(Declined {
+                framework,
+                resources: std::mem::take(&mut offer.resources),
+                refuse,
+            });
+            assert!(before.is_none(), "an offer has the whole machine");
+        }
     }
 
     fn end_tasks(&mut self, second: u64) {
@@ -178,42 +245,39 @@ impl<'a> Cluster<'a> {
             self.fragments[task.machine] = None;
             self.mix.remove(shape);
             let at = (time(second), task.framework, task.machine);
-            self.frameworks.give_back(at, task.resources, None);
+            let resources = self.asked[task.shape].clone();
+            self.frameworks.give_back(at, resources, None);
         }
     }
 
-    /// The different shapes of a framework's waiting tasks.
-    fn wanted(&self, number: usize) -> Vec<usize> {
-        let waiting = self.frameworks.all[number].waiting.iter();
+    /// The different shapes of a framework's waiting tasks, those with the fewest cpus first.
+    fn wanted(&self, number: usize) -> Vec<Shape> {
         // Thousands of tasks may wait, and this runs after each launch: sort each shape only once.
         let mut seen = vec![false; self.shapes.len()];
-        let is_new = |shape: &usize| !std::mem::replace(&mut seen[*shape], true);
-        let mut wanted: Vec<usize> = waiting.map(|task| task.shape).filter(is_new).collect();
-        wanted.sort_unstable_by_key(|one| self.shapes[*one]);
-        wanted.dedup_by_key(|one| self.shapes[*one]);
+        let mut wanted = Vec::new();
+        for task in &self.frameworks.all[number].waiting {
+            if !std::mem::replace(&mut seen[task.shape], true) {
+                wanted.push(self.shapes[task.shape]);
+            }
+        }
+        wanted.sort_unstable_by_key(|shape| shape.cpu_milli);
         wanted
-    }
-
-    /// Whether a task fits on an offer of this machine. An offer contains all idle resources of its
-    /// machine.
-    fn fits(&self, shape: usize, machine: usize) -> bool {
-        let shape = &self.shapes[shape];
-        let idle = &self.idle[machine];
-        idle.memory_mib >= shape.memory_mib && idle.runs(shape)
     }
 
     /// Launches the framework's waiting tasks that fit on `offer`, oldest first. Afterwards,
     /// `offer` contains only the resources that are left.
     fn launch(&mut self, number: usize, offer: &mut Allocation, second: u64, done: &mut Outcome) {
         let machine = offer.agent.slot() as usize;
-        let mut room = Room::new(&offer.resources);
         let mut waiting = std::mem::take(&mut self.frameworks.all[number].waiting);
         waiting.retain(|task| {
             let shape = &self.shapes[task.shape];
-            let fits = self.fits(task.shape, machine);
-            let Some(resources) = fits.then(|| room.take(&self.asked[task.shape])).flatten() else {
+            if !fits(shape, &self.idle[machine]) {
+                return true;
+            }
+            let Ok(left) = offer.resources.checked_sub(&self.asked[task.shape]) else {
                 return true;
             };
+            offer.resources = left;
             self.steps += 10 * OFFER_STEPS;
             let devices = self.idle[machine].usual_devices(shape);
             self.idle[machine].take(shape, devices);
@@ -226,12 +290,10 @@ impl<'a> Cluster<'a> {
                 machine,
                 shape: task.shape,
                 devices,
-                resources,
             });
             false
         });
         self.frameworks.all[number].waiting = waiting;
-        offer.resources = room.left().clone();
     }
 
     /// Measures the state of the cluster after an allocation cycle, and returns it as a data point.
@@ -258,6 +320,24 @@ impl<'a> Cluster<'a> {
             frag_idle_pct: percent(fragments, idle),
             waiting: frameworks.iter().map(|one| one.waiting.len()).sum(),
             spread_pct: 100.0 * (most - least).max(0.0),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_have_the_same_amounts_and_share_their_kinds() {
+        let mut lists = Lists::new().unwrap();
+        let large = lists.of(4000, 1024, 2).unwrap();
+        let small = lists.of(500, 0, 0).unwrap();
+        assert_eq!(large, resources(4000, 1024, 2).unwrap());
+        assert_eq!(small, resources(500, 0, 0).unwrap());
+        for item in &small {
+            let same = large.find(&item.kind).unwrap();
+            assert!(std::ptr::eq(same.name(), item.name()));
         }
     }
 }

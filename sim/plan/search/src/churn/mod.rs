@@ -100,7 +100,7 @@ pub fn run_all(
 
 /// Simulates one second, and returns how many budget steps that cost.
 fn advance(
-    (load, cluster, outcome): &mut (Load<'_>, Cluster<'_>, Outcome),
+    (load, cluster, outcome): &mut (Load<'_>, Cluster, Outcome),
     options: &Options,
     second: u64,
     measure: &Measure,
