@@ -119,8 +119,15 @@ impl Amounts {
 
     /// The amounts in the order of [`Dimension::ALL`].
     #[must_use]
+    #[inline]
     pub fn to_array(&self) -> [i64; 5] {
-        Dimension::ALL.map(|dimension| self[dimension])
+        [
+            self.cpu_milli,
+            self.memory_mib,
+            self.disk_mib,
+            self.ports,
+            self.gpu_milli,
+        ]
     }
 
     /// All resources with their amounts, in the order of [`Dimension::ALL`].

@@ -115,6 +115,7 @@ impl Free {
 
     /// Whether a task fits.
     #[must_use]
+    #[inline]
     pub fn fits(&self, shape: &Shape) -> bool {
         self.memory_mib >= shape.memory_mib
             && self.disk_mib >= shape.disk_mib
@@ -125,6 +126,7 @@ impl Free {
     /// Whether a task fits when only its cpus and GPUs are considered. The fragmentation measure
     /// uses this test.
     #[must_use]
+    #[inline]
     pub fn runs(&self, shape: &Shape) -> bool {
         if self.cpu_milli < shape.cpu_milli {
             return false;

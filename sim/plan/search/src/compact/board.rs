@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use tepui_core::placement::{Devices, Free, Shape};
 
-/// The maximum number of shapes for which machine scores are cached. Each cache takes 128 KiB with
+/// The maximum number of shapes for which machine scores are cached. Each cache takes 45 KiB with
 /// 5,000 machines.
 const TREES_MAX: usize = 1024;
 

@@ -11,7 +11,7 @@ use tepui_core::rng::SplitMix64;
 /// machines.
 const DRAWS_MAX: usize = 32;
 
-/// The maximum total number of leaves in all tournament trees, at up to 32 bytes each. Shapes
+/// The maximum total number of leaves in all tournament trees, at about 9 bytes each. Shapes
 /// beyond that limit get no tree, so all machines are scored for each of their tasks.
 const LEAVES_MAX: usize = 4_000_000;
 

@@ -5,30 +5,61 @@
 //! for the machines that changed since the last task of its shape: a few scores instead of one for
 //! every machine. Among equal scores the first machine wins.
 
+/// The number of children of a node. Their scores fill one cache line, which matters because the
+/// trees of a large cluster do not fit into the CPU cache.
+const WIDTH: usize = 8;
+
 /// A tournament tree over all machines, which finds the machine with the best score for tasks of
 /// one shape.
 #[derive(Clone, Debug)]
 pub struct Tournament {
-    /// The best score below each node, in the layout of a binary heap: the root is 1, and leaves
-    /// begin at `leaves`.
-    best: Vec<i64>,
-    leaves: usize,
+    /// The first level has the scores of the machines. Each further level has the best score of
+    /// each node of the level before it. The last level has one node.
+    levels: Vec<Vec<Node>>,
+    best: i64,
     /// How many entries of the list of changed machines this tree has processed; `usize::MAX`
     /// before the first update.
     seen: usize,
 }
 
+#[derive(Clone, Copy, Debug)]
+#[repr(align(64))]
+struct Node([i64; WIDTH]);
+
+/// The best allowed machine that a search has found so far.
+struct Found {
+    place: Option<usize>,
+    score: i64,
+}
+
 /// The score of a machine on which the shape does not fit.
 pub const NOWHERE: i64 = i64::MIN;
+
+impl Node {
+    #[inline]
+    fn best(&self) -> i64 {
+        let mut best = NOWHERE;
+        for score in &self.0 {
+            best = best.max(*score);
+        }
+        best
+    }
+}
 
 impl Tournament {
     /// Creates a tournament tree for `machines` machines. No machine has a score yet.
     #[must_use]
     pub fn new(machines: usize) -> Tournament {
-        let leaves = machines.next_power_of_two();
+        let empty = Node([NOWHERE; WIDTH]);
+        let mut nodes = machines.div_ceil(WIDTH).max(1);
+        let mut levels = vec![vec![empty; nodes]];
+        while nodes > 1 {
+            nodes = nodes.div_ceil(WIDTH);
+            levels.push(vec![empty; nodes]);
+        }
         Tournament {
-            best: vec![NOWHERE; 2 * leaves],
-            leaves,
+            levels,
+            best: NOWHERE,
             seen: usize::MAX,
         }
     }
@@ -45,13 +76,13 @@ impl Tournament {
     ) {
         // If many machines have changed, scoring all machines again is faster than going through
         // the list of changes.
-        if self.seen == usize::MAX || changes.len() - self.seen > 4 * self.leaves {
+        let many = 4 * marks.len().next_power_of_two();
+        if self.seen == usize::MAX || changes.len() - self.seen > many {
+            let leaves = &mut self.levels[0];
             for place in 0..marks.len() {
-                self.best[self.leaves + place] = score(place);
+                leaves[place / WIDTH].0[place % WIDTH] = score(place);
             }
-            for node in (1..self.leaves).rev() {
-                self.best[node] = self.best[2 * node].max(self.best[2 * node + 1]);
-            }
+            self.recompute_upper_levels();
         } else {
             for place in &changes[self.seen..] {
                 let place = *place as usize;
@@ -64,62 +95,114 @@ impl Tournament {
         self.seen = changes.len();
     }
 
-    fn set(&mut self, place: usize, score: i64) {
-        let mut node = self.leaves + place;
-        if self.best[node] == score {
-            return;
+    fn recompute_upper_levels(&mut self) {
+        let top = self.levels.len() - 1;
+        for level in 0..top {
+            for index in 0..self.levels[level].len() {
+                let best = self.levels[level][index].best();
+                self.levels[level + 1][index / WIDTH].0[index % WIDTH] = best;
+            }
         }
-        self.best[node] = score;
-        while node > 1 {
-            node /= 2;
-            let best = self.best[2 * node].max(self.best[2 * node + 1]);
-            if self.best[node] == best {
+        self.best = self.levels[top][0].best();
+    }
+
+    fn set(&mut self, mut index: usize, mut score: i64) {
+        for level in &mut self.levels {
+            let node = &mut level[index / WIDTH];
+            if node.0[index % WIDTH] == score {
                 return;
             }
-            self.best[node] = best;
+            node.0[index % WIDTH] = score;
+            score = node.best();
+            index /= WIDTH;
         }
+        self.best = score;
     }
 
     /// The first machine with the highest score.
     #[must_use]
     pub fn winner(&self) -> Option<usize> {
-        if self.best[1] == NOWHERE {
+        if self.best == NOWHERE {
             return None;
         }
-        let mut node = 1;
-        while node < self.leaves {
-            node = 2 * node + usize::from(self.best[2 * node] != self.best[node]);
+        let mut index = 0;
+        for level in self.levels.iter().rev() {
+            let child = level[index].0.iter().position(|one| *one == self.best);
+            index = index * WIDTH + child.expect("a child has the best score");
         }
-        Some(node - self.leaves)
+        Some(index)
     }
 
     /// The first machine with the highest score among those that `allows` accepts.
     pub fn winner_among(&self, mut allows: impl FnMut(usize) -> bool) -> Option<usize> {
-        let mut found = None;
-        let mut most = NOWHERE;
-        let mut node = 1;
-        // Visits the tree from left to right, and skips subtrees without a higher score.
-        while most < self.best[1] {
-            if self.best[node] > most && node < self.leaves {
-                node *= 2;
+        let mut found = Found {
+            place: None,
+            score: NOWHERE,
+        };
+        self.visit(self.levels.len() - 1, 0, &mut found, &mut allows);
+        found.place
+    }
+
+    /// Visits a node's subtrees from left to right, and skips those without a higher score.
+    fn visit(
+        &self,
+        level: usize,
+        index: usize,
+        found: &mut Found,
+        allows: &mut impl FnMut(usize) -> bool,
+    ) {
+        for (child, score) in self.levels[level][index].0.iter().enumerate() {
+            if *score <= found.score {
                 continue;
             }
-            if self.best[node] > most && allows(node - self.leaves) {
-                (found, most) = (Some(node - self.leaves), self.best[node]);
+            let below = index * WIDTH + child;
+            if level > 0 {
+                self.visit(level - 1, below, found, allows);
+            } else if allows(below) {
+                found.place = Some(below);
+                found.score = *score;
             }
-            node >>= node.trailing_ones();
-            if node == 0 {
-                break;
+            if found.score == self.best {
+                return;
             }
-            node += 1;
         }
-        found
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::cmp::Reverse;
+    use tepui_core::rng::SplitMix64;
+
+    #[test]
+    fn trees_of_any_depth_agree_with_a_scan() {
+        for machines in [1, 7, 8, 9, 64, 65, 600] {
+            let mut random = SplitMix64::new(1);
+            let mut scores = vec![NOWHERE; machines];
+            let mut marks = vec![0; machines];
+            let mut changes = Vec::new();
+            let mut tree = Tournament::new(machines);
+            for mark in 1..300 {
+                for _ in 0..random.below(40) {
+                    let place = random.below(machines);
+                    scores[place] = match random.below(200) {
+                        0..50 => NOWHERE,
+                        score => score as i64 - 100,
+                    };
+                    changes.push(place as u32);
+                }
+                tree.update(&changes, &mut marks, mark, |place| scores[place]);
+                let scan = |step: usize| {
+                    let places = (0..machines).step_by(step);
+                    let fitting = places.filter(|place| scores[*place] != NOWHERE);
+                    fitting.min_by_key(|place| Reverse(scores[*place]))
+                };
+                assert_eq!(tree.winner(), scan(1));
+                assert_eq!(tree.winner_among(|place| place.is_multiple_of(3)), scan(3));
+            }
+        }
+    }
 
     #[test]
     fn the_first_of_the_best_wins() {

@@ -179,8 +179,9 @@ pub fn replay(
 ) -> Replayed {
     let mut placer = Placer::of(workload, &order.machines, measure, policy, seed);
     let mut tally = Tally::new(workload, measure);
-    for task in &order.arrivals {
-        let shape = workload.shape_of[*task];
+    // The order is random, and the CPU overlaps the cache misses only in a loop of their own.
+    let shapes = Vec::from_iter(order.arrivals.iter().map(|task| workload.shape_of[*task]));
+    for shape in shapes {
         let gpu_milli = workload.shapes[shape].gpu_milli_total();
         match placer.place(shape) {
             Some(_) => tally.allocated += gpu_milli,
