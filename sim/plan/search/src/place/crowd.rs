@@ -25,6 +25,19 @@ const WAYS: [usize; 4] = [0, 24, 12, 8];
 /// How many different orders the search tries for placing the tasks.
 const ORDERS: usize = 8;
 
+/// [`Candidates`] lists at most this many machines for a shape. If it fits on more, a search
+/// through all machines finds them quickly.
+const LISTED_MAX: usize = 512;
+
+/// The machines that [`Crowd::fit`] tries. They are valid as long as no other machine is opened,
+/// and no open machine has more free resources than when they were listed.
+#[derive(Debug)]
+pub struct Candidates {
+    open: Vec<usize>,
+    /// The open machines on which each shape fits; `None` if there are many.
+    by_shape: BTreeMap<Shape, Option<Vec<usize>>>,
+}
+
 /// A machine and the GPUs that a task uses there.
 type Place = (usize, Devices);
 
@@ -337,10 +350,60 @@ impl Crowd {
         }
     }
 
+    /// Lists the machines on which these tasks fit now.
+    pub fn candidates(&self, tasks: impl Iterator<Item = usize>) -> Candidates {
+        let open = Vec::from_iter((0..self.open.len()).filter(|one| self.open[*one]));
+        let mut by_shape = BTreeMap::new();
+        for task in tasks {
+            let shape = self.shape(task);
+            by_shape.entry(*shape).or_insert_with(|| {
+                let fitting = open.iter().filter(|one| self.free[**one].fits(shape));
+                let fitting = Vec::from_iter(fitting.copied().take(LISTED_MAX + 1));
+                (fitting.len() <= LISTED_MAX).then_some(fitting)
+            });
+        }
+        Candidates { open, by_shape }
+    }
+
     /// Whether all these waiting tasks can be placed without moving any other task. Returns `None`
     /// if the search runs out of `steps` before it knows. The placement is not kept.
-    pub fn fit(&mut self, tasks: &[usize], steps: &mut usize) -> Option<bool> {
-        self.fit_from(tasks, &mut BTreeMap::new(), steps)
+    pub fn fit(&mut self, tasks: &[usize], among: &Candidates, steps: &mut usize) -> Option<bool> {
+        self.fit_from(tasks, among, &mut BTreeMap::new(), steps)
+    }
+
+    /// The machines on which a task may start, beginning at the one that `first` has for its kind.
+    fn options(
+        &self,
+        task: usize,
+        among: &Candidates,
+        first: &BTreeMap<usize, usize>,
+    ) -> impl Iterator<Item = usize> {
+        let listed = among.by_shape.get(self.shape(task));
+        let listed = listed.and_then(Option::as_ref).unwrap_or(&among.open);
+        let least = first.get(&self.kind_of[task]).copied().unwrap_or(0);
+        let later = &listed[listed.partition_point(|one| *one < least)..];
+        let size = self.kind(task).size;
+        let later = later.iter().copied();
+        later.filter(move |one| self.room[*one] >= size && self.allows(task, *one))
+    }
+
+    /// A task of the first kind that has the fewest [`Crowd::options`].
+    fn hardest(
+        &self,
+        tasks: &[usize],
+        among: &Candidates,
+        first: &BTreeMap<usize, usize>,
+    ) -> Option<usize> {
+        let mut kinds: BTreeMap<usize, usize> = BTreeMap::new();
+        for task in tasks {
+            kinds.insert(self.kind_of[*task], *task);
+        }
+        let tasks = Vec::from_iter(kinds.into_values());
+        let mut options = Vec::from_iter(tasks.iter().map(|one| self.options(*one, among, first)));
+        // The kinds take turns, so that none lists more machines than the hardest one has.
+        let mut turns = (0..tasks.len()).cycle();
+        let ended = turns.find(|turn| options[*turn].next().is_none())?;
+        Some(tasks[ended])
     }
 
     /// The recursive step of [`Crowd::fit`]. For each kind without constraints, `first` is the
@@ -349,24 +412,15 @@ impl Crowd {
     fn fit_from(
         &mut self,
         tasks: &[usize],
+        among: &Candidates,
         first: &mut BTreeMap<usize, usize>,
         steps: &mut usize,
     ) -> Option<bool> {
-        let mut kinds: BTreeMap<usize, usize> = BTreeMap::new();
-        for task in tasks {
-            kinds.insert(self.kind_of[*task], *task);
-        }
-        let options = kinds.into_iter().map(|(kind, task)| {
-            let least = first.get(&kind).copied().unwrap_or(0);
-            let all =
-                (least..self.room.len()).filter(|one| self.room[*one] >= self.kinds[kind].size);
-            let options: Vec<usize> = all.filter(|one| self.allows(task, *one)).collect();
-            (options, kind, task)
-        });
-        let hardest = options.min_by_key(|(options, ..)| options.len());
-        let Some((options, kind, task)) = hardest else {
+        let Some(task) = self.hardest(tasks, among, first) else {
             return Some(true);
         };
+        let kind = self.kind_of[task];
+        let options = Vec::from_iter(self.options(task, among, first));
         if options.is_empty() && self.has_relatives(kind, tasks) || *steps == 0 {
             return None;
         }
@@ -380,7 +434,7 @@ impl Crowd {
                 first.insert(kind, machine);
             }
             assert!(self.try_go(task, machine), "all later steps were undone");
-            let found = self.fit_from(&rest, first, steps);
+            let found = self.fit_from(&rest, among, first, steps);
             self.undo(self.steps.len() - 1);
             if found != Some(false) {
                 result = found;
@@ -410,4 +464,40 @@ fn size(worth: &[f64; 5], amounts: &Amounts) -> i64 {
     parts
         .map(|(worth, amount)| worth * amount as f64)
         .sum::<f64>() as i64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Machine;
+    use tepui_core::placement::Capacity;
+
+    #[test]
+    fn the_exhaustive_search_tries_only_machines_with_capacity() {
+        let machines = [1000, 3000, 500, 2000].map(|cpu_milli| Machine {
+            capacity: Capacity {
+                cpu_milli,
+                ..Capacity::default()
+            },
+            ..Machine::default()
+        });
+        let snapshot = Snapshot {
+            machines: machines.to_vec(),
+            ..Snapshot::default()
+        };
+        let waiting = [1000, 2000, 3000, 2000].map(|cpu_milli| Task {
+            shape: Shape {
+                cpu_milli,
+                ..Shape::default()
+            },
+            ..Task::default()
+        });
+        let mut crowd = Crowd::new(&snapshot, &waiting);
+        let among = crowd.candidates(0..4);
+        let listed = Vec::from_iter(among.by_shape.values().flatten().map(Vec::len));
+        assert_eq!(listed, [3, 2, 1]);
+        assert_eq!(crowd.hardest(&[0, 1, 2], &among, &BTreeMap::new()), Some(2));
+        assert_eq!(crowd.fit(&[0, 1, 2], &among, &mut 100), Some(true));
+        assert_eq!(crowd.fit(&[1, 2, 3], &among, &mut 100), Some(false));
+    }
 }

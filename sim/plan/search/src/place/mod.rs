@@ -11,7 +11,7 @@ mod knapsack;
 mod placer;
 mod tournament;
 
-pub use crowd::{Crowd, Piece, Step, place_all};
+pub use crowd::{Candidates, Crowd, Piece, Step, place_all};
 pub use failed_first::failed_first;
 pub use knapsack::{Filled, Item, fill};
 pub use placer::{Placement, Placer};

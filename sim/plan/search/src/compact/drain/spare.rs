@@ -28,6 +28,8 @@ pub(super) fn spare(after: &Snapshot, board: &Board, doubtful: &[usize]) -> Rang
     let shares = doubtful.len().max(1) * board.open.len().max(1);
     let effort = (EFFORT.0 / shares).min(EFFORT.1);
     let budget = Budget::default();
+    let all_tasks = doubtful.iter().flat_map(|machine| &board.on[*machine]);
+    let candidates = crowd.candidates(all_tasks.copied());
     let mut least = 0;
     let mut most = 0;
     for machine in doubtful.iter().copied() {
@@ -39,7 +41,8 @@ pub(super) fn spare(after: &Snapshot, board: &Board, doubtful: &[usize]) -> Rang
         }
         // Try the exhaustive search first. It is usually fast, because most machines have a task
         // that fits nowhere else.
-        let found = crowd.fit(tasks, &mut (STEPS.0 / shares).clamp(2, STEPS.1));
+        let mut steps = (STEPS.0 / shares).clamp(2, STEPS.1);
+        let found = crowd.fit(tasks, &candidates, &mut steps);
         let pushed = || effort > 0 && crowd.settle_all(tasks, DEPTH, effort, &budget).is_empty();
         least += usize::from(found.unwrap_or_else(pushed));
         most += usize::from(found != Some(false));
