@@ -22,16 +22,20 @@ pub fn tally<T: Ord>(values: impl IntoIterator<Item = T>) -> BTreeMap<T, usize> 
 /// Returns the distinct values in order of first appearance, and for each input value its index in
 /// that list.
 pub(crate) fn numbered<T: Clone + Ord>(values: impl Iterator<Item = T>) -> (Vec<T>, Vec<usize>) {
-    let mut known = BTreeMap::new();
-    let mut different = Vec::new();
-    let numbers = values
-        .map(|value| {
-            *known.entry(value).or_insert_with_key(|value| {
+    let mut known: BTreeMap<T, usize> = BTreeMap::new();
+    let mut different: Vec<T> = Vec::new();
+    let mut numbers: Vec<usize> = Vec::with_capacity(values.size_hint().0);
+    for value in values {
+        let number = match numbers.last() {
+            // Equal values are often neighbours, such as the demands of one application.
+            Some(&previous) if different[previous] == value => previous,
+            _ => *known.entry(value).or_insert_with_key(|value| {
                 different.push(value.clone());
                 different.len() - 1
-            })
-        })
-        .collect();
+            }),
+        };
+        numbers.push(number);
+    }
     (different, numbers)
 }
 

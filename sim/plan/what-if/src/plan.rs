@@ -99,12 +99,20 @@ impl Plan {
         };
         let running = snapshot.running.iter().map(|one| (&one.task, Some(one)));
         let mut known = BTreeMap::new();
+        let mut previous: Option<(&Task, usize)> = None;
         for (task, running) in running.chain(pending.iter().map(|task| (task, None))) {
-            let key = (roles::named(&task.role), &*task.application, task.shape);
-            let next = known.len();
+            let request = match previous {
+                Some((other, request)) if task.has_demand_of(other) => request,
+                _ => {
+                    let key = (roles::named(&task.role), &*task.application, task.shape);
+                    let next = known.len();
+                    *known.entry(key).or_insert(next)
+                }
+            };
+            previous = Some((task, request));
             plan.units.push(Unit {
                 name: Arc::from(task.name.as_str()),
-                request: *known.entry(key).or_insert(next),
+                request,
                 home: running.map(|one| (one.machine, one.devices)),
                 fits_home: false,
                 to_come: false,

@@ -57,13 +57,15 @@ impl Daemons {
             .filter(|(_, all)| all.iter().any(one_per_host));
         let mut tasks: BTreeMap<&Arc<str>, (Vec<&Running>, Vec<&Task>)> = BTreeMap::new();
         tasks.extend(constrained.map(|(application, _)| (application, Default::default())));
-        for one in &snapshot.running {
-            let own = tasks.get_mut(&one.task.application);
-            own.into_iter().for_each(|own| own.0.push(one));
+        for alike in snapshot.alike() {
+            if let Some((running, _)) = tasks.get_mut(&alike[0].task.application) {
+                running.extend(alike);
+            }
         }
-        for one in coming {
-            let own = tasks.get_mut(&one.application);
-            own.into_iter().for_each(|own| own.1.push(one));
+        for alike in coming.chunk_by(Task::has_demand_of) {
+            if let Some((_, coming)) = tasks.get_mut(&alike[0].application) {
+                coming.extend(alike);
+            }
         }
         let found = tasks.iter().filter_map(|(application, (running, coming))| {
             let constraints = &snapshot.constraints[*application];

@@ -61,6 +61,12 @@ impl Snapshot {
         self.running.iter().map(|running| &running.task)
     }
 
+    /// Splits the running tasks into runs of neighbours with the same demand.
+    pub fn alike(&self) -> impl Iterator<Item = &[Running]> {
+        let is_alike = |left: &Running, right: &Running| left.task.has_demand_of(&right.task);
+        self.running.chunk_by(is_alike)
+    }
+
     /// The constraints of an application.
     #[must_use]
     pub fn constraints_of(&self, application: &str) -> &[Constraint] {
@@ -113,12 +119,14 @@ impl Snapshot {
             return rules;
         }
         let mut tenants: BTreeMap<Demand, Tenant> = BTreeMap::new();
-        for running in &self.running {
-            let demand = Demand::of(&running.task);
+        for alike in self.alike() {
+            let demand = Demand::of(&alike[0].task);
             let tenant = tenants
                 .entry(demand)
                 .or_insert_with_key(|of| rules.tenant(of));
-            rules.add(running.machine, tenant);
+            for running in alike {
+                rules.add(running.machine, tenant);
+            }
         }
         rules
     }

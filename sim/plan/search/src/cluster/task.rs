@@ -18,3 +18,15 @@ pub struct Task {
     /// The cost of moving the task, in any unit, as given in the input. 0 if the input has no cost.
     pub cost: i64,
 }
+
+impl Task {
+    /// Whether both tasks have the same shape, role and application. Such tasks are usually
+    /// neighbours in a list, so that one lookup is enough for all of them.
+    #[must_use]
+    pub fn has_demand_of(&self, other: &Task) -> bool {
+        let same = |ours: &Arc<str>, theirs: &Arc<str>| Arc::ptr_eq(ours, theirs) || ours == theirs;
+        self.shape == other.shape
+            && same(&self.application, &other.application)
+            && same(&self.role, &other.role)
+    }
+}

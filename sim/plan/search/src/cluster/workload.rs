@@ -68,7 +68,12 @@ impl Workload {
                 constraints.contains_key(&task.application),
             ),
         };
-        let (demands, shape_of) = numbered(tasks.iter().map(demand));
+        let runs = Vec::from_iter(tasks.chunk_by(Task::has_demand_of));
+        let (demands, numbers) = numbered(runs.iter().map(|alike| demand(&alike[0])));
+        let mut shape_of = Vec::with_capacity(tasks.len());
+        for (alike, number) in runs.into_iter().zip(numbers) {
+            shape_of.extend(std::iter::repeat_n(number, alike.len()));
+        }
         Workload {
             machines,
             tasks,

@@ -153,9 +153,10 @@ impl Terms {
                 some_of(&there)
             ))),
         };
-        let applications = snapshot.tasks().map(|task| &*task.application);
+        let distinct = || snapshot.alike().map(|alike| &alike[0].task);
+        let applications = distinct().map(|task| &*task.application);
         known("application", &exempt.applications, applications.collect())?;
-        let named = snapshot.tasks().map(|task| roles::named(&task.role));
+        let named = distinct().map(|task| roles::named(&task.role));
         known("role", &exempt.roles, named.collect())?;
         let machines = snapshot
             .machines

@@ -28,10 +28,15 @@ pub struct Violation {
 /// The running instances of each application with constraints.
 fn instances(snapshot: &Snapshot) -> BTreeMap<&Arc<str>, Vec<usize>> {
     let mut all: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-    for (task, running) in snapshot.running.iter().enumerate() {
-        all.entry(&running.task.application).or_default().push(task);
+    let mut first = 0;
+    for alike in snapshot.alike() {
+        let application = &alike[0].task.application;
+        if snapshot.constraints.contains_key(application) {
+            let tasks = all.entry(application).or_default();
+            tasks.extend(first..first + alike.len());
+        }
+        first += alike.len();
     }
-    all.retain(|application, _| snapshot.constraints.contains_key(*application));
     all
 }
 

@@ -46,8 +46,10 @@ pub(super) struct Growth<'a> {
 impl<'a> Growth<'a> {
     pub(super) fn new(tasks: impl Iterator<Item = &'a Task>) -> Growth<'a> {
         let mut counts: BTreeMap<Demand, (&Task, usize)> = BTreeMap::new();
-        for task in tasks {
-            counts.entry(Demand::of(task)).or_insert((task, 0)).1 += 1;
+        let tasks = Vec::from_iter(tasks);
+        for alike in tasks.chunk_by(|left, right| left.has_demand_of(right)) {
+            let like = alike[0];
+            counts.entry(Demand::of(like)).or_insert((like, 0)).1 += alike.len();
         }
         let mut all: Vec<(Demand, (&Task, usize))> = counts.into_iter().collect();
         all.sort_by_key(|(_, (_, tasks))| Reverse(*tasks));

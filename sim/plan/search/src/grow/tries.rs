@@ -43,22 +43,32 @@ impl Arrange {
         constraints: &BTreeMap<Arc<str>, Vec<Constraint>>,
     ) -> Vec<usize> {
         let memory = |task: &Task| Reverse((task.shape.memory_mib, task.shape.cpu_milli));
-        let mut order: Vec<usize> = (0..tasks.len()).collect();
         match self {
-            Arrange::AsGiven => {}
-            Arrange::LargestFirst => order.sort_by_key(|number| {
-                let shape = &tasks[*number].shape;
+            Arrange::AsGiven => (0..tasks.len()).collect(),
+            Arrange::LargestFirst => sorted(tasks, |task| {
+                let shape = &task.shape;
                 Reverse((shape.gpu_milli_total(), shape.cpu_milli, shape.memory_mib))
             }),
-            Arrange::MemoryFirst => order.sort_by_key(|number| memory(tasks[*number])),
-            Arrange::ConstrainedFirst => order.sort_by_key(|number| {
-                let task = tasks[*number];
+            Arrange::MemoryFirst => sorted(tasks, memory),
+            Arrange::ConstrainedFirst => sorted(tasks, |task| {
                 let is_free = !constraints.contains_key(&task.application);
                 (is_free, memory(task))
             }),
         }
-        order
     }
+}
+
+/// The indices of `tasks` after a stable sort. `key` may depend only on a task's demand. Many tasks
+/// have few distinct keys, so this is much faster than comparing tasks.
+fn sorted<K: Ord>(tasks: &[&Task], key: impl Fn(&Task) -> K) -> Vec<usize> {
+    let mut by_key: BTreeMap<K, Vec<usize>> = BTreeMap::new();
+    let mut first = 0;
+    for alike in tasks.chunk_by(|left, right| left.has_demand_of(right)) {
+        let numbers = by_key.entry(key(alike[0])).or_default();
+        numbers.extend(first..first + alike.len());
+        first += alike.len();
+    }
+    by_key.into_values().flatten().collect()
 }
 
 /// The best plan, and the policy that places its tasks.
@@ -230,5 +240,30 @@ impl<'a> Planner<'a> {
         let mut planned = self.plan(how, &moments[last..])?;
         planned.best.plan.points.splice(..0, points);
         Ok(planned)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+    use tepui_core::placement::Shape;
+
+    #[test]
+    fn sorting_is_stable_and_computes_one_key_for_equal_neighbours() {
+        let tasks = [2, 2, 1, 3, 3, 3, 1, 2].map(|cpu_milli| Task {
+            shape: Shape {
+                cpu_milli,
+                ..Shape::default()
+            },
+            ..Task::default()
+        });
+        let keys = Cell::new(0);
+        let order = sorted(&tasks.each_ref(), |task| {
+            keys.set(keys.get() + 1);
+            task.shape.cpu_milli
+        });
+        assert_eq!(order, [2, 6, 0, 1, 7, 3, 4, 5]);
+        assert_eq!(keys.get(), 5);
     }
 }

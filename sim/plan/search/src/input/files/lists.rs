@@ -406,14 +406,19 @@ impl Table {
         constraints: &mut BTreeMap<Arc<str>, Vec<Constraint>>,
     ) -> Result<Vec<Listed>, PlanError> {
         let mut tasks = Vec::with_capacity(self.rows.len());
+        let mut application: Arc<str> = Arc::default();
         let rows = self.rows.iter().zip(self.counts(12, "tasks")?);
         for (row, count) in rows.filter(|(row, _)| !row.is_out && !self.never_ran(row)) {
             let name = self.name(row)?;
-            let application = match (self.text(row, 9), self.places[12]) {
+            let named = match (self.text(row, 9), self.places[12]) {
                 // In a list with counts, a row without an application is an application of its own.
-                ("", Some(_)) => Arc::from(name.as_str()),
-                (application, _) => Arc::from(application),
+                ("", Some(_)) => name.as_str(),
+                (named, _) => named,
             };
+            // Neighbours share the string, so that comparing their addresses is enough later.
+            if *application != *named {
+                application = Arc::from(named);
+            }
             self.constraints(row, &application, constraints)?;
             let task = Task {
                 name: name.clone(),
@@ -423,7 +428,7 @@ impl Table {
                     "" => Ok(Arc::from(self.qos(row))),
                     role => texts::role(role).map_err(|error| error.to_string()),
                 })?,
-                application,
+                application: Arc::clone(&application),
                 cost: self.amount(row, 11, AMOUNT_MAX)?,
             };
             let lifetime = self.lifetime(row)?;
