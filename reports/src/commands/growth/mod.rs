@@ -25,11 +25,29 @@ const FACTOR: usize = 10;
 const ROW_TIME: Duration = Duration::from_secs(20);
 
 /// The rows whose job itself needs more than linear work, each with the reason.
-const REASONS: &[(&str, &str)] = &[(
-    "versions-all-kept",
-    "Each change stores the app's whole list of versions, in the format that the previous release \
-     reads after a downgrade. By default that list is short.",
-)];
+const REASONS: &[(&str, &str)] = &[
+    (
+        "versions-all-kept",
+        "Each change stores the app's whole list of versions, in the format that the previous \
+         release reads after a downgrade. By default that list is short.",
+    ),
+    (
+        "plan-compact-running",
+        "Bin packing has no known efficient solution, so the search runs until its plan reaches a \
+         proven bound or its budget ends. Here it reaches the bound early in the small cluster, \
+         and uses its whole budget in the large one. The budget grows more slowly than the hosts.",
+    ),
+    ("plan-compact-arriving", BISECTION),
+    ("plan-sharing", BISECTION),
+    (
+        "plan-replay",
+        "Each task gets the best of all hosts, from a tree. As in sorting, the cost of each task \
+         grows with the logarithm of the size.",
+    ),
+];
+
+const BISECTION: &str = "The number of hosts is found by bisection, and each round places all \
+    tasks again. A larger cluster needs more rounds, and each task chooses among more hosts.";
 
 /// The flags of the `growth` report.
 #[derive(Args, Debug)]
