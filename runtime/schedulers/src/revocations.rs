@@ -24,9 +24,8 @@ pub fn follow(instance: &Instance<Services>) {
     let instance = instance.clone();
     tokio::spawn(async move {
         let mut logged = None;
-        let mut activity = instance.activity();
+        let mut activity = instance.activity(INTERVAL);
         while instance.statuses().has_changed().is_ok() {
-            tokio::time::sleep(INTERVAL).await;
             if !instance.leads() || !tepui_http::secure::is_on() {
                 // A host with a certificate is admitted only by a request.
                 activity.wait().await;
@@ -35,8 +34,9 @@ pub fn follow(instance: &Instance<Services>) {
             let admitted = instance.read(admitted_hosts).await;
             let failure = match admitted {
                 Ok(admitted) if admitted.is_empty() => {
+                    logged = None;
                     activity.wait().await;
-                    None
+                    continue;
                 }
                 Ok(admitted) => remove_revoked(&instance, &admitted).await.err(),
                 Err(error) => Some(error.to_string()),
@@ -47,6 +47,7 @@ pub fn follow(instance: &Instance<Services>) {
                 tracing::warn!("cannot check for revoked hosts on the cluster network: {why}");
             }
             logged = failure;
+            tokio::time::sleep(INTERVAL).await;
         }
     });
 }

@@ -44,7 +44,7 @@ pub fn store_moves(instance: &Instance<Services>) {
     tokio::spawn(async move {
         let mut stored = BTreeSet::new();
         let mut stored_in = None;
-        let mut activity = instance.activity();
+        let mut activity = instance.activity(MOVES_EVERY);
         while instance.statuses().has_changed().is_ok() {
             let mut is_idle = true;
             if let Leader::This { term } = instance.status().leader {
@@ -63,9 +63,10 @@ pub fn store_moves(instance: &Instance<Services>) {
                     stored = moving;
                 }
             }
-            tokio::time::sleep(MOVES_EVERY).await;
             if is_idle {
                 activity.wait().await;
+            } else {
+                tokio::time::sleep(MOVES_EVERY).await;
             }
         }
     });

@@ -275,12 +275,11 @@ impl<L: Hosted> Instance<L> {
         self.0.status.clone()
     }
 
-    /// Starts to watch for activity. Call this before the first read.
+    /// Starts to watch for activity. Call this before the first read. While the activity
+    /// continues, [`Activity::wait`] pauses for up to `longest_pause`.
     #[must_use]
-    pub fn activity(&self) -> Activity {
-        let mut receiver = self.0.activity.clone();
-        receiver.mark_unchanged();
-        Activity(receiver)
+    pub fn activity(&self, longest_pause: Duration) -> Activity {
+        Activity::new(self.0.activity.clone(), longest_pause)
     }
 
     /// Whether this instance leads.

@@ -252,18 +252,24 @@ async fn requests_outputs_and_statuses_are_activity_but_reads_are_not() {
     use futures_util::FutureExt;
 
     let (instance, mut owner) = Instance::<Sum>::new(String::new());
-    let mut activity = instance.activity();
-    let mut was_active = || activity.wait().now_or_never().is_some();
+    let mut activity = instance.activity(std::time::Duration::ZERO);
+    let mut was_active = async || {
+        let is_pending = activity.is_pending();
+        if is_pending {
+            activity.wait().await;
+        }
+        is_pending
+    };
     assert!(instance.read(|sum, _| sum.0).now_or_never().is_none());
     assert!(owner.try_next().is_some());
-    assert!(!was_active());
+    assert!(!was_active().await);
 
     assert!(instance.ask(1).now_or_never().is_none());
     assert!(owner.try_next().is_some());
-    assert!(was_active());
+    assert!(was_active().await);
     owner.publish(1);
-    assert!(was_active());
+    assert!(was_active().await);
     owner.update(|status| status.leader = Leader::This { term: 1 });
-    assert!(was_active());
-    assert!(!was_active());
+    assert!(was_active().await);
+    assert!(!was_active().await);
 }

@@ -61,13 +61,15 @@ pub fn start(instance: &Instance<Services>, scheduler: &str) {
     let instance = instance.clone();
     let scheduler: Arc<str> = scheduler.into();
     tokio::spawn(async move {
-        let mut activity = instance.activity();
+        let mut activity = instance.activity(INTERVAL);
         while instance.statuses().has_changed().is_ok() {
             match instance.status().leader {
-                Leader::This { term } => lead(&instance, term, &scheduler).await,
+                Leader::This { term } => {
+                    lead(&instance, term, &scheduler).await;
+                    sleep(INTERVAL).await;
+                }
                 Leader::Unknown | Leader::Other { .. } => activity.wait().await,
             }
-            sleep(INTERVAL).await;
         }
     });
 }
@@ -77,11 +79,10 @@ async fn lead(instance: &Instance<Services>, term: u64, scheduler: &Arc<str>) {
     let leads = || instance.status().leader == Leader::This { term };
     let mut running: JoinSet<(JobKey, BackupRequest)> = JoinSet::new();
     let mut started = BTreeSet::new();
-    let mut activity = instance.activity();
+    let mut activity = instance.activity(INTERVAL);
     while leads() && instance.statuses().has_changed().is_ok() {
         let polled = poll(instance).await;
         if polled.is_none() && running.is_empty() {
-            sleep(INTERVAL).await;
             activity.wait().await;
             continue;
         }
@@ -114,15 +115,16 @@ async fn lead(instance: &Instance<Services>, term: u64, scheduler: &Arc<str>) {
 
 /// Returns `None` if there is nothing to poll for until the scheduler's state or status changes.
 async fn poll(instance: &Instance<Services>) -> Option<Vec<BackupJob>> {
-    // A leader of the previous release would not know the records.
-    if instance.status().has_older_nodes {
-        return None;
-    }
     let has_work = instance.read(|services, _| services.has_backup_work());
     match has_work.await {
         Ok(true) => {}
         Ok(false) => return None,
         Err(_) => return Some(Vec::new()),
+    }
+    // A leader of the previous release would not know the records. Check this after the read,
+    // because a new leader may not have received the releases of the other nodes before.
+    if instance.status().has_older_nodes {
+        return None;
     }
     match instance.ask(Request::Backups(BackupRequest::Poll)).await {
         Ok(Ok(Reply::BackupJobs(jobs))) => Some(jobs),

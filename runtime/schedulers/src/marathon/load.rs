@@ -25,11 +25,12 @@ pub fn start(instance: &Instance<Services>) {
         let mut before = Samples::new();
         let mut logged = false;
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut activity = instance.activity();
+        let mut activity = instance.activity(INTERVAL);
         while instance.statuses().has_changed().is_ok() {
             turns.tick().await;
             if before.is_empty() && is_idle(&instance).await {
                 activity.wait().await;
+                turns.reset_immediately();
                 continue;
             }
             let (samples, failure) = sample_all(&instance).await.unwrap_or_default();

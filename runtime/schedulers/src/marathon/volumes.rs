@@ -152,7 +152,7 @@ impl Monitor {
         let instance = instance.clone();
         tokio::spawn(async move {
             let mut stored = None;
-            let mut activity = instance.activity();
+            let mut activity = instance.activity(INTERVAL);
             while instance.statuses().has_changed().is_ok() {
                 let before = Arc::clone(&publish.borrow());
                 let views = if instance.leads() {
@@ -175,14 +175,17 @@ impl Monitor {
                 if let Leader::This { term } = leader {
                     let current = Some((term, now.missing.clone()));
                     let request = Request::StoreMissingVolumes(now.missing.clone());
-                    is_idle &= stored == current;
-                    if stored != current && instance.ask(request).await.is_ok() {
-                        stored = current;
+                    if stored != current {
+                        match instance.ask(request).await {
+                            Ok(_) => stored = current,
+                            Err(_) => is_idle = false,
+                        }
                     }
                 }
-                sleep(INTERVAL).await;
                 if is_idle {
                     activity.wait().await;
+                } else {
+                    sleep(INTERVAL).await;
                 }
             }
         });
