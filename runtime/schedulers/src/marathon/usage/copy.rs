@@ -49,7 +49,14 @@ pub(super) async fn follow(usage: Usage, instance: Instance<Services>) {
             }
         }
         let changed = statuses.wait_for(|status| status.leader != leader);
-        if let Ok(Err(_)) = timeout(until_next_step(OFFSET), changed).await {
+        let has_ended = match leader {
+            Leader::Other { .. } => {
+                let changed = timeout(until_next_step(OFFSET), changed).await;
+                matches!(changed, Ok(Err(_)))
+            }
+            Leader::This { .. } | Leader::Unknown => changed.await.is_err(),
+        };
+        if has_ended {
             return;
         }
     }
