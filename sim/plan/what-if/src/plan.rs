@@ -173,11 +173,15 @@ impl Plan {
     fn take_homes(&mut self) {
         let mut left = self.totals.clone();
         let mut used = vec![BTreeMap::<usize, Resources>::new(); self.present];
-        for unit in &mut self.units {
-            let (Some((machine, devices)), request) = (unit.home, &self.requests[unit.request])
-            else {
-                continue;
-            };
+        let mut homes = Vec::new();
+        for (number, unit) in self.units.iter().enumerate() {
+            homes.extend(unit.home.map(|home| (number, home)));
+        }
+        // One machine at a time, so that its lists of resources stay in the CPU cache.
+        homes.sort_by_key(|(_, (machine, _))| *machine);
+        for (number, (machine, devices)) in homes {
+            let unit = &mut self.units[number];
+            let request = &self.requests[unit.request];
             let usable = left[machine].allocatable_to(&self.frameworks[request.framework]);
             let mut room = Room::new(&usable);
             let shape = &request.demand.shape;

@@ -50,14 +50,23 @@ pub(super) struct FreeRoom {
     cluster: Cluster,
     /// For each machine, the indexes of the tasks that run on it.
     tasks: Vec<Vec<usize>>,
-    /// For each request, whether a quota or an already waiting instance might keep such a task from
-    /// starting. The proof does not cover these cases.
-    needs_simulation: Vec<bool>,
-    /// The applications whose constraints let an instance on one machine rule out other machines,
-    /// such as those in the same rack.
-    interacting: BTreeSet<Arc<str>>,
+    /// One entry for each request of the plan.
+    traits: Vec<Traits>,
     /// The machines on which each shape fits; `None` if there are many.
     fitting: BTreeMap<Shape, Option<Vec<usize>>>,
+}
+
+/// What the proof needs to know about the tasks of one request.
+struct Traits {
+    /// A number that is equal for requests of applications with the same name.
+    application: usize,
+    /// Whether a quota or an already waiting instance might keep such a task from starting. The
+    /// proof does not cover these cases.
+    needs_simulation: bool,
+    /// Whether the constraints do not depend on where other instances run.
+    is_fixed: bool,
+    /// Whether an instance on one machine can rule out other machines, such as those in its rack.
+    is_interacting: bool,
 }
 
 /// The lost tasks that compete with one lost task for capacity.
@@ -84,7 +93,9 @@ impl FreeRoom {
                 Standing::ToCome | Standing::Ended => {}
             }
         }
-        let needs_simulation = plan.requests.iter().map(|request| {
+        let interacting = interacting(&cluster);
+        let mut numbers: BTreeMap<&str, usize> = BTreeMap::new();
+        let traits = plan.requests.iter().map(|request| {
             let demand = &request.demand;
             // A guarantee holds resources back from all other roles.
             let has_quota = cluster.roles.0.iter().any(|(role, settings)| {
@@ -93,11 +104,16 @@ impl FreeRoom {
             });
             let constraints = plan.empty.constraints_of(&demand.application);
             let is_fixed = constraints.iter().all(Constraint::is_fixed);
-            has_quota || !is_fixed && waiting.contains(&demand.application)
+            let next = numbers.len();
+            Traits {
+                application: *numbers.entry(&demand.application).or_insert(next),
+                needs_simulation: has_quota || !is_fixed && waiting.contains(&demand.application),
+                is_fixed,
+                is_interacting: interacting.contains(&demand.application),
+            }
         });
         FreeRoom {
-            needs_simulation: needs_simulation.collect(),
-            interacting: interacting(&cluster),
+            traits: traits.collect(),
             fitting: BTreeMap::new(),
             tasks,
             cluster,
@@ -130,11 +146,12 @@ impl FreeRoom {
         let plan = self.cluster.plan.clone();
         let mut margin = Margin::UNLIMITED;
         let mut requests = BTreeSet::new();
-        let mut instances: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut instances: BTreeMap<usize, usize> = BTreeMap::new();
         let mut largest = Amounts::default();
         for unit in lost.iter().flat_map(|machine| &self.tasks[*machine]) {
             let unit = &plan.units[*unit];
-            if self.needs_simulation[unit.request] {
+            let traits = &self.traits[unit.request];
+            if traits.needs_simulation {
                 margin.is_proven = false;
             }
             if unit.ends {
@@ -142,7 +159,7 @@ impl FreeRoom {
             }
             let demand = plan.demand(unit);
             requests.insert(unit.request);
-            *instances.entry(&demand.application).or_default() += 1;
+            *instances.entry(traits.application).or_default() += 1;
             for (resource, amount) in Amounts::of_shape(&demand.shape).iter() {
                 largest[resource] = largest[resource].max(amount);
             }
@@ -150,19 +167,18 @@ impl FreeRoom {
         let count = instances.values().sum();
         for request in requests {
             let demand = &plan.requests[request].demand;
-            let has_siblings = instances[&*demand.application] > 1;
-            let constraints = plan.empty.constraints_of(&demand.application);
-            let is_fixed = constraints.iter().all(Constraint::is_fixed);
+            let traits = &self.traits[request];
+            let has_siblings = instances[&traits.application] > 1;
+            let interacts = has_siblings && traits.is_interacting;
             let rivals = Rivals {
                 count,
                 largest,
                 // For a task with GPUs, assume that one competing task can block a machine, because
                 // resource totals do not show how much of each GPU is free. The same applies if
                 // other instances of its application can rule out a machine.
-                is_one_enough: demand.shape.gpus > 0 || has_siblings && !is_fixed,
+                is_one_enough: demand.shape.gpus > 0 || has_siblings && !traits.is_fixed,
             };
             let places = self.places(request, lost, &rivals);
-            let interacts = has_siblings && self.interacting.contains(&demand.application);
             margin = margin.min(Margin {
                 is_proven: places >= count && !interacts,
                 places,

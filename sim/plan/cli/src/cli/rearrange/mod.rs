@@ -263,7 +263,8 @@ impl MoveRequest<'_> {
             return self.make_room(limits.moves);
         }
         let is_open = wanted.goal.is_none() && wanted.for_shape.is_none();
-        if wanted.goal == Some(GoalName::Spread) || is_open && limits.min_benefit == 0.0 {
+        let may_repair = is_open && limits.min_benefit == 0.0 && !self.violations.is_empty();
+        if wanted.goal == Some(GoalName::Spread) || may_repair {
             let reached = self.spread(limits.moves);
             if !is_open || !reached.found.groups.is_empty() {
                 // If the user did not ask for this goal, remaining violations must not count as a
