@@ -86,8 +86,9 @@ impl Agents {
 
     /// Records the agent of an offer, and returns its shared description.
     pub(super) fn see(&mut self, offer: &Offer) -> Arc<Agent> {
-        let agent = Agent::of(offer).seen_from(self.region());
-        if let Some(seen) = self.seen.get(&agent.id).filter(|seen| *seen.agent == agent) {
+        if let Some(seen) = self.seen.get(&offer.agent_id)
+            && seen.agent.is_of(offer, self.region())
+        {
             let known = Arc::clone(&seen.agent);
             let is_first_offer = seen.last.is_none();
             if is_first_offer {
@@ -97,7 +98,7 @@ impl Agents {
             }
             return known;
         }
-        let agent = Arc::new(agent);
+        let agent = Arc::new(Agent::of(offer).seen_from(self.region()));
         self.seen.remove(&agent.id);
         self.forget_previous_id(&agent);
         self.remember(&agent);
