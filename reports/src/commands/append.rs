@@ -1,6 +1,6 @@
 //! Compares durable appends to the log of three masters on one disk with those of etcd.
 
-use super::{Error, Figures, NO_TASKS};
+use super::{Error, Figures, NO_TASKS, target_directory};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -18,7 +18,7 @@ pub struct Options {
         long = "folder",
         visible_alias = "dir",
         value_name = "DIR",
-        default_value = "target"
+        default_value_os_t = target_directory()
     )]
     directory: PathBuf,
 }
