@@ -45,26 +45,32 @@ impl MasterNode {
             {
                 return;
             }
-            let mut effects = mem::take(&mut self.log_scratch);
-            self.log_fx.swap_into(&mut effects);
-            for effect in effects.drain(..) {
-                self.on_log_effect(effect, out);
+            if !self.log_fx.is_empty() {
+                let mut effects = mem::take(&mut self.log_scratch);
+                self.log_fx.swap_into(&mut effects);
+                for effect in effects.drain(..) {
+                    self.on_log_effect(effect, out);
+                }
+                self.log_scratch = effects;
             }
-            self.log_scratch = effects;
 
-            let mut effects = mem::take(&mut self.registrar_scratch);
-            self.registrar_fx.swap_into(&mut effects);
-            for effect in effects.drain(..) {
-                self.on_registrar_effect(effect, out);
+            if !self.registrar_fx.is_empty() {
+                let mut effects = mem::take(&mut self.registrar_scratch);
+                self.registrar_fx.swap_into(&mut effects);
+                for effect in effects.drain(..) {
+                    self.on_registrar_effect(effect, out);
+                }
+                self.registrar_scratch = effects;
             }
-            self.registrar_scratch = effects;
 
-            let mut effects = mem::take(&mut self.leading_scratch);
-            self.leading_fx.swap_into(&mut effects);
-            for effect in effects.drain(..) {
-                self.on_leading_effect(effect, out);
+            if !self.leading_fx.is_empty() {
+                let mut effects = mem::take(&mut self.leading_scratch);
+                self.leading_fx.swap_into(&mut effects);
+                for effect in effects.drain(..) {
+                    self.on_leading_effect(effect, out);
+                }
+                self.leading_scratch = effects;
             }
-            self.leading_scratch = effects;
         }
         panic!("the machines of {} did not settle", self.log.me());
     }
