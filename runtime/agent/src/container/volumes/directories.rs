@@ -232,12 +232,7 @@ impl Directories {
             }
             self.problems.lock().remove(&volume_dir);
         }
-        // Each write contains all volumes, so a series of new ones is stored with its last. After a
-        // crash in between, their entries are rebuilt from the journal.
-        let is_last = self.changes.lock().is_empty();
-        if is_destroy || is_last {
-            self.store(&mut ledger);
-        }
+        self.store(&mut ledger);
     }
 
     /// Ensures that a new volume starts empty. If the journal was lost or restored, the path may

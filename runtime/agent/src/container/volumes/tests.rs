@@ -166,7 +166,7 @@ fn the_periodic_check_notices_that_a_directory_disappears_and_returns() {
 }
 
 #[test]
-fn a_series_of_new_volumes_is_stored_once_and_survives_a_crash() {
+fn each_new_volume_of_a_series_is_stored_at_once_and_survives_a_crash() {
     let root = tempfile::tempdir().unwrap();
     let stored = || {
         let text = fs::read_to_string(root.path().join("meta/volumes"));
@@ -182,7 +182,7 @@ fn a_series_of_new_volumes_is_stored_once_and_survives_a_crash() {
         directories.note_write(&write);
         journal.push(write);
     }
-    for (volumes, expected) in series.iter().zip([0, 0, 3]) {
+    for (volumes, expected) in series.iter().zip([1, 2, 3]) {
         directories.apply(volumes);
         assert_eq!(stored(), expected);
     }
