@@ -37,17 +37,17 @@ const REASONS: &[(&str, &str)] = &[
          proven bound or its budget ends. Here it reaches the bound early in the small cluster, \
          and uses its whole budget in the large one. The budget grows more slowly than the hosts.",
     ),
-    ("plan-compact-arriving", BISECTION),
-    ("plan-sharing", BISECTION),
+    (
+        "plan-compact-arriving",
+        "The number of hosts is found by bisection, and each round places all tasks again. A \
+         larger cluster needs more rounds, and each task chooses among more hosts.",
+    ),
     (
         "plan-replay",
-        "Each task gets the best of all hosts, from a tree. As in sorting, the cost of each task \
-         grows with the logarithm of the size.",
+        "Under all policies but Random, each task gets the best of all hosts, from a tree. As in \
+         sorting, the cost of each task grows with the logarithm of the size.",
     ),
 ];
-
-const BISECTION: &str = "The number of hosts is found by bisection, and each round places all \
-    tasks again. A larger cluster needs more rounds, and each task chooses among more hosts.";
 
 /// The flags of the `growth` report.
 #[derive(Args, Debug)]
