@@ -9,6 +9,11 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
+fn reads_other_files(scenario: &str) -> bool {
+    let text = fs::read_to_string(root().join(scenario)).unwrap();
+    text.contains(" files:")
+}
+
 /// One hunk of a patch, as the lines that must be in the file for the hunk to apply.
 #[derive(Debug, Default)]
 struct Hunk {
@@ -78,6 +83,10 @@ fn faults(patch: &str) -> Vec<String> {
             (_, None) => faults.push(format!("it has no line '{field}..'")),
             ("Run: ", Some(name)) if !root().join(name).is_file() => {
                 faults.push(format!("there is no {name}"));
+            }
+            // A result of the report `mutants` would stay current when those files change.
+            ("Run: ", Some(name)) if reads_other_files(name) => {
+                faults.push(format!("{name} must not read other files"));
             }
             _ => {}
         }
