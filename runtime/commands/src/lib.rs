@@ -36,6 +36,7 @@ mod completion;
 mod contexts;
 pub mod credentials;
 pub mod daily;
+mod earlier_release;
 mod events;
 pub mod exec;
 pub mod execute;

@@ -2,6 +2,7 @@
 
 use crate::contexts::Target;
 use crate::credentials;
+use crate::earlier_release;
 use crate::failure::{Failure, code};
 use crate::text::{cut, plain};
 use crate::world::{Environment, Reply, Request};
@@ -157,11 +158,11 @@ fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
         _ => code::FAILED,
     };
     let message = match serde_json::from_slice::<Refusal>(body) {
-        // Omit advice about forms, which is meant for browser users.
-        Ok(Refusal { error, next }) => match next.as_str() {
-            _ if status == 400 => plain(&error).into_owned(),
-            "" => plain(&error).into_owned(),
-            next => format!("{} {}", plain(&error), plain(next)),
+        Ok(Refusal { error, next }) => match earlier_release::explain(masters, &error) {
+            Some(message) => message,
+            // Omit advice about forms, which is meant for browser users.
+            None if status == 400 || next.is_empty() => plain(&error).into_owned(),
+            None => format!("{} {}", plain(&error), plain(&next)),
         },
         Err(_) => {
             if let Some(refused) = credentials::refusal(masters, status, body) {
@@ -169,7 +170,8 @@ fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
             }
             let text = String::from_utf8_lossy(&body[..body.len().min(SHOWN)]);
             let text = plain(text.trim()).into_owned();
-            format!("{masters} returned {status}: {text}")
+            earlier_release::explain(masters, &text)
+                .unwrap_or_else(|| format!("{masters} returned {status}: {text}"))
         }
     };
     Failure { message, code }

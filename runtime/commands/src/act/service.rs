@@ -2,6 +2,7 @@
 
 use super::{Consent, agree, description, would};
 use crate::credentials;
+use crate::earlier_release;
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
 use crate::text::{cut, json_line, plain};
@@ -199,7 +200,9 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Failure {
         404 => code::MISSING,
         _ => code::FAILED,
     };
-    Failure::new(code, plain(&format!("{address} returned {status}: {text}")))
+    let message = earlier_release::explain(address, &text)
+        .unwrap_or_else(|| format!("{address} returned {status}: {text}"));
+    Failure::new(code, plain(&message))
 }
 
 /// Polls `look` until it returns `Break`. `Continue` carries the reason for the wait. Errors are

@@ -137,6 +137,10 @@ fn without_keep_volumes_the_preview_of_mark_gone_says_that_the_app_starts_empty(
             .contains("earlier volume returned"))
         .then_some(())
     });
+    for verb in ["set-aside", "wipe"] {
+        let refusal = site.output(&["volumes", verb, "/db", "--yes"]);
+        assert!(refusal.contains("requires a volume's full ID"), "{refusal}");
+    }
     (site.cluster).says(&["volumes", "set-aside", &db.id, "--yes"]);
     assert!(!site.output(&["status"]).contains("earlier volume"));
     assert_eq!(site.starts(db.host, &db.id).len(), 1);

@@ -349,6 +349,21 @@ fn one<'v>(all: &'v [Volume], name: &str) -> Result<&'v Volume, Failure> {
     }
 }
 
+/// Resolves a volume's full ID. Commands that can lose data do not accept an app in its place.
+fn by_id<'v>(all: &'v [Volume], id: &str) -> Result<&'v Volume, Failure> {
+    if let Some(volume) = all.iter().find(|one| one.id == id) {
+        return Ok(volume);
+    }
+    let app = absolute(id);
+    if all.iter().any(|one| one.app_id == app) {
+        return Err(Failure::missing(format!(
+            "{app} is an app, but this command requires a volume's full ID: see `tepui volumes \
+             {app}`"
+        )));
+    }
+    Err(missing(id))
+}
+
 fn missing(name: &str) -> Failure {
     let name = short(name);
     Failure::missing(format!(
@@ -422,18 +437,12 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
                 volume.id, volume.state
             ))),
         },
-        Verb::SetAside { id, consent } => {
-            let volume = all.iter().find(|one| one.id == *id);
-            at.set_aside(volume.ok_or_else(|| missing(id))?, *consent)
-        }
+        Verb::SetAside { id, consent } => at.set_aside(by_id(&all, id)?, *consent),
         Verb::Backups(flags) => backups::list(at.session, &mut at.service, flags),
         Verb::Backup { app, timeout } => at.back_up(&absolute(app), *timeout),
         Verb::SaveBackup(flags) => backups::save(at.session, &mut at.service, &all, flags),
         Verb::WipeBackup { name, all, consent } => at.wipe_backups(name, *all, *consent),
-        Verb::Wipe { id, consent } => {
-            let volume = all.iter().find(|one| one.id == *id);
-            at.wipe(volume.ok_or_else(|| missing(id))?, *consent)
-        }
+        Verb::Wipe { id, consent } => at.wipe(by_id(&all, id)?, *consent),
     }
 }
 

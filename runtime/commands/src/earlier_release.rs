@@ -1,0 +1,69 @@
+//! Explains the errors with which a server of an earlier release rejects a newer request.
+//!
+//! Released servers have no error type for that, so their texts are matched. Those cannot change.
+
+use crate::text::{cut, plain};
+
+/// The complete errors of the master and the app scheduler for a path that they do not serve.
+const UNKNOWN_ROUTES: [&str; 2] = ["There is no such page.", "URI not found"];
+
+/// What precedes the name of an action, a permission or a setting that a server cannot decode.
+const UNKNOWN_NAMES: [&str; 2] = ["unknown variant `", "unknown field `"];
+
+/// The longest name that is shown, in columns.
+const NAME_MAX: usize = 60;
+
+/// The message to show instead of `error`, if that says that `server` does not know a request.
+pub fn explain(server: &str, error: &str) -> Option<String> {
+    let unsupported = if UNKNOWN_ROUTES.contains(&error) {
+        String::from("this request")
+    } else {
+        let rest = error.trim_start_matches("The change is invalid: ");
+        let rest = UNKNOWN_NAMES
+            .iter()
+            .find_map(|prefix| rest.strip_prefix(prefix))?;
+        let (name, _) = rest.split_once('`')?;
+        format!("'{}'", plain(&cut(name, NAME_MAX)))
+    };
+    Some(format!(
+        "{server} does not support {unsupported}, probably because it runs an earlier release. \
+         Upgrade all masters and schedulers first."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_errors_of_release_0_2_0_advise_an_upgrade() {
+        for (error, unsupported) in [
+            ("There is no such page.", "this request"),
+            ("URI not found", "this request"),
+            (
+                "The change is invalid: unknown variant `submit`, expected one of `put-app`.",
+                "'submit'",
+            ),
+            (
+                "The change is invalid: unknown field `wipe`, expected `app`.",
+                "'wipe'",
+            ),
+            (
+                "unknown variant `preemptible`, expected one of `kill`, `drain`.",
+                "'preemptible'",
+            ),
+        ] {
+            let message = explain("m1:5050", error).unwrap();
+            let start = format!("m1:5050 does not support {unsupported}, ");
+            assert!(message.starts_with(&start), "{message}");
+            assert!(message.contains("Upgrade"), "{message}");
+        }
+    }
+
+    #[test]
+    fn other_errors_stay_as_they_are() {
+        for error in ["There is no app /web.", "no app 'unknown field `x`'", ""] {
+            assert_eq!(explain("m1:5050", error), None);
+        }
+    }
+}
