@@ -4,8 +4,12 @@
 
 use crate::text::{cut, plain};
 
-/// The complete errors of the master and the app scheduler for a path that they do not serve.
-const UNKNOWN_ROUTES: [&str; 2] = ["There is no such page.", "URI not found"];
+/// How the errors for an unknown path or body begin.
+const UNKNOWN_REQUESTS: [&str; 3] = [
+    "There is no such page.",
+    "URI not found",
+    "The body is not the JSON of this route",
+];
 
 /// What precedes the name of an action, a permission or a setting that a server cannot decode.
 const UNKNOWN_NAMES: [&str; 2] = ["unknown variant `", "unknown field `"];
@@ -15,7 +19,8 @@ const NAME_MAX: usize = 60;
 
 /// The message to show instead of `error`, if that says that `server` does not know a request.
 pub fn explain(server: &str, error: &str) -> Option<String> {
-    let unsupported = if UNKNOWN_ROUTES.contains(&error) {
+    let is_unknown = UNKNOWN_REQUESTS.iter().any(|it| error.starts_with(it));
+    let unsupported = if is_unknown {
         String::from("this request")
     } else {
         let rest = error.trim_start_matches("The change is invalid: ");
@@ -40,6 +45,10 @@ mod tests {
         for (error, unsupported) in [
             ("There is no such page.", "this request"),
             ("URI not found", "this request"),
+            (
+                "The body is not the JSON of this route: see line 1, column 39.",
+                "this request",
+            ),
             (
                 "The change is invalid: unknown variant `submit`, expected one of `put-app`.",
                 "'submit'",
