@@ -68,7 +68,7 @@ change 0 tepui principal add viewer-@steps@ --may view --apps /shop/% --json
 change 0 TEPUI_TOKEN=@shop@ tepui secret set shop/step-@steps@ --file password
 change 0 TEPUI_TOKEN=@shop@ tepui run app.json --yes --timeout 60s
 change 0 TEPUI_TOKEN=@shop@ tepui run --job shop-step --yes
-status 0 tepui tasks /shop/step-@steps@ --json => /0/state="TASK_RUNNING" /0/task_id>task-@steps@
+status 0 tepui apps /shop/step-@steps@ --json => /0/app/running=1 /0/instances/0/id>task-@steps@
 "#;
 
 /// Commands that the previous release could not follow. The first is also allowed before a
