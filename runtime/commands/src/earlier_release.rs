@@ -1,6 +1,6 @@
 //! Explains the errors with which a server of an earlier release rejects a newer request.
 //!
-//! Released servers have no error type for that, so their texts are matched. Those cannot change.
+//! Released servers have no error type for that, so their messages are matched, which are fixed.
 
 use crate::text::{cut, plain};
 
