@@ -52,7 +52,7 @@ pub(crate) const REPORTS: &[Entry] = &[
     entry("rehearsal", 3, &[Binary]),
     entry("security", 10, &[Binary]),
     entry("planning", 1, &[Optimised, External(OPENB)]),
-    entry("growth", 10, &[Binary]),
+    entry("growth", 20, &[Binary]),
     entry("allocation", 6, &[]),
     entry("clusters", 6, &[Binary]),
     entry("kills", 7, &[Binary, Root]),

@@ -246,9 +246,9 @@ impl Services {
             Timer::Delay(id) => {
                 self.touch_service(&id, turn, |service, _| service.wake());
             }
-            Timer::Rollout(id) => {
+            Timer::Rollout(id) | Timer::Claim(id) => {
                 // The closure is empty because `touch_service` converges the app anyway, which
-                // checks whether its rollout is overdue or due for promotion.
+                // checks whether its rollout is overdue or due for promotion, and makes its claim.
                 self.touch_service(&id, turn, |_, _| ());
             }
             Timer::Moves(id) => {

@@ -9,16 +9,52 @@ use super::{Service, Shared, Timer};
 use crate::definition::{App, Definition};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::model::{CLAIM_AGENTS_MAX, Offer};
 use tepui_core::resources::Role;
-use tepui_core::time::Now;
+use tepui_core::time::{Now, Time};
 use tepui_workload::{Census, ClaimRank, ClaimTerms, Needs, Pool};
+
+const PERIOD: Duration = Duration::from_secs(1);
+const REPLACEMENTS_MAX: u32 = 5;
+
+/// Limits how often a large app replaces its claim. Each replacement visits all agents of the app,
+/// so one for each launch would cost the square of its size.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Pace {
+    period_end: Time,
+    replacements: u32,
+}
+
+impl Pace {
+    /// Counts a replacement if it `is_costly`. Returns until when the app claims nothing.
+    fn pause(&mut self, is_costly: bool, now: Time) -> Option<Time> {
+        if self.period_end <= now {
+            self.period_end = now + PERIOD;
+            self.replacements = 0;
+        }
+        self.replacements += u32::from(is_costly);
+        (self.replacements > REPLACEMENTS_MAX).then_some(self.period_end)
+    }
+}
 
 impl Service {
     /// Makes, changes or withdraws the claim for the missing tasks, which run `definition`. Call
     /// this only while they may start.
-    pub(super) fn update_claim(&self, definition: &Definition, now: Now, shared: &mut Shared) {
+    pub(super) fn update_claim(&mut self, definition: &Definition, now: Now, shared: &mut Shared) {
+        if let Some((queued, census)) = self.queued.as_mut().zip(self.tasks.census()) {
+            let is_costly = shared.pool.is_costly_to_replace(self.id.as_str(), census);
+            if let Some(end) = queued.pace.pause(is_costly, now.mono) {
+                shared.timers.set(Timer::Claim(self.id.clone()), end);
+                return shared.pool.withdraw(self.id.as_str());
+            }
+        }
+        self.make_claim(definition, now, shared);
+    }
+
+    fn make_claim(&self, definition: &Definition, now: Now, shared: &mut Shared) {
         let Some((queued, census)) = self.queued.as_ref().zip(self.tasks.census()) else {
             return shared.pool.withdraw(self.id.as_str());
         };

@@ -61,6 +61,8 @@ pub enum Timer {
     Search,
     /// The kill of a task stops waiting for the hosts of the cluster network.
     NetworkDrain(TaskId),
+    /// A large app whose tasks changed too often may claim capacity again.
+    Claim(PathId),
 }
 
 /// The state that all apps share. Only the names of load balancers and parts of `hosts` are stored.

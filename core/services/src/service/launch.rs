@@ -1,7 +1,8 @@
 //! Places the missing tasks of an app on offers.
 
+use super::claim::Pace;
 use super::tasks::empty_census;
-use super::{Context, Service, Shared, pod, record, spec};
+use super::{Context, Service, Shared, Timer, pod, record, spec};
 use crate::api::{Event, Health, Task};
 use crate::definition::{App, Definition, Version};
 use alloc::boxed::Box;
@@ -32,6 +33,8 @@ pub(super) struct Queued {
     /// For an app that runs on every agent: the agents on which it claims capacity.
     #[serde(default)]
     pub agents_without_task: BTreeSet<AgentId>,
+    #[serde(default)]
+    pub pace: Pace,
 }
 
 impl Service {
@@ -82,6 +85,7 @@ impl Service {
                 config,
                 short_since: None,
                 agents_without_task: BTreeSet::new(),
+                pace: Pace::default(),
             })
         });
         let queue_key = (queued.since, self.id.clone());
@@ -111,6 +115,7 @@ impl Service {
         if let Some(queued) = self.queued.take() {
             shared.queue.remove(&(queued.since, self.id.clone()));
             shared.pool.withdraw(self.id.as_str());
+            shared.timers.cancel(&Timer::Claim(self.id.clone()));
         }
     }
 

@@ -54,6 +54,58 @@ fn an_app_claims_its_missing_tasks_until_they_are_launched() {
     assert_eq!(claims(&bench), []);
 }
 
+/// An app with one task on each of 150 agents, which waits for 50 more agents.
+fn waiting_for_agents(state: ClaimState) -> Bench {
+    let mut bench = Bench::new();
+    bench.agents = 150;
+    let mut web = app("/web", 200);
+    web.constraints = constraint(&["hostname", "UNIQUE"]);
+    bench.change(put(&web));
+    assert_eq!(bench.start().len(), 150);
+    bench.wait(2 * SECOND);
+    let status = ClaimStatus {
+        name: "/web".into(),
+        state,
+        holds: Vec::new(),
+        victims: 0,
+        until: None,
+        closed: Vec::new(),
+    };
+    let step = &mut Writes::default();
+    bench.services.on_claims(bench.now, &[status], step);
+    bench
+}
+
+/// Lets 30 agents join one by one. Returns how many claims the master has received meanwhile.
+fn claims_while_agents_join(bench: &mut Bench) -> usize {
+    bench.calls.clear();
+    for _ in 0..30 {
+        bench.first_agent = bench.agents;
+        bench.agents += 1;
+        assert_eq!(bench.start().len(), 1);
+    }
+    let is_claim = |call: &&Call| matches!(call, Call::Claims(claims) if !claims.is_empty());
+    bench.calls.iter().filter(is_claim).count()
+}
+
+#[test]
+fn a_large_app_does_not_replace_its_claim_for_each_launch() {
+    let mut bench = waiting_for_agents(ClaimState::Impossible);
+    assert!(claims_while_agents_join(&mut bench) <= 6);
+    // An outdated claim would stop tasks for instances that have started.
+    assert_eq!(claims(&bench), []);
+    bench.wait(2 * SECOND);
+    let claim = &claims(&bench)[0];
+    assert_eq!((claim.count, claim.avoid.len()), (20, 180));
+}
+
+#[test]
+fn a_large_app_keeps_its_claim_if_tasks_were_stopped_for_it() {
+    let mut bench = waiting_for_agents(ClaimState::Preempting);
+    assert!(claims_while_agents_join(&mut bench) >= 30);
+    assert_eq!(claims(&bench)[0].count, 20);
+}
+
 #[test]
 fn an_app_claims_nothing_during_its_backoff() {
     let mut bench = Bench::new();

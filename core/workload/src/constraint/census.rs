@@ -97,6 +97,11 @@ impl Census {
         self.total
     }
 
+    /// The number of agents that have an instance.
+    pub(crate) fn agent_count(&self) -> usize {
+        self.by_agent.len()
+    }
+
     /// The number of instances on one agent.
     #[must_use]
     pub fn on_agent(&self, agent_id: &AgentId) -> u32 {

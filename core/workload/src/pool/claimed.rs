@@ -89,6 +89,9 @@ pub(super) struct Claimed {
     pub(super) kept: BTreeMap<AgentId, Resources>,
     /// Whether `claim` must be built again.
     pub(super) is_stale: bool,
+    /// Whether the master has ever stopped tasks or waited for capacity for the claim.
+    #[serde(default)]
+    pub(super) has_gathered: bool,
     /// `None` if the work cannot be expressed as a claim.
     claim: Option<Claim>,
     round: Option<Round>,
@@ -106,6 +109,7 @@ impl Claimed {
             may_be_uneven: false,
             kept: BTreeMap::new(),
             is_stale: true,
+            has_gathered: false,
             claim: None,
             round: None,
         }

@@ -31,6 +31,9 @@ pub const CLAIM_AFTER: Duration = Duration::from_millis(250);
 const REPEAT_FIRST: Duration = Duration::from_secs(5);
 const REPEAT_MAX: Duration = Duration::from_secs(5 * 60);
 
+/// The most agents that work may run on while its claim counts as cheap to replace.
+const CHEAP_AGENTS_MAX: usize = 100;
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Claims {
     /// The role of work that names none.
@@ -203,6 +206,17 @@ impl Pool {
         claimed.is_stale = true;
     }
 
+    /// Whether [`Pool::claim`] would copy a large census, for a claim that loses nothing if it is
+    /// withdrawn for a moment instead.
+    #[must_use]
+    pub fn is_costly_to_replace(&self, name: &str, census: &Census) -> bool {
+        self.claims.all.get(name).is_some_and(|claimed| {
+            census.agent_count() > CHEAP_AGENTS_MAX
+                && !claimed.has_gathered
+                && !claimed.census.is_unchanged_in(census)
+        })
+    }
+
     /// Ends the claim with this name, if there is one.
     pub fn withdraw(&mut self, name: &str) {
         let claims = &mut self.claims;
@@ -238,6 +252,8 @@ impl Pool {
             let is_new_state = claimed.state() != Some(status.state);
             let was_unservable = claimed.is_unservable();
             claimed.status = Some(status.clone());
+            claimed.has_gathered |=
+                matches!(status.state, ClaimState::Holding | ClaimState::Preempting);
             claims.has_changed |= claimed.is_unservable() != was_unservable;
             if is_new_state && claimed.has_no_place() {
                 claimed.is_stale |= claimed.may_be_uneven;

@@ -7,13 +7,16 @@ use crate::commands::{Error, at};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::mpsc::channel;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 use tepui_testkit::framework::{Framework, amount};
 use tepui_testkit::http::{Connection, IN_JSON, Response, append_chunk};
 
 /// How many tasks start while subscribers listen.
 const EVENTS: usize = 100;
+
+/// The pause after each agent that an app waits for, so that its tasks start one by one.
+const JOIN_PAUSE: Duration = Duration::from_millis(2);
 
 /// The resources of a framework's task.
 const TASK: [(&str, f64); 2] = [("cpus", 0.01), ("mem", 32.0)];
@@ -49,6 +52,11 @@ pub(super) fn rows() -> Vec<Row> {
             "agents",
             500,
             "N simulated agents register, and an app starts one instance on each.",
+        ),
+        on(no_agents, agents_for_an_app).row(
+            "agents-awaited",
+            500,
+            "The same, but the app is posted first, and the agents register 2 ms apart.",
         ),
         on(real_agent, executor_tasks).row(
             "executor-tasks",
@@ -90,12 +98,27 @@ pub(super) fn rows() -> Vec<Row> {
 
 fn agents(site: &mut Site, batch: Batch) -> Result<(), Error> {
     site.add_simulated_agents(batch.count)?;
-    let mut app = app(batch.name, batch.count);
-    app["constraints"] = json!([["hostname", "UNIQUE"]]);
     let mut service = site.connect("service")?;
-    service.post("/v2/apps", &app)?;
+    service.post("/v2/apps", &one_on_each_agent(batch))?;
     site.wait_for_updates(batch.count)?;
     wait_for_deployments(&mut service)
+}
+
+fn agents_for_an_app(site: &mut Site, batch: Batch) -> Result<(), Error> {
+    let mut service = site.connect("service")?;
+    service.post("/v2/apps", &one_on_each_agent(batch))?;
+    for _ in 0..batch.count {
+        site.add_simulated_agents(1)?;
+        thread::sleep(JOIN_PAUSE);
+    }
+    site.wait_for_updates(batch.count)?;
+    wait_for_deployments(&mut service)
+}
+
+fn one_on_each_agent(batch: Batch) -> Value {
+    let mut app = app(batch.name, batch.count);
+    app["constraints"] = json!([["hostname", "UNIQUE"]]);
+    app
 }
 
 fn executor_tasks(site: &mut Site, batch: Batch) -> Result<(), Error> {

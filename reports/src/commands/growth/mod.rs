@@ -16,13 +16,10 @@ use clap::Args;
 use cost::Sample;
 use site::Workload;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The larger size is this many times the usual one.
 const FACTOR: usize = 10;
-
-/// A row starts no further round after this time. Long runs vary least.
-const ROW_TIME: Duration = Duration::from_secs(20);
 
 /// The rows whose job itself needs more than linear work, each with the reason.
 const REASONS: &[(&str, &str)] = &[
@@ -58,8 +55,8 @@ pub struct Options {
     /// The usual size of all rows [default: each row has its own].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     size: Option<u16>,
-    /// The most rounds of a row. Each round measures both sizes.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    /// The most rounds of a row. Each round measures both sizes, until the result is clear.
+    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// How long idle daemons are observed after their work, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
@@ -82,6 +79,7 @@ enum Subject {
 }
 
 /// The samples of one row, at the usual size and at [`FACTOR`] times that, one for each round.
+#[derive(Default)]
 struct Measured {
     usual: Vec<Sample>,
     large: Vec<Sample>,
@@ -150,17 +148,15 @@ impl Row {
             Subject::Simulator => programs::simulate(binary, size),
             Subject::Planner(question) => question.sample(binary, size),
         };
-        let start = Instant::now();
-        let mut usual = Vec::new();
-        let mut large = Vec::new();
+        let mut measured = Measured::default();
         for _ in 0..options.rounds {
-            usual.push(sample(self.usual_size)?);
-            large.push(sample(self.usual_size * FACTOR)?);
-            if start.elapsed() > ROW_TIME {
+            measured.usual.push(sample(self.usual_size)?);
+            measured.large.push(sample(self.usual_size * FACTOR)?);
+            if page::is_decided(&measured) {
                 break;
             }
         }
-        Ok(Measured { usual, large })
+        Ok(measured)
     }
 }
 

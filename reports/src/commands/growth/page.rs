@@ -9,6 +9,9 @@ use tepui_render::{Cell, Plot, Shape, Stacks, Table, Tone};
 /// The highest ratio that counts as linear growth. It allows for a logarithmic factor and noise.
 const LIMIT: f64 = 13.0;
 
+/// By how many rounds one side of the limit must lead. Single rounds vary with the host's load.
+const LEAD: usize = 3;
+
 /// No ratio has a smaller denominator. Less CPU time is mostly noise, and less memory fits into
 /// what an allocator keeps anyway.
 const FLOOR: Cost = Cost {
@@ -29,8 +32,10 @@ const SUBTRACTION: &str = "A fixed cost would hide a quadratic one, so it is sub
     first does the work for a single thing, twice. The second time shows its fixed cost and its \
     idle rate. Its memory is the rise of its peak, without its code. For a command, a run with the \
     smallest input is subtracted. CPU time is the sum over all threads, without child processes \
-    such as containers. The two sizes run in turns, and the tables have the medians. A ratio with \
-    `>` is a lower bound: the usual size cost less than 5 ms or 5 MB, and counts as that much.";
+    such as containers. A round runs both sizes. Rounds are added until, for each process, three \
+    more of them are on one side of the limit than on the other. The tables have the round with \
+    the median ratio. A ratio with `>` is a lower bound: the usual size cost less than 5 ms or \
+    5 MB, and counts as that much.";
 
 /// A cost at both sizes.
 struct Growth {
@@ -96,29 +101,34 @@ fn steps_ratio(measured: &Measured) -> Option<f64> {
 fn lines(measured: &Measured) -> Vec<Line> {
     let mut lines = Vec::new();
     for (index, (process, _)) in measured.usual[0].costs.iter().enumerate() {
-        let growth = |usual: &[Sample], large: &[Sample], part: fn(Cost) -> f64| {
-            let middle = |samples: &[Sample]| {
-                let values = samples.iter().map(|sample| part(sample.costs[index].1));
-                median(values.collect(), |value| *value)
-            };
-            Growth {
-                usual: middle(usual),
-                large: middle(large),
+        let rounds = |part: fn(Cost) -> f64| {
+            let growth = |(usual, large): (&Sample, &Sample)| Growth {
+                usual: part(usual.costs[index].1),
+                large: part(large.costs[index].1),
                 floor: part(FLOOR),
-            }
+            };
+            Vec::from_iter(measured.usual.iter().zip(&measured.large).map(growth))
         };
-        let Measured { usual, large } = measured;
-        let rounds = usual.chunks(1).zip(large.chunks(1));
-        let rounds = rounds.map(|(usual, large)| growth(usual, large, |it| it.seconds).ratio());
+        let cpu = rounds(|cost| cost.seconds);
         lines.push(Line {
             process,
-            cpu: growth(usual, large, |cost| cost.seconds),
-            memory: growth(usual, large, |cost| cost.megabytes),
-            rounds: rounds.collect(),
+            rounds: cpu.iter().map(Growth::ratio).collect(),
+            cpu: median(cpu, Growth::ratio),
+            memory: median(rounds(|cost| cost.megabytes), Growth::ratio),
             steps: steps_ratio(measured),
         });
     }
     lines
+}
+
+/// Whether the rounds so far show on which side of the limit the CPU time of each process is.
+pub(super) fn is_decided(measured: &Measured) -> bool {
+    lines(measured).iter().all(|line| has_lead(&line.rounds))
+}
+
+fn has_lead(ratios: &[f64]) -> bool {
+    let above = ratios.iter().filter(|ratio| **ratio > LIMIT).count();
+    above.abs_diff(ratios.len() - above) >= LEAD
 }
 
 /// The ratios of a row, for the terminal.
@@ -296,6 +306,15 @@ fn add_answers(row: &Row, measured: &Measured, table: &mut Table) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rounds_continue_while_they_disagree() {
+        assert!(!has_lead(&[10.0, 10.0]));
+        assert!(has_lead(&[10.0, 13.0, 10.0]));
+        assert!(has_lead(&[14.0, 90.0, 14.0]));
+        assert!(!has_lead(&[10.0, 14.0, 10.0, 10.0]));
+        assert!(has_lead(&[10.0, 14.0, 10.0, 10.0, 10.0]));
+    }
 
     #[test]
     fn a_cost_below_the_noise_gives_only_a_lower_bound() {
