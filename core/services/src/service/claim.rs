@@ -44,17 +44,6 @@ impl Service {
     /// Makes, changes or withdraws the claim for the missing tasks, which run `definition`. Call
     /// this only while they may start.
     pub(super) fn update_claim(&mut self, definition: &Definition, now: Now, shared: &mut Shared) {
-        if let Some((queued, census)) = self.queued.as_mut().zip(self.tasks.census()) {
-            let is_costly = shared.pool.is_costly_to_replace(self.id.as_str(), census);
-            if let Some(end) = queued.pace.pause(is_costly, now.mono) {
-                shared.timers.set(Timer::Claim(self.id.clone()), end);
-                return shared.pool.withdraw(self.id.as_str());
-            }
-        }
-        self.make_claim(definition, now, shared);
-    }
-
-    fn make_claim(&self, definition: &Definition, now: Now, shared: &mut Shared) {
         let Some((queued, census)) = self.queued.as_ref().zip(self.tasks.census()) else {
             return shared.pool.withdraw(self.id.as_str());
         };
@@ -106,6 +95,14 @@ impl Service {
         terms.avoid.extend(self.move_sources());
         let outdated = self.census_of_outdated(definition);
         let census = outdated.as_ref().unwrap_or(census);
+        let Some(queued) = &mut self.queued else {
+            return;
+        };
+        let is_costly = shared.pool.is_costly_to_replace(self.id.as_str(), census);
+        if let Some(end) = queued.pace.pause(is_costly, now.mono) {
+            shared.timers.set(Timer::Claim(self.id.clone()), end);
+            return shared.pool.withdraw(self.id.as_str());
+        }
         shared.pool.claim(terms, &queued.needs, count, census);
     }
 

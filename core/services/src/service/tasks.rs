@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
-use tepui_workload::Census;
+use tepui_workload::{Agent, Census};
 
 /// How useful a task is. The least useful ones are killed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -96,6 +96,13 @@ impl Counted {
         !task.is_inactive
             && (self == Counted::All || (self == Counted::Current && !task.is_outdated))
     }
+}
+
+/// What a census knows about a task.
+#[derive(PartialEq)]
+struct Place {
+    agent: Arc<Agent>,
+    is_misplaced: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -208,12 +215,25 @@ impl TaskSet {
     }
 
     pub fn insert(&mut self, task: Arc<Task>) {
+        self.recount(None, self.place_of(&task));
+        self.put(task);
+    }
+
+    pub fn remove(&mut self, task_id: &TaskId) -> Option<Arc<Task>> {
+        let task = self.take(task_id)?;
+        self.recount(self.place_of(&task), None);
+        Some(task)
+    }
+
+    /// Like [`Self::insert`], but without the census.
+    fn put(&mut self, task: Arc<Task>) {
         self.index(&task);
         self.note_change(&task);
         Arc::make_mut(&mut self.all).insert(task.id.clone(), task);
     }
 
-    pub fn remove(&mut self, task_id: &TaskId) -> Option<Arc<Task>> {
+    /// Like [`Self::remove`], but without the census.
+    fn take(&mut self, task_id: &TaskId) -> Option<Arc<Task>> {
         let task = Arc::make_mut(&mut self.all).remove(task_id)?;
         self.unindex(&task);
         self.note_change(&task);
@@ -229,32 +249,49 @@ impl TaskSet {
     /// Applies `change` to the task `id`, and returns the changed task. `None` if there is no such
     /// task.
     pub fn modify(&mut self, id: &TaskId, change: impl FnOnce(&mut Task)) -> Option<Arc<Task>> {
-        let mut task = self.remove(id)?;
+        let mut task = self.take(id)?;
+        let before = self.place_of(&task);
         change(Arc::make_mut(&mut task));
-        self.insert(Arc::clone(&task));
+        self.recount(before, self.place_of(&task));
+        self.put(Arc::clone(&task));
         Some(task)
     }
 
-    /// Adds a task to the derived data: the set of its class, the counts by state, and the census
-    /// for placement constraints, if that has been built. Call this for each inserted task, so that
-    /// decisions need not iterate over all tasks. A *class* groups tasks by condition and by
-    /// whether they must be replaced.
+    /// `None` if the census does not count the task, or has not been built.
+    fn place_of(&self, task: &Task) -> Option<Place> {
+        let (_, counted) = self.census.as_deref()?;
+        counted.includes(task).then(|| Place {
+            agent: Arc::clone(&task.agent),
+            is_misplaced: task.is_misplaced,
+        })
+    }
+
+    /// Moves a task in the census. An equal place must not touch it, because each change of the
+    /// census replaces the app's claim, and each probe modifies a task.
+    fn recount(&mut self, before: Option<Place>, after: Option<Place>) {
+        let Some((census, _)) = self.census.as_deref_mut().filter(|_| before != after) else {
+            return;
+        };
+        if let Some(place) = before {
+            census.remove_as(&place.agent, place.is_misplaced);
+        }
+        if let Some(place) = after {
+            census.add_as(&place.agent, place.is_misplaced);
+        }
+    }
+
+    /// Adds a task to the derived data: the set of its class, and the counts by state. Call this
+    /// for each inserted task, so that decisions need not iterate over all tasks. A *class* groups
+    /// tasks by condition and by whether they must be replaced.
     fn index(&mut self, task: &Task) {
         let class = self.classes.entry(Class::of(task)).or_default();
         class.insert((task.staged_at, task.id.clone()));
         self.tally(task, |count| *count += 1);
         self.residents.add(task);
-        if let Some((census, counted)) = self.census.as_deref_mut()
-            && counted.includes(task)
-        {
-            census.add_as(&task.agent, task.is_misplaced);
-        }
     }
 
-    /// Removes a task from the derived data: the set of its class, the counts by state, and the
-    /// census for placement constraints, if that has been built. Call this for each removed task,
-    /// and before a task changes. `task` must be as it was when it was indexed, or the wrong counts
-    /// are decremented.
+    /// The reverse of [`Self::index`]. Call this for each removed task, and before a task changes.
+    /// `task` must be as it was when it was indexed, or the wrong counts are decremented.
     fn unindex(&mut self, task: &Task) {
         let class = Class::of(task);
         if let Some(members) = self.classes.get_mut(&class) {
@@ -265,11 +302,6 @@ impl TaskSet {
         }
         self.tally(task, |count| *count -= 1);
         self.residents.remove(task);
-        if let Some((census, counted)) = self.census.as_deref_mut()
-            && counted.includes(task)
-        {
-            census.remove_as(&task.agent, task.is_misplaced);
-        }
     }
 
     /// Applies `change` to each counter that includes the task. The counters are by state and

@@ -60,6 +60,11 @@ fn waiting_for_agents(state: ClaimState) -> Bench {
     bench.agents = 150;
     let mut web = app("/web", 200);
     web.constraints = constraint(&["hostname", "UNIQUE"]);
+    web.health_checks = vec![HealthCheck {
+        protocol: HealthProtocol::Http,
+        interval: SECOND,
+        ..HealthCheck::default()
+    }];
     bench.change(put(&web));
     assert_eq!(bench.start().len(), 150);
     bench.wait(2 * SECOND);
@@ -97,6 +102,17 @@ fn a_large_app_does_not_replace_its_claim_for_each_launch() {
     bench.wait(2 * SECOND);
     let claim = &claims(&bench)[0];
     assert_eq!((claim.count, claim.avoid.len()), (20, 180));
+}
+
+#[test]
+fn the_probes_of_a_large_app_do_not_interrupt_its_claim() {
+    let mut bench = waiting_for_agents(ClaimState::Waiting);
+    for _ in 0..3 {
+        bench.wait(SECOND);
+        assert!(bench.probes.len() >= 150);
+        bench.answer_probes(200);
+        assert_eq!(claims(&bench).len(), 1);
+    }
 }
 
 #[test]
