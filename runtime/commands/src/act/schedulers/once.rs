@@ -24,9 +24,8 @@ pub const SIGNAL_BASE: u8 = 128;
 /// How long a command waits for capacity before the user is told of the queue.
 const QUEUE_HINT_AFTER: u64 = 10 * SECOND;
 
-const QUEUE_HINT: &str = "`tepui run` gives up if it finds no capacity within about a minute. \
-                          `tepui queue submit --wait` takes the same flags, and waits for its \
-                          turn. It starts a command again that was stopped for other work.";
+const QUEUE_HINT: &str = "The command has not started yet. It waits for capacity until you press \
+                          Ctrl-C. `tepui queue submit` takes the same flags, and returns at once.";
 
 /// The flags of `tepui run` that describe a one-off command.
 #[derive(Clone, Debug, Default, Args)]
@@ -204,9 +203,6 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
         Err(failure) if failure.code == code::INTERRUPTED => return Ok(Err(failure)),
         Err(failure) => return Err(unfinished(failure, of, job)),
     };
-    if run.status == "missed" && !has_hinted {
-        session.hint(format_args!("{QUEUE_HINT}"));
-    }
     let shown = if consent.json {
         report(session, consent, &run, "")
     } else {
