@@ -276,3 +276,17 @@ fn change_the_leader(mut cluster: SecureCluster, programs: &Programs) {
         assert_eq!(sandboxes.len(), submissions.len(), "{sandboxes:?}");
     }
 }
+
+#[test]
+fn a_gang_runs_a_script_without_an_interpreter_line() {
+    if !is_root() {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let script = directory.path().join("script");
+    fs::write(&script, "echo $TEPUI_GANG_SIZE\n").unwrap();
+    open_to_all(directory.path());
+    open_to_all(&script);
+    let output = run_job(&two_agents(), &[], script.to_str().unwrap());
+    assert_prints(&output, 0, "2\n");
+}

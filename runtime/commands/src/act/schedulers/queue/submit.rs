@@ -168,8 +168,9 @@ fn definition(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Value, Fai
         suffix: &stem,
     };
     let mut work = job::definition(session, &wanted)?;
-    if work["container"].is_null() && needs_no_shell(&words) {
-        // For a short member, starting a shell is a large part of the cost.
+    if flags.hosts == 1 && work["container"].is_null() && needs_no_shell(&words) {
+        // For a short member, starting a shell is a large part of the cost. A gang keeps the shell,
+        // which also runs a script that has no `#!` line.
         work["command"] = json!(words[0]);
         work["arguments"] = json!(words);
         work["shell"] = json!(false);
