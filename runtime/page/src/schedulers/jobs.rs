@@ -198,8 +198,12 @@ impl Run {
         let message = failed.and_then(|last| last.message.clone());
         let exit = || Some(format!("exit status {}", failed?.exit?));
         let attempts = last.map_or(0, |last| last.number.max(self.attempts.len()));
+        // The message of a task that was killed for its time limit names only the signal.
+        let is_overdue = last.is_some_and(|last| last.ending.as_deref() == Some("timedOut"))
+            && !message.iter().any(|text| text.contains("time limit"));
         let notes = [
             self.why.clone(),
+            is_overdue.then(|| String::from("The time limit has passed")),
             message.filter(|text| !text.is_empty()).or_else(exit),
             (self.count > 1).then(|| format!("{} scheduled times", self.count)),
             (attempts > 1).then(|| format!("{attempts} attempts")),
@@ -383,4 +387,17 @@ fn schedules_and_missed_runs_are_named() {
     }
     let job = serde_json::json!({ "status": "fresh", "lastRun": { "outcome": "missed" } });
     assert_eq!(Job::deserialize(job).unwrap().word(), "missed");
+}
+
+#[test]
+fn a_run_that_was_killed_for_its_time_limit_says_so() {
+    let note = |message: &str| {
+        let attempt = serde_json::json!({ "ending": "timedOut", "message": message });
+        let run = Run::deserialize(serde_json::json!({ "attempts": [attempt] }));
+        run.unwrap().note()
+    };
+    let killed = "Command terminated with signal Killed";
+    assert_eq!(note(killed), format!("The time limit has passed; {killed}"));
+    let late = "The time limit passed before the result was reported";
+    assert_eq!(note(late), late);
 }
