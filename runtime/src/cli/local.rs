@@ -120,6 +120,8 @@ async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
                 ));
             }
         }
+        // With thousands of sandboxes, this takes seconds.
+        report(format_args!("deleting {}", directory.display()));
     }
     result
 }
