@@ -1,4 +1,4 @@
-//! Takes revoked hosts off the cluster network, and stops their load balancers.
+//! Takes revoked hosts off the cluster network, and off the list of load balancers.
 //!
 //! The masters refuse a revoked host's requests, but other hosts would keep its tunnel open.
 
