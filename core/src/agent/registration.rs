@@ -385,11 +385,11 @@ fn without_data(status: &Arc<TaskStatus>) -> Arc<TaskStatus> {
     status
 }
 
-/// The status in the report about a task: the last acknowledged one, unless the next one says that
-/// the task was preempted. The leader's answer to a reconciliation may overtake that update.
+/// The status in the report about a task: the last acknowledged one, unless the next one says why
+/// the task has ended. The leader's answer to a reconciliation may overtake that update.
 fn reported_status(task: &TaskRecord) -> Option<&Arc<TaskStatus>> {
     match task.updates.head() {
-        Some(head) if head.is_preemption() => Some(head),
+        Some(head) if head.explains_end() => Some(head),
         _ => task.updates.acknowledged().last(),
     }
 }

@@ -308,3 +308,22 @@ fn a_master_is_told_the_last_acknowledged_status() {
     assert_eq!(status.update_id, Some(update_id(2)));
     assert!(status.data.is_empty());
 }
+
+#[test]
+fn a_master_is_told_an_unacknowledged_failure() {
+    let (mut bench, peer) = Bench::registered();
+    let (executor, container) = bench.running(peer, "t");
+    bench.update(executor, "t", status("t", TaskState::Failed, 2));
+    let mut bench = bench.restarted(&[&container]);
+    bench.input(Input::Tick);
+    bench.resubscribe("t", &[], &[]);
+    let (_, said) = bench.connect();
+    let reported = said.iter().find_map(|effect| match effect {
+        Effect::ToMaster {
+            message: ToMaster::Reregister(sent),
+            ..
+        } => sent.tasks[0].status.as_ref(),
+        _ => None,
+    });
+    assert_eq!(reported.map(|status| status.state), Some(TaskState::Failed));
+}

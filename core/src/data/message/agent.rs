@@ -35,8 +35,8 @@ pub struct TaskReport {
     /// The task's latest state on the agent.
     pub latest_state: TaskState,
     /// The last status that the scheduler acknowledged, without the executor's data. It tells a new
-    /// leader the container's addresses and the results of checks. Absent in version 2 of the wire
-    /// format.
+    /// leader the container's addresses and the results of checks. If the next status explains the
+    /// task's end, it is that one. Absent in version 2 of the wire format.
     #[serde(default)]
     pub status: Option<Arc<TaskStatus>>,
 }

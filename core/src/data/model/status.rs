@@ -199,6 +199,12 @@ impl TaskStatus {
         self.state.is_terminal() && self.reason == Some(Reason::ContainerPreempted)
     }
 
+    /// Whether the status says why a task has ended without success.
+    #[must_use]
+    pub fn explains_end(&self) -> bool {
+        matches!(self.state, TaskState::Failed | TaskState::Killed) || self.is_preemption()
+    }
+
     /// The status of a preempted task: `TASK_KILLING` and `TASK_KILLED` get the reason for
     /// preemptions and `message`. Returns `None` for other states, which stay as they are.
     #[must_use]

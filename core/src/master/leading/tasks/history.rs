@@ -15,8 +15,8 @@ pub struct History(Arc<[Arc<TaskStatus>]>);
 
 impl History {
     /// Adds a status. If the last status has the same state, the new one replaces it. Returns
-    /// whether the status should be reported as a notice, which is the case if it has a new state
-    /// or contains the result of a check.
+    /// whether the status should be reported as a notice, which is the case if it has a new
+    /// state, contains the result of a check, or follows [`Self::note_ahead`].
     pub fn note(&mut self, status: &Arc<TaskStatus>) -> bool {
         let checked = [
             Some(Reason::TaskCheckStatusUpdated),
@@ -28,7 +28,10 @@ impl History {
             Arc::make_mut(&mut status).data = Arc::default();
         }
         let kept = match self.0.split_last() {
-            Some((last, earlier)) if last.state == status.state => earlier,
+            Some((last, earlier)) if last.state == status.state => {
+                is_news |= last.explains_end() && last.update_id != status.update_id;
+                earlier
+            }
             _ => {
                 is_news = true;
                 let dropped = (self.0.len() + 1).saturating_sub(STATUSES_MAX);
@@ -38,6 +41,15 @@ impl History {
         self.0 = kept.iter().cloned().chain([status]).collect();
         assert!(self.0.len() <= STATUSES_MAX, "bounded");
         is_news
+    }
+
+    /// Adds a task's last status from its agent's report, before the update itself has arrived.
+    pub fn note_ahead(&mut self, status: &TaskStatus) {
+        if self.0.last().is_none_or(|last| last.state != status.state) {
+            let mut status = status.clone();
+            status.update_id = None;
+            self.note(&Arc::new(status));
+        }
     }
 
     /// Returns the `verbatim` field of the task's newest status that has one. That field holds the

@@ -8,13 +8,41 @@ use super::statuses::generated_status;
 use super::task::{Kill, Refused};
 use crate::ids::{AgentId, TaskId};
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
-use crate::model::{Reason, TaskState};
+use crate::model::{Reason, TaskState, TaskStatus};
 use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The answer for a task that its agent does not have.
 const NOT_ON_AGENT: &str = "Reconciliation: Task is unknown to the agent";
+
+/// The answer for a task that the leader knows.
+const LATEST_STATE: &str = "Reconciliation: Latest task state";
+
+/// The reason and the message of an answer that repeats the state of `last`. The answer may reach
+/// the scheduler before that status does, so it keeps what schedulers act on: whether the task ever
+/// ran, why it was stopped, and how its command exited.
+fn explanation(last: Option<&Arc<TaskStatus>>) -> (Reason, String) {
+    let Some(last) = last else {
+        return (Reason::Reconciliation, LATEST_STATE.into());
+    };
+    let own = last.reason.filter(|own| match own {
+        Reason::MasterDisconnected => true,
+        Reason::ContainerPreempted => last.state.is_terminal(),
+        Reason::AgentDraining | Reason::MaxCompletionTimeReached => last.explains_end(),
+        _ => false,
+    });
+    // An executor's exit status must not be taken for that of the command.
+    let is_of_command = last.reason != Some(Reason::ExecutorTerminated);
+    let message = if last.explains_end() && is_of_command && !last.message.is_empty() {
+        format!("{LATEST_STATE}: {}", last.message)
+    } else {
+        LATEST_STATE.into()
+    };
+    (own.unwrap_or(Reason::Reconciliation), message)
+}
 
 /// The final states of those terminated tasks of a framework that the leader still has in its
 /// history.
@@ -186,25 +214,9 @@ impl Leading {
         if !state.is_terminal() && (unconfirmed || is_back) {
             return out.probe(Probe::ReconcileSilent);
         }
-        // Keep two reasons from the task's last status, because this answer may reach the scheduler
-        // before that status does. Only they prove that the task never ran, or was preempted.
         let last = record.history.statuses().last();
-        let own = last
-            .filter(|last| last.state == state)
-            .and_then(|last| last.reason);
-        let own = own.filter(|own| match own {
-            Reason::MasterDisconnected => true,
-            Reason::ContainerPreempted => state.is_terminal(),
-            _ => false,
-        });
-        let reason = own.unwrap_or(Reason::Reconciliation);
-        let status = self.status_of(
-            out.now,
-            task,
-            state,
-            reason,
-            "Reconciliation: Latest task state",
-        );
+        let (reason, message) = explanation(last.filter(|last| last.state == state));
+        let status = self.status_of(out.now, task, state, reason, &message);
         let told = self.send_task_status(framework, Arc::new(status), out);
         if told && state.is_terminal() && !waits {
             // The terminal status had no update id, and could not be sent while the scheduler was
@@ -265,7 +277,7 @@ impl Leading {
                 // The leader never had a record of this task, and has answered before that the
                 // agent does not have it. Repeat the message of that answer.
                 (Some(_), false) => NOT_ON_AGENT,
-                _ => "Reconciliation: Latest task state",
+                _ => LATEST_STATE,
             };
             let mut status = generated_status(out.now, id, state, reason, message);
             status.agent_id = agent_id.cloned();

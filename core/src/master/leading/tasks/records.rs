@@ -259,10 +259,10 @@ impl Tasks {
         task.awaiting = report.unacknowledged;
         task.only_reported = false;
         if let Some(status) = &report.status
-            && status.is_preemption()
+            && status.explains_end()
             && status.task_id == task.info.task_id
         {
-            task.history.note(status);
+            task.history.note_ahead(status);
         }
     }
 
@@ -271,7 +271,11 @@ impl Tasks {
     pub fn restore(&mut self, index: TaskIndex, status: &Arc<TaskStatus>) {
         let task = &mut self.arena[index];
         task.healthy = status.healthy;
-        task.history.note(status);
+        if status.explains_end() {
+            task.history.note_ahead(status);
+        } else {
+            task.history.note(status);
+        }
     }
 
     /// Adds a status that this master generated to the task's history, for display.

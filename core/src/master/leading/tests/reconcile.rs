@@ -302,3 +302,41 @@ fn a_new_leader_has_the_addresses_and_the_health_of_tasks() {
     assert_eq!(answers[0].healthy, Some(true));
     assert_eq!(*answers[0].verbatim, *b"address");
 }
+
+#[test]
+fn a_new_leader_tells_how_a_command_ended_before_the_update_arrives() {
+    use crate::model::Reason::{ExecutorTerminated, MaxCompletionTimeReached, Reconciliation};
+    for (own, answered, has_exit) in [
+        (None, Reconciliation, true),
+        (
+            Some(MaxCompletionTimeReached),
+            MaxCompletionTimeReached,
+            true,
+        ),
+        (Some(ExecutorTerminated), Reconciliation, false),
+    ] {
+        let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+        let mut harness = harness.fail_over();
+        let mut failed = status("t", &agent, TaskState::Failed, Some(2));
+        failed.reason = own;
+        failed.message = "Command exited with status 42".into();
+        let id = framework.as_str();
+        let mut ended = report(id, &task("t", &agent), TaskState::Failed, Some(2));
+        ended.status = Some(Arc::new(failed.clone()));
+        let returning = reregistration(agent.as_str(), 1, [ended].into());
+        harness.agent(1, ToMaster::Reregister(Arc::new(returning)));
+        harness.subscribe(2, framework_info(Some(id)));
+        harness.call(2, Call::Reconcile { tasks: [].into() });
+        let answer = told(&harness.take()).remove(0);
+        assert_eq!(answer.reason, Some(answered));
+        assert_eq!(answer.message.ends_with("status 42"), has_exit);
+
+        harness.notices.clear();
+        // Operators still learn of the update itself, once.
+        for _ in 0..2 {
+            harness.update(1, &framework, failed.clone());
+            let is_said = |notice: &&Notice| matches!(notice, Notice::TaskSaid { .. });
+            assert_eq!(harness.notices.iter().filter(is_said).count(), 1);
+        }
+    }
+}
