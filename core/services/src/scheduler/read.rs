@@ -225,8 +225,7 @@ impl Services {
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
         let state = self
-            .data_wait(id)
-            .map(|wait| wait.text)
+            .why_data_wait(id)
             .or_else(|| service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
             .or_else(|| self.why_data_conflict(id))

@@ -68,6 +68,27 @@ fn an_app_does_not_return_to_the_volume_that_it_has_left_after_the_backup() {
 }
 
 #[test]
+fn a_copy_at_a_new_address_is_named_while_a_user_chooses_among_volumes() {
+    let mut host = Host::with(&db("/db"));
+    let other = host.add("other");
+    let backup = host.bench.entries.clone();
+    host.restore("/db", &other);
+    host.lose(0, TaskState::GoneByOperator);
+    rescue(&mut host, &backup);
+    host.rejoin(0);
+    host.machines[0].hostname = "moved".into();
+    host.run(100);
+    let why = host.bench.why("/db");
+    assert!(why.contains("until you choose its data"), "{why}");
+    assert!(why.contains("moved offers a copy"), "{why}");
+    let warnings = host.bench.services.data_warnings();
+    let [dispute, copy] = &warnings[..] else {
+        panic!("{warnings:?}");
+    };
+    assert!(dispute.is_critical && copy.text.contains("moved offers a copy"));
+}
+
+#[test]
 fn an_app_that_was_only_restarted_after_the_backup_starts_by_itself() {
     let mut host = Host::with(&db("/db"));
     let first = host.used();

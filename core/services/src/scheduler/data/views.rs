@@ -10,6 +10,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::time::Wall;
 
 impl Services {
     /// Lists the volumes that have a definition: first the attached ones, ordered by app, then the
@@ -96,10 +97,10 @@ impl Services {
         let mut apps: BTreeSet<PathId> = others.filter_map(|key| PathId::of_volume(key)).collect();
         apps.extend(self.kept.values().map(|kept| kept.app.clone()));
         for app in &apps {
-            // Skip an app that waits for a disputed volume: the loop above has already reported it.
-            if !waiting.contains(app) || self.dispute_of(app).is_none() {
-                warnings.extend(self.conflicts(app));
-            }
+            // The loop above has reported the dispute of an app that waits.
+            let conflicts = self.conflicts(app).into_iter();
+            let is_reported = waiting.contains(app) && self.dispute_of(app).is_some();
+            warnings.extend(conflicts.skip(usize::from(is_reported)));
         }
         let others = self.backup_warnings();
         warnings.extend(others.filter(|one| !waiting.contains(&one.app)).cloned());
@@ -144,6 +145,27 @@ impl Services {
                 found.push((at, returned(key, &agent.hostname, Version(at))));
             }
         }
+        found.extend(self.copies(app));
+        let warning = |(since, text)| DataWarning {
+            app: app.clone(),
+            is_critical: false,
+            is_about_backups: false,
+            since,
+            text,
+        };
+        found.into_iter().map(warning).collect()
+    }
+
+    /// Explains why an app waits for its data, and names any copies that a user could choose.
+    pub(in super::super) fn why_data_wait(&self, id: &PathId) -> Option<String> {
+        let mut texts = alloc::vec![self.data_wait(id)?.text];
+        texts.extend(self.copies(id).into_iter().map(|(_, text)| text));
+        Some(texts.join(" "))
+    }
+
+    /// The warnings about those volumes of an app that two agents offer.
+    fn copies(&self, app: &PathId) -> Vec<(Wall, String)> {
+        let mut found = Vec::new();
         for (key, duplicate) in self.shared.hosts.duplicates() {
             if PathId::of_volume(key).as_ref() == Some(app)
                 && let Some(home) = self.agent_with(key)
@@ -157,14 +179,7 @@ impl Services {
                 found.push((duplicate.since, text));
             }
         }
-        let warning = |(since, text)| DataWarning {
-            app: app.clone(),
-            is_critical: false,
-            is_about_backups: false,
-            since,
-            text,
-        };
-        found.into_iter().map(warning).collect()
+        found
     }
 }
 
