@@ -22,7 +22,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 use tepui_page::model::{Cluster, Event, EventKind};
-use tokio::sync::{Notify, OwnedMutexGuard, watch};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, OwnedMutexGuard, oneshot, watch};
 use updater::Updater;
 
 /// The longest time that a reader of the mirror waits for it to include the leader's newest
@@ -157,10 +158,10 @@ impl Mirror {
         if starts {
             self.0.updates.send_replace(Update::default());
             let updater = Updater::new(self.clone(), master.clone());
-            let runtime = tokio::runtime::Handle::current();
+            let runtime = Handle::current();
             // The updater blocks on locks, so it must not run on a thread that serves clients.
             let thread = thread::Builder::new().name(String::from("mirror"));
-            if let Err(error) = thread.spawn(move || runtime.block_on(updater.run())) {
+            if let Err(error) = thread.spawn(move || run_until_shutdown(&runtime, updater.run())) {
                 tracing::error!(%error, "cannot start a thread for the web UI");
                 *self.0.used.lock() = None;
             }
@@ -186,4 +187,39 @@ impl Mirror {
     pub fn write<T>(&self, write: impl FnOnce(&mut Cluster) -> T) -> Option<T> {
         self.0.cluster.write().as_mut().map(write)
     }
+}
+
+/// Runs `work` on this thread, and abandons it when `runtime` shuts down. Its timers would panic
+/// from then on.
+fn run_until_shutdown(runtime: &Handle, work: impl Future<Output = ()>) {
+    // A runtime drops its tasks before it stops its timers.
+    let (mut alive, shutdown) = oneshot::channel::<()>();
+    runtime.spawn(async move { alive.closed().await });
+    runtime.block_on(async {
+        tokio::select! {
+            biased;
+            _ = shutdown => {}
+            () = work => {}
+        }
+    });
+}
+
+#[test]
+fn a_shutdown_ends_the_updater_without_a_panic() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let handle = runtime.handle().clone();
+    let (started, has_started) = std::sync::mpsc::channel();
+    let work = async move {
+        let mut sleep = std::pin::pin!(tokio::time::sleep(Duration::from_secs(3600)));
+        let waiting = std::future::poll_fn(|context| {
+            let poll = sleep.as_mut().poll(context);
+            let _ = started.send(());
+            poll
+        });
+        waiting.await;
+    };
+    let updater = thread::spawn(move || run_until_shutdown(&handle, work));
+    has_started.recv().unwrap();
+    drop(runtime);
+    updater.join().unwrap();
 }
