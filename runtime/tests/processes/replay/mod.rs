@@ -356,6 +356,9 @@ fn the_recording_of_another_release_has_a_page_and_names_that_release() {
             .unwrap()
             .contains("elected")
     );
+    let save = format!("--save={}", directory.path().join("copy").display());
+    let said = ["use tepui 9.1.0", "Nothing was saved"];
+    replay(&["--at=end", &save], &file, 3, &said);
     replay(&["--at=1h"], &file, 2, &["outside of the recording"]);
     replay(&["--node=x"], &file, 2, &["no x, but master-7"]);
 }

@@ -227,6 +227,10 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     }
     lines.iter().for_each(|line| say(line));
     if let Some((path, query)) = flags.save.as_ref().zip(query) {
+        if total.parts.is_empty() && code == EXIT_OTHER_BUILD {
+            say("Nothing was saved.");
+            return Ok(code.into());
+        }
         let saved = copy::save(std::mem::take(&mut total.parts), query.at, path);
         saved
             .map_err(Failure::usage)?
