@@ -260,6 +260,8 @@ impl Model {
             Ending::TimedOut => self.least_time_limit.is_some(),
             Ending::Lost if self.job.on_lost == OnLost::Retry => true,
             Ending::Failed if end.exit.is_some() && status.is_some() => end.exit == status,
+            // The answer to a reconciliation has replaced the update that had the exit status.
+            Ending::Failed if end.message.ends_with("Latest task state") => false,
             Ending::Failed | Ending::Killed | Ending::Lost | Ending::Preempted => true,
         }
     }

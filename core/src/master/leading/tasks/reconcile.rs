@@ -31,12 +31,13 @@ fn explanation(last: Option<&Arc<TaskStatus>>) -> (Reason, String) {
     let own = last.reason.filter(|own| match own {
         Reason::MasterDisconnected => true,
         Reason::ContainerPreempted => last.state.is_terminal(),
-        Reason::AgentDraining | Reason::MaxCompletionTimeReached => last.explains_end(),
+        // Without its reason, an executor's exit status would be taken for that of the command.
+        Reason::ExecutorTerminated | Reason::AgentDraining | Reason::MaxCompletionTimeReached => {
+            last.explains_end()
+        }
         _ => false,
     });
-    // An executor's exit status must not be taken for that of the command.
-    let is_of_command = last.reason != Some(Reason::ExecutorTerminated);
-    let message = if last.explains_end() && is_of_command && !last.message.is_empty() {
+    let message = if last.explains_end() && !last.message.is_empty() {
         format!("{LATEST_STATE}: {}", last.message)
     } else {
         LATEST_STATE.into()

@@ -306,14 +306,10 @@ fn a_new_leader_has_the_addresses_and_the_health_of_tasks() {
 #[test]
 fn a_new_leader_tells_how_a_command_ended_before_the_update_arrives() {
     use crate::model::Reason::{ExecutorTerminated, MaxCompletionTimeReached, Reconciliation};
-    for (own, answered, has_exit) in [
-        (None, Reconciliation, true),
-        (
-            Some(MaxCompletionTimeReached),
-            MaxCompletionTimeReached,
-            true,
-        ),
-        (Some(ExecutorTerminated), Reconciliation, false),
+    for own in [
+        None,
+        Some(MaxCompletionTimeReached),
+        Some(ExecutorTerminated),
     ] {
         let (harness, agent, framework) = Harness::with_running_task(&Config::default());
         let mut harness = harness.fail_over();
@@ -328,8 +324,8 @@ fn a_new_leader_tells_how_a_command_ended_before_the_update_arrives() {
         harness.subscribe(2, framework_info(Some(id)));
         harness.call(2, Call::Reconcile { tasks: [].into() });
         let answer = told(&harness.take()).remove(0);
-        assert_eq!(answer.reason, Some(answered));
-        assert_eq!(answer.message.ends_with("status 42"), has_exit);
+        assert_eq!(answer.reason, own.or(Some(Reconciliation)));
+        assert!(answer.message.ends_with("status 42"));
 
         harness.notices.clear();
         // Operators still learn of the update itself, once.
