@@ -80,12 +80,17 @@ fn work_directories_open_whole_and_the_cluster_answers_as_before() {
 
 #[test]
 fn a_saved_registry_opens_whole() {
-    for release in all() {
-        let mut nodes = unpack(&release, current());
-        rescue(&mut nodes, "saved-late.tepui");
-        nodes.start_all(current());
-        replay(&mut nodes, &release, "contents");
-    }
+    // After a rescue, the app scheduler searches for volumes for 30 s. Let these waits overlap.
+    std::thread::scope(|scope| {
+        for release in all() {
+            scope.spawn(move || {
+                let mut nodes = unpack(&release, current());
+                rescue(&mut nodes, "saved-late.tepui");
+                nodes.start_all(current());
+                replay(&mut nodes, &release, "contents");
+            });
+        }
+    });
 }
 
 #[test]
