@@ -29,7 +29,7 @@ fn freeze() {
 
     // Work in a temporary directory, and rename it only when the frozen release is complete.
     let draft = tempfile::tempdir_in(releases()).unwrap();
-    let secure = write_secure(&binary, draft.path());
+    write_secure(&binary, draft.path());
     let mut contents = write_state(&binary, &commit, draft.path());
     let mut cluster = Vec::new();
     let mut commands = Vec::new();
@@ -46,21 +46,20 @@ fn freeze() {
         record(&mut nodes, "cluster", &mut cluster);
         record(&mut nodes, "commands", &mut commands);
     }
-    for (name, probes) in [
-        ("contents", contents),
-        ("cluster", cluster),
-        ("commands", commands),
-        (secure::PROBES, secure),
-    ] {
-        let file = draft.path().join(format!("{name}.txt.gz"));
-        archive::write_text(&file, &probe::print(&probes));
-    }
+    save(draft.path(), "contents", &contents);
+    save(draft.path(), "cluster", &cluster);
+    save(draft.path(), "commands", &commands);
     copy_example(&commit, draft.path());
     fs::rename(draft.keep(), release).unwrap();
 }
 
-fn list(name: &str) -> Vec<Probe> {
+pub fn list(name: &str) -> Vec<Probe> {
     probe::parse(&fs::read_to_string(releases().join(format!("probes/{name}.txt"))).unwrap())
+}
+
+fn save(release: &Path, name: &str, recorded: &[Probe]) {
+    let file = release.join(format!("{name}.txt.gz"));
+    archive::write_text(&file, &probe::print(recorded));
 }
 
 /// Runs a list of probes, and keeps in `recorded` only the facts that all runs so far have in
@@ -102,7 +101,7 @@ fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
     let scenarios = "git archive \"$1\" scenarios sim/schedulers/scenarios | tar -x -C \"$2\"";
     shell(scenarios, &[Path::new(commit), nodes.directory()]);
     shell(
-        "cp runtime/tests/releases/probes/*.yaml \"$1\"",
+        "cd runtime/tests/releases/probes && cp -r *.yaml *.swf scenarios \"$1\"",
         &[nodes.directory()],
     );
     archive::pack(nodes.directory(), &release.join(frozen::STATE));
@@ -116,20 +115,23 @@ fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
     contents
 }
 
-/// Packs the files of a new secure cluster. Returns the responses that the cluster gives every time
-/// it is started from these files.
-fn write_secure(binary: &Path, release: &Path) -> Vec<Probe> {
+/// Packs the files of a new secure cluster, and saves the responses that the cluster gives every
+/// time it is started from these files.
+fn write_secure(binary: &Path, release: &Path) {
     let host = with_another_boot(binary, release);
     let mut recorded = Vec::new();
     let mut nodes = secure::create(binary, &host);
     record(&mut nodes, secure::PROBES, &mut recorded);
     secure::pack(nodes, release);
+    let mut changes = Vec::new();
     for _ in 0..2 {
         let mut nodes = secure::unpack(release, binary);
         nodes.start(&HOSTS, binary);
         record(&mut nodes, secure::PROBES, &mut recorded);
+        record(&mut nodes, secure::CHANGES, &mut changes);
     }
-    recorded
+    save(release, secure::PROBES, &recorded);
+    save(release, secure::CHANGES, &changes);
 }
 
 /// Writes a script that runs the binary with a fake boot id. Agents store the boot id, and the

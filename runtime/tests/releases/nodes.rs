@@ -10,6 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tepui_testkit::http::Connection;
+use tepui_testkit::identity::Identity;
 use tepui_testkit::support::kill_processes_with;
 
 /// The timeout for every wait. It is generous, because the host may be busy.
@@ -30,6 +31,14 @@ pub const MASTER_HOSTS: [&str; 3] = ["host-1", "host-2", "host-3"];
 /// The name prefixes of the environment variables that the `tepui` binary reads.
 pub const PREFIXES: [&str; 4] = ["TEPUI_", "MESOS_", "MARATHON_", "CHRONOS_"];
 
+/// What a node logs when it cannot read a message or a file.
+const COMPLAINTS: [&str; 4] = [
+    "ignored a message",
+    "this build lacks",
+    "damaged",
+    "ignores the history of usage",
+];
+
 pub struct Nodes {
     /// The binary that runs client commands.
     pub client: PathBuf,
@@ -40,6 +49,8 @@ pub struct Nodes {
     /// Named values for the test's probes: the address of each node, and the values that earlier
     /// probes have captured.
     pub variables: BTreeMap<String, String>,
+    /// The CA and the token for the HTTP requests of probes, in a secure cluster.
+    pub identity: Identity,
     /// The connections of streaming responses, which are kept open.
     pub streams: Vec<Connection>,
     running: BTreeMap<&'static str, Child>,
@@ -57,6 +68,7 @@ impl Nodes {
             masters: &MASTERS,
             user: None,
             variables: names.into_iter().map(Into::into).zip(addresses).collect(),
+            identity: Identity::default(),
             streams: Vec::new(),
             running: BTreeMap::new(),
             // Use `/tmp` instead of TMPDIR, because the path ends up in the files of a frozen
@@ -180,7 +192,7 @@ impl Nodes {
         }
         for name in self.running.keys() {
             let log = self.log(name);
-            for complaint in ["ignored a message", "this build lacks", "damaged"] {
+            for complaint in COMPLAINTS {
                 let line = log.lines().find(|line| line.contains(complaint));
                 assert_eq!(line, None, "in the log of {name}");
             }

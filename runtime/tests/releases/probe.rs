@@ -17,17 +17,19 @@
 //! | `stream` | nothing, and the connection stays open |
 //!
 //! `STATUS` is the exit code or the HTTP status. A condition is `POINTER=JSON`, which must hold, or
-//! `POINTER>NAME`, which stores a string for later use as `@NAME@`. The output of a command counts
-//! as an array of its JSON values. `<a|b>` stands for one probe with `a` and one with `b`. An
-//! indented line continues the one before it.
+//! `POINTER>NAME`, which stores a string or a number for later use as `@NAME@`. The output of a
+//! command counts as an array of its JSON values. The condition `!TEXT` leaves out the facts that
+//! contain `TEXT`. Use it for whatever depends on the date, the host or the order of events.
+//!
+//! `<a|b>` stands for one probe with `a` and one with `b`. An indented line continues the one
+//! before it.
 
 use crate::facts::{self, Facts};
 use crate::nodes::{Nodes, POLL, PREFIXES, WAIT_TIMEOUT};
 use serde_json::{Deserializer, Value};
 use std::io;
 use std::time::{Duration, Instant};
-use tepui_testkit::client::Api;
-use tepui_testkit::http::Response;
+use tepui_testkit::http::{Connection, JSON, Response};
 use tepui_testkit::support::pause_after;
 
 /// The prefix of a line that holds a fact in a recording.
@@ -145,11 +147,19 @@ fn attempt(nodes: &mut Nodes, probe: &Probe) -> Result<Facts, String> {
     if answer.status.to_string() != status {
         return Err(format!("status {}: {errors}{text:.400}", answer.status));
     }
+    let mut excluded = Vec::new();
     for condition in conditions.split_whitespace() {
+        if let Some(text) = condition.strip_prefix('!') {
+            excluded.push(text);
+            continue;
+        }
         let (pointer, right) = condition.split_once(['=', '>']).unwrap();
         match answer.json.pointer(pointer) {
             Some(Value::String(found)) if condition.contains('>') => {
                 nodes.variables.insert(right.to_owned(), found.clone());
+            }
+            Some(Value::Number(found)) if condition.contains('>') => {
+                nodes.variables.insert(right.to_owned(), found.to_string());
             }
             Some(found) if serde_json::from_str(right).ok().as_ref() == Some(found) => {}
             found => return Err(format!("{pointer} is {found:?}: {text}")),
@@ -171,6 +181,7 @@ fn attempt(nodes: &mut Nodes, probe: &Probe) -> Result<Facts, String> {
         "help" => add_help(nodes, line.trim_end_matches(" --help"), text, &mut found),
         _ => panic!("{mode} is not a mode: {}", probe.line),
     }
+    found.retain(|fact| !excluded.iter().any(|text| fact.contains(text)));
     if !answer.media_type.is_empty() {
         found.insert(format!("Content-Type: {}", answer.media_type));
     }
@@ -184,7 +195,9 @@ fn fetch(nodes: &mut Nodes, line: &str, is_stream: bool) -> io::Result<Answer> {
     let mut parts = line.splitn(4, ' ');
     let [method, node, path, body] = [(); 4].map(|()| parts.next().unwrap_or_default());
     let begin = |address: &str| {
-        let mut connection = Api(address.to_owned()).begin(method, path, &[], body)?;
+        let mut connection = Connection::open_as(&nodes.identity, address, WAIT_TIMEOUT)?;
+        let headers = [("Content-Type", JSON), ("Connection", "close")];
+        connection.send(method, path, &headers, body.as_bytes());
         io::Result::Ok((Response::read_head(&mut connection.reader)?, connection))
     };
     // Masters name their leader as `master@ADDRESS`.

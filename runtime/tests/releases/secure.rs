@@ -6,10 +6,12 @@
 //! century. The hosts therefore always renew their certificates at startup, whatever the date.
 
 use crate::nodes::{HOSTS, MASTERS, Nodes};
-use crate::{archive, current, frozen, probe, releases};
+use crate::{archive, current, freeze, frozen, probe, releases};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use tepui_testkit::identity::Identity;
+use tepui_testkit::support::Running;
 use tepui_testkit::support::needs::apart;
 
 /// The work directories of the hosts, the operator's credentials, a team's token and a backup.
@@ -18,6 +20,25 @@ const STATE: &str = "secure.tar.gz";
 /// The name of the file that lists this test's probes (commands and requests), and of the file with
 /// their recorded results.
 pub const PROBES: &str = "secure";
+
+/// Like [`PROBES`], for the probes that change the cluster. Releases have them from 0.3.0 on.
+pub const CHANGES: &str = "secure-changes";
+
+/// The file with the token for HTTP requests. Releases have it from 0.3.0 on.
+const ADMIN_TOKEN: &str = "admin.token";
+
+/// The addresses of the components that probes send HTTP requests to.
+const ADDRESSES: [(&str, &str); 4] = [
+    ("master-1", "127.0.0.1:5050"),
+    ("service-1", "127.0.0.1:8080"),
+    ("cron-1", "127.0.0.1:4400"),
+    ("agent-2", "127.0.0.2:5051"),
+];
+
+/// The settings of Pebble, a test CA for ACME. Its certificates are valid for a century, so that
+/// the frozen cluster never renews one.
+const PEBBLE: &str = r#"{"pebble": {"listenAddress": "127.0.0.1:14000", "certificate": "acme.crt",
+"privateKey": "acme.key", "certificateValidityPeriod": 3153600000}}"#;
 
 const SHORT_LIFETIME: &str = "certificate_lifetime = \"90secs\"\n";
 
@@ -46,27 +67,66 @@ fn run(nodes: &mut Nodes, probes: &str) {
 fn empty(client: &Path) -> Nodes {
     let mut nodes = Nodes::new(client);
     nodes.masters = &MASTERS[..1];
-    let address = String::from("127.0.0.1:5050");
-    nodes.variables.insert(MASTERS[0].into(), address);
+    for (name, address) in ADDRESSES {
+        nodes.variables.insert(name.into(), address.into());
+    }
     nodes
+}
+
+/// Makes the HTTP requests of probes use TLS and an administrator's token.
+fn authenticate(nodes: &mut Nodes) {
+    let read = |file| fs::read_to_string(nodes.directory().join(file)).unwrap();
+    let identity = Identity::tls(&read("ca.crt"), None).unwrap();
+    nodes.identity = identity.bearer(&read(ADMIN_TOKEN));
 }
 
 /// Creates test hosts from the archived state of the release in the directory `release`. Their
 /// nodes are not started yet.
 pub fn unpack(release: &Path, client: &Path) -> Nodes {
     println!("release {}", release.display());
-    let nodes = empty(client);
+    let mut nodes = empty(client);
     archive::unpack(&release.join(STATE), nodes.directory());
+    if nodes.directory().join(ADMIN_TOKEN).exists() {
+        authenticate(&mut nodes);
+    }
     nodes
 }
 
-fn create_ca(directory: &Path) {
-    let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 \
-                     -subj /CN=frozen -keyout ca.key -out ca.crt";
+/// Creates a self-signed certificate that is valid for a century. `flags` are those of `openssl
+/// req`.
+fn create_certificate(directory: &Path, flags: &str) {
+    let arguments =
+        format!("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 {flags}");
     let mut openssl = Command::new("openssl");
     openssl.args(arguments.split(' ')).current_dir(directory);
     let output = openssl.output().unwrap();
     assert!(output.status.success(), "{output:?}");
+}
+
+/// Starts Pebble, which issues certificates without checking the challenges. Also writes `tls.pem`,
+/// with a certificate and its key for `*.own.example`.
+fn start_pebble(directory: &Path) -> Running {
+    create_certificate(
+        directory,
+        "-subj /CN=acme -keyout acme.key -out acme.crt -addext basicConstraints=CA:FALSE \
+         -addext subjectAltName=IP:127.0.0.1,DNS:*.own.example",
+    );
+    let read = |file| fs::read_to_string(directory.join(file)).unwrap();
+    fs::write(
+        directory.join("tls.pem"),
+        read("acme.crt") + &read("acme.key"),
+    )
+    .unwrap();
+    fs::write(directory.join("pebble.json"), PEBBLE).unwrap();
+    let mut pebble = Command::new("pebble");
+    pebble
+        .args(["-config", "pebble.json"])
+        .env("PEBBLE_VA_ALWAYS_VALID", "1")
+        .env("PEBBLE_VA_NOSLEEP", "1")
+        .env("PEBBLE_WFE_NONCEREJECT", "0")
+        .current_dir(directory)
+        .stdout(Stdio::null());
+    Running::start(&mut pebble, &directory.join("pebble.log"))
 }
 
 /// Creates a cluster, fills it, and returns it while it is running. `host` is the binary for the
@@ -74,16 +134,19 @@ fn create_ca(directory: &Path) {
 pub fn create(client: &Path, host: &Path) -> Nodes {
     let mut nodes = empty(client);
     let directory = nodes.directory().to_owned();
-    create_ca(&directory);
+    create_certificate(&directory, "-subj /CN=frozen -keyout ca.key -out ca.crt");
+    let _pebble = start_pebble(&directory);
     fs::write(directory.join("former-password"), "former-value").unwrap();
     fs::write(directory.join("password"), "current-value").unwrap();
     fs::copy(releases().join("probes/db.yaml"), directory.join("db.yaml")).unwrap();
     run(&mut nodes, INIT);
     nodes.start(&HOSTS[..1], host);
-    let write = fs::read_to_string(releases().join("probes/secure-write.txt")).unwrap();
-    run(&mut nodes, &write);
+    probe::run(&mut nodes, &freeze::list("secure-write"));
     fs::write(directory.join("shop.token"), &nodes.variables["shop"]).unwrap();
+    fs::write(directory.join(ADMIN_TOKEN), &nodes.variables["admin"]).unwrap();
+    authenticate(&mut nodes);
     nodes.start(&HOSTS[1..], host);
+    probe::run(&mut nodes, &freeze::list("secure-write-both"));
     run(&mut nodes, SAVE);
     nodes
 }
@@ -114,6 +177,9 @@ fn a_secure_cluster_opens_whole_also_from_its_backup() {
             }
             nodes.start(&HOSTS, current());
             frozen::replay(&mut nodes, &release, PROBES);
+            if !is_rescued && release.join(format!("{CHANGES}.txt.gz")).exists() {
+                frozen::replay(&mut nodes, &release, CHANGES);
+            }
         }
     }
 }
