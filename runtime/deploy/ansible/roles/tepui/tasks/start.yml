@@ -6,9 +6,11 @@
   ansible.builtin.template:
     src: node.toml.j2
     dest: "{{ tepui_folder }}/node.toml"
-    # If the host already has node.toml, `join --no_start` only validates it.
+    # If the host already has node.toml, `join --no_start` only validates it. That requires the
+    # host's identity, which determines the components that it may run.
     validate: >-
-      sh -c 'trap "rm -r $0.d" EXIT; mkdir $0.d && cp $0 $0.d/node.toml && tepui join --no_start --work_dir=$0.d' %s
+      sh -c 'trap "rm -r $0.d" EXIT; mkdir $0.d && cp $0 $0.d/node.toml
+      && ln -s {{ tepui_folder }}/security $0.d && tepui join --no_start --work_dir=$0.d' %s
   diff: false
 
 # This is a task rather than a handler, because an interrupted run would lose the handler. The file
