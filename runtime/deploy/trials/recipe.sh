@@ -5,7 +5,7 @@
 #   unchanged     succeeds if the output of that run, in the file $output, shows no change
 . "$(dirname "$0")/hosts.sh"
 [ $# = 2 ] || fail "usage: $0 PACKAGE.deb NEWER.deb"
-older=$(realpath "$1") newer=$(realpath "$2") token='' token_file='' rack=r
+older=$(realpath "$1") newer=$(realpath "$2") token='' token_file='' rack=r ip=''
 any_token='tepui_(agent|master|user|login)_[^ _]+_[^ _]+_[0-9a-f]{32}'
 
 # The parameters of host $1 as JSON, with the prefix $2 before each key.
@@ -14,7 +14,8 @@ parameters() {
   cat <<JSON
 {"$2package": "$package", "$2sha256": "$sha256", $role, ${token:+\"$2token\": \"$token\",}
  ${token_file:+\"$2token_file\": \"$token_file\",}
- "$2ip": "10.77.0.$1", "$2settings": {"agent.attributes": "rack:$rack$1;room:a b", "agent.port": 5061}}
+ "$2ip": "${ip:-10.77.0.$1}",
+ "$2settings": {"agent.attributes": "rack:$rack$1;room:a b", "agent.port": 5061}}
 JSON
 }
 
@@ -39,6 +40,16 @@ lacks_package() (
   on "$1" 'dpkg --purge containernetworking-plugins >/dev/null
     echo "deb [trusted=yes] http://10.77.0.254/ ./" >/etc/apt/sources.list'
 )
+
+# For the tools that only compare a host's address. Call it after `check_recipe`.
+check_new_address() {
+  ip=10.77.0.22
+  on 2 ip address add $ip/24 dev eth0
+  if run 2 || ! grep -q 'different ip than' "$output"; then must 'a new address was accepted'; fi
+  on 2 grep -qx 'ip = "10.77.0.2"' /var/lib/tepui/node/node.toml || must 'the address has changed'
+  ip=''
+  checked 'a run fails, and does not move the host, while the address differs from node.toml'
+}
 
 # $1 lists the directories in which the tool keeps its logs and state.
 check_recipe() {

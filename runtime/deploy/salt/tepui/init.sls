@@ -29,7 +29,7 @@
 {% set recommended = tepui.get('recommended', ['ca-certificates', 'nftables', 'wireguard-tools'] + of_family) %}
 {% set config, token_file = '/var/lib/tepui/node/node.toml', '/run/tepui-join-token' %}
 {% set flags -%}
---no_start{% if tepui.get('ip') %} --ip={{ tepui['ip'] | quote }}{% endif %}
+--no_start
 {%- for flag, value in tepui.get('settings', {}).items() -%}
 {{ ' --set=' ~ (flag ~ '=' ~ (value if value is string else value | json)) | quote }}
 {%- endfor %}
@@ -52,6 +52,16 @@ tepui-recommended:
     - pkgs: {{ recommended | json }}
 
 {% if salt['file.file_exists'](config) %}
+{% if tepui.get('ip') %}
+{% set moved = 'node.toml has a different ip than {0}: drain the host, and run tepui join --ip {0}'.format(tepui['ip']) %}
+# `tepui join --ip` would change the host's address, even with test=True, so read the file instead.
+tepui-address:
+  cmd.run:
+    - name: {{ ('echo ' ~ moved | quote ~ '; exit 1') | json }}
+    - unless: {{ ('grep -qiE ' ~ ('^ip *= *.' ~ tepui['ip'] ~ '. *(#|$)') | quote ~ ' ' ~ config) | json }}
+    - shell: /bin/sh
+{% endif %}
+
 # This only compares the flags. If they differ, it runs again as the command to report the error.
 tepui-settings:
   cmd.run:
@@ -84,7 +94,7 @@ tepui-setup:
         trap 'rm -f {{ token_file }}' EXIT; tepui
         {% if tepui.get('first') %}init{% else %}join {{ tepui['join'] | quote }}
         --token_file={{ (tepui.get('token_file') or token_file) | quote }}{% endif %}
-        {{ flags }}
+        {{ flags }}{% if tepui.get('ip') %} --ip={{ tepui['ip'] | quote }}{% endif %}
         && tepui join
     - shell: /bin/sh
     - env: [HOME: /root]

@@ -27,9 +27,15 @@ declare_resource(debian ? :dpkg_package : :rpm_package, 'tepui') do
 end
 
 flags = tepui['settings'].map { |flag, value| "--set=#{flag}=#{value}" }
-flags << "--ip=#{tepui['ip']}" if tepui['ip']
+ip = tepui['ip']
+config = '/var/lib/tepui/node/node.toml'
 
-if ::File.exist?('/var/lib/tepui/node/node.toml')
+if ::File.exist?(config)
+  # `tepui join --ip` would change the host's address, so read the file instead.
+  if ip && !::File.read(config).match?(/^ip *= *["']#{Regexp.escape(ip)}["']/i)
+    raise "node.toml has a different ip than #{ip}: drain the host, and run tepui join --ip #{ip}"
+  end
+
   # This only compares the flags. If they differ, it runs again as the command to report the error.
   compare = "tepui join --no_start #{flags.shelljoin}"
   execute 'compare the settings of tepui' do
@@ -40,6 +46,7 @@ if ::File.exist?('/var/lib/tepui/node/node.toml')
 else
   raise 'this host is not set up: set tepui.join, or on one host tepui.first' unless tepui['first'] || tepui['join']
 
+  flags << "--ip=#{ip}" if ip
   token_file = '/run/tepui-join-token'
   arguments = tepui['first'] ? ['init'] : ['join', tepui['join'], "--token_file=#{token_file}"]
 

@@ -30,7 +30,8 @@ class tepui (
   }
 
   $address = if $ip { ["--ip=${ip}"] } else { [] }
-  $flags = $address + $settings.map |$flag, $value| { "--set=${flag}=${value}" }
+  $setting_flags = $settings.map |$flag, $value| { "--set=${flag}=${value}" }
+  $flags = $address + $setting_flags
   Exec { provider => shell, path => ['/usr/bin', '/bin'], environment => ['HOME=/root'] }
 
   # A new machine has no package lists yet, and Puppet does not fetch them.
@@ -64,9 +65,18 @@ class tepui (
   # Use a fact instead of `creates`, so that the catalog of a host that has joined contains no
   # token.
   if $facts['tepui_set_up'] {
+    # `tepui join --ip` would change the host's address, even with --noop, so read the file instead.
+    if $ip {
+      $moved = "node.toml has a different ip than ${ip}: drain the host, and run tepui join --ip ${ip}"
+      exec { 'compare the address of tepui':
+        command => "echo ${shellquote($moved)}; exit 1",
+        unless  => shellquote('grep', '-qiE', "^ip *= *.${ip}. *(#|\$)", '/var/lib/tepui/node/node.toml'),
+      }
+    }
+
     # This only compares the flags. If they differ, it runs again as the command to report the
     # error.
-    $compare = "tepui join --no_start ${shellquote($flags)}"
+    $compare = "tepui join --no_start ${shellquote($setting_flags)}"
     exec { 'compare the settings of tepui':
       command => $compare,
       unless  => $compare,
