@@ -1,13 +1,17 @@
 # What breaks: MESOS-9501. Hosts reboot, process ids start again from one, and unrelated processes
 # get the ids that the journal has recorded.
-# What must hold: after a reboot no container counts as alive, whatever its process id. No unrelated
-# process is killed, and each task that was running is restarted once.
-cluster: { masters: 3, agents: 4 }
+# What must hold: after a reboot no container counts as alive, whatever its process id. So the agent
+# does not wait for its former executors, and their tasks run again before that wait would end.
+cluster:
+  masters: 3
+  agents: 4
+  agent: { executor_reregistration_timeout: 15s }
 workload: [ { service: { name: web, instances: 12 } } ]
 faults:
   - { at: 10s, power_cut: [agent-1, agent-2], for: 2s }
-  - { at: 20s, power_cut: all agents, for: 2s }
-  - { at: 35s, crash: all agents, for: 1s }
-liveness: { after: 50s, within: 90s }
+  - { at: 30s, power_cut: all agents, for: 2s }
+  - { at: 50s, crash: all agents, for: 1s }
+liveness: { after: 70s, within: 90s }
 expect:
+  after_each_fault: { tasks.all-running: 14s }
   probes: [agent.rebooted]
