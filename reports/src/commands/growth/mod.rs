@@ -24,6 +24,12 @@ const FACTOR: usize = 10;
 /// The rows whose job itself needs more than linear work, each with the reason.
 const REASONS: &[(&str, &str)] = &[
     (
+        "simulated-agents",
+        "The instructions grow linearly, as `valgrind --tool=cachegrind` shows. But each round of \
+         pings visits the state of every agent. That of the small cluster fits into the \
+         processor's cache, and that of the large one must be read from memory.",
+    ),
+    (
         "versions-all-kept",
         "Each change stores the app's whole list of versions, in the format that the previous \
          release reads after a downgrade. By default that list is short.",
