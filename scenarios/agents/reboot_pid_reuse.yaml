@@ -13,5 +13,5 @@ faults:
   - { at: 50s, crash: all agents, for: 1s }
 liveness: { after: 70s, within: 90s }
 expect:
-  after_each_fault: { tasks.all-running: 14s }
+  after_each_fault: { agents.registered: 14s, views.agree: 14s, tasks.all-running: 14s }
   probes: [agent.rebooted]
