@@ -18,11 +18,13 @@ faults:
 operations:
   - { at: 1s, append: { to: master-1, value: before } }
   - { at: 1800ms, append: { to: master-1, value: after-the-copy } }
+  - { at: 3s, every: 50ms, times: 10, append: { to: master-1, value: more } }
   - { at: 5s, masters: { remove: master-2 } }
   - { at: 7s, masters: { remove: master-3 } }
   - { at: 9500ms, append: { to: master-1, value: only-on-two } }
   - { at: 17s, append: { to: [master-4, master-5], value: lost-if-taken } }
 liveness: { after: 20s, within: 20s }
 expect:
-  at_least: { appends: 2 }
+  at_least: { appends: 12 }
+  at_most: { appends: 12 }
   probes: [log.fenced, log.masters-changed]
