@@ -1,7 +1,7 @@
 # What breaks: MESOS-9501. Hosts reboot, process ids start again from one, and unrelated processes
 # get the ids that the journal has recorded.
 # What must hold: after a reboot no container counts as alive, whatever its process id. So the agent
-# does not wait for its former executors, and their tasks run again before that wait would end.
+# does not wait for its previous executors, and their tasks run again before that wait would end.
 cluster:
   masters: 3
   agents: 4
