@@ -11,6 +11,8 @@ faults:
   - { at: 2s, drop: { to: master-5, kind: fence }, for: 18s }
   - { at: 2s, disk: { of: master-4, cut: true }, for: 400ms }
   - { at: 9s, partition: { isolate: [master-5], against: masters }, for: 1s }
+  # The value stays unacknowledged. Otherwise `log.votes-when-caught-up` fails: the old incarnation
+  # regards itself as a voter until a candidate rejects its promise.
   - { at: 9400ms, drop: { from: master-4, to: master-1, kind: accepted }, for: 1s }
   - { at: 10s, partition: { isolate: [master-1], against: masters }, for: 10s }
   - { at: 10s, disk: { of: master-4, restore: true, unmarked: true }, for: 400ms }
@@ -18,6 +20,7 @@ faults:
 operations:
   - { at: 1s, append: { to: master-1, value: before } }
   - { at: 1800ms, append: { to: master-1, value: after-the-copy } }
+  # `restore` does nothing unless the journal is longer than the copy.
   - { at: 3s, every: 50ms, times: 10, append: { to: master-1, value: more } }
   - { at: 5s, masters: { remove: master-2 } }
   - { at: 7s, masters: { remove: master-3 } }

@@ -25,9 +25,9 @@ const FACTOR: usize = 10;
 const REASONS: &[(&str, &str)] = &[
     (
         "simulated-agents",
-        "The instructions grow linearly, as `valgrind --tool=cachegrind` shows. But each round of \
-         pings visits the state of every agent. That of the small cluster fits into the \
-         processor's cache, and that of the large one must be read from memory.",
+        "The instructions grow linearly, as `valgrind --tool=cachegrind` shows. But the state of \
+         the small cluster almost fits into the processor's cache, and that of the large one must \
+         be read from memory.",
     ),
     (
         "versions-all-kept",
