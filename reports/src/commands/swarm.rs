@@ -11,17 +11,31 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tepui_render::Table;
 
-/// All scenarios with random faults, both for the cluster and for the schedulers.
-const SWARMS: [&str; 9] = [
+/// The scenarios in `scenarios/swarm`, and those of the schedulers that have random faults.
+const SWARMS: [&str; 23] = [
     "scenarios/swarm/random_faults_3.yaml",
     "scenarios/swarm/random_faults_5.yaml",
     "scenarios/swarm/log_only_3.yaml",
     "scenarios/swarm/log_only_5.yaml",
     "scenarios/swarm/rolling_upgrade.yaml",
     "scenarios/swarm/stranded_agents.yaml",
-    "sim/schedulers/scenarios/services/swarm.yaml",
+    "sim/schedulers/scenarios/jobs/changes.yaml",
     "sim/schedulers/scenarios/jobs/swarm.yaml",
     "sim/schedulers/scenarios/ledger/chaos.yaml",
+    "sim/schedulers/scenarios/network/certificates.yaml",
+    "sim/schedulers/scenarios/network/swarm.yaml",
+    "sim/schedulers/scenarios/operator/backups.yaml",
+    "sim/schedulers/scenarios/operator/everything.yaml",
+    "sim/schedulers/scenarios/operator/routing.yaml",
+    "sim/schedulers/scenarios/operator/sharing.yaml",
+    "sim/schedulers/scenarios/services/adaptive.yaml",
+    "sim/schedulers/scenarios/services/adaptive_long.yaml",
+    "sim/schedulers/scenarios/services/failovers.yaml",
+    "sim/schedulers/scenarios/services/outages.yaml",
+    "sim/schedulers/scenarios/services/swarm.yaml",
+    "sim/schedulers/scenarios/sharing/everything.yaml",
+    "sim/schedulers/scenarios/sharing/failovers.yaml",
+    "sim/schedulers/scenarios/sharing/restarts.yaml",
 ];
 
 /// What to run.
@@ -100,7 +114,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     }
     report.text(
         "Each seed simulates a different history of a cluster. Processes, hosts, disks, clocks and \
-         the network fail at random. Then a quorum of masters is restored, and the cluster must \
+         the network fail at random, as far as the scenario allows. Then the cluster must \
          converge.",
     );
     report.table(figures);
