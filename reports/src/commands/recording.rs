@@ -44,6 +44,7 @@ struct Measured {
     seconds: f64,
     cpu: Cpu,
     bytes_peak: u64,
+    recording: String,
 }
 
 #[derive(Deserialize)]
@@ -69,13 +70,20 @@ fn cost(profile: &Profile) -> f64 {
 /// Measures and writes `recording.md`.
 ///
 /// # Errors
-/// If a task does not run, or if everything takes too long.
+/// If a task does not run, if the recording is incomplete, or if everything takes too long.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let agents = options.agents.to_string();
     let tasks = options.tasks.to_string();
     let measure = |size: &str| -> Result<[f64; 3], Error> {
         let arguments = ["tasks", "--agents", &agents, "--tasks", &tasks];
         let one: Measured = setup.measure_with(&[("TEPUI_RECORDING_SIZE", size)], &arguments)?;
+        // A recorder that has paused costs nothing.
+        if size != "off" && one.recording != "complete" {
+            return Err(Error(format!(
+                "the recording of at most {size} is {}: raise --size",
+                one.recording
+            )));
+        }
         Ok([
             one.seconds,
             one.cpu.master,

@@ -77,7 +77,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.table(table);
     report.text(
         "All agents are simulated, but only the affected apps: those that are changed, or that \
-         lose an instance. All other tasks only occupy resources. Every change here fits; a change \
+         lose an instance. All other tasks only occupy resources. No run here fails; a change \
          that never completes takes longer, because it is simulated until its deadline.",
     );
     report.write(setup, "rehearsal")

@@ -145,7 +145,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.text(format!(
         "Masters and schedulers are real processes, and share one host with the agents and the \
          client. A simulated agent is a connection that reports each task as running at once. \
-         The tables show the median and the longest time. Rounds: {rounds}."
+         The tables show the median and the longest time. Rounds: {rounds}. Storing and starting \
+         all apps or jobs is measured once."
     ));
     let mut failures = Vec::new();
     for part in small_parts().into_iter().chain(large_parts(apps)) {

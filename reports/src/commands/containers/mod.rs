@@ -113,6 +113,7 @@ fn launches(options: &Options, driver: &mut Driver, report: &mut Report) -> Resu
          with the driver of the `launch` report, and enforced no limits."
     ));
     let rate = launches::many(driver, options.many, &work)?;
+    driver.check_all_finished()?;
     let mut table = Table::new(&["many containers", "per second", "lost"]);
     let name = format!(
         "{} programs of the host, at most 64 at a time",
