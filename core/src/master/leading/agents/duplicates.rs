@@ -313,9 +313,10 @@ impl Leading {
         if has_moved && self.duplicates.is_original(id, claimant.info, used_at) {
             return Verdict::AcceptOriginal;
         }
-        // This host's volumes were refused as a copy before. The original agent has run since that
-        // refusal, so its volumes are newer, even if it has not stored a later time of use yet.
-        if claimant.has_refused_volumes() {
+        // The original agent has run since this copy was made, so the copy is outdated whatever its
+        // time of use. That matters even without volumes, and even if the agent is unreachable: the
+        // copy would report the agent's tasks as gone, although they still run or have finished.
+        if was_refused {
             return Verdict::Refuse(ConflictKind::OlderCopy);
         }
         if let Some(accepted) = accepted
@@ -323,7 +324,7 @@ impl Leading {
         {
             return if used_at >= accepted.used_at {
                 Verdict::Accept
-            } else if has_moved || was_refused {
+            } else if has_moved {
                 Verdict::Refuse(ConflictKind::OlderCopy)
             } else if has_booted {
                 // The volumes are older, at the same address and after a reboot: an operator has
@@ -334,11 +335,6 @@ impl Leading {
                 // only because the report was delayed on an earlier connection.
                 Verdict::Accept
             };
-        }
-        // Refuse such a copy of the agent only until the agent is marked unreachable. Its tasks are
-        // then replaced, so a copy without data is harmless.
-        if was_refused && self.agents.unreachable_since(id).is_none() {
-            return Verdict::Refuse(ConflictKind::OlderCopy);
         }
         if !has_moved || accepted.is_some() {
             return Verdict::Accept;

@@ -201,6 +201,31 @@ fn a_refused_copy_with_volumes_stays_refused() {
 }
 
 #[test]
+fn a_refused_copy_without_volumes_does_not_replace_the_agent() {
+    let (mut harness, id) = with_original();
+    let copy = Host {
+        is_duplicate: true,
+        ..MOVED
+    };
+    let returns = |harness: &mut Harness, from: u64| {
+        let report = Reregistration {
+            info: copy.info(Some(id.as_str())),
+            kept: Resources::EMPTY,
+            work_dir: Some(copy.work_dir()),
+            ..reregistration(id.as_str(), from, Vec::new())
+        };
+        answer(harness, from, ToMaster::Reregister(Arc::new(report)))
+    };
+    harness.disconnect(2);
+    assert_eq!(returns(&mut harness, 3), Answer::Refused);
+    harness.wait(Duration::from_secs(3600));
+    assert!(harness.registry.unreachable().contains_key(&id));
+    let mut harness = harness.fail_over();
+    assert_eq!(returns(&mut harness, 4), Answer::Refused);
+    assert_eq!(ORIGINAL.returns(&mut harness, &id, 5), Answer::Accepted);
+}
+
+#[test]
 fn an_older_copy_is_refused_while_the_agent_is_away() {
     let (mut harness, id) = with_original();
     harness.disconnect(2);
