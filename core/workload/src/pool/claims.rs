@@ -5,6 +5,7 @@
 //! gathered for it.
 
 use super::claimed::{ClaimRank, ClaimTerms, Claimed, Surroundings};
+use super::interest::Interest;
 use super::supply::Supply;
 use super::{GROUP_BY_TIMEOUT, Needs, Pool};
 use crate::Census;
@@ -118,6 +119,26 @@ impl Claims {
         chosen.iter().map(|(_, name)| Arc::clone(name)).collect()
     }
 
+    /// Replaces `sent`. The master ends a claim that is left out, and never reports on it again.
+    /// Its work may still wait, for example because no suitable agent is left.
+    fn set_sent(&mut self, claims: Vec<Claim>, interest: &mut Interest) {
+        let previous = core::mem::replace(&mut self.sent, claims);
+        let remaining = names(&self.sent);
+        for name in names(&previous).difference(&remaining) {
+            let Some(claimed) = self.all.get_mut(*name) else {
+                continue;
+            };
+            // An unservable claim holds nothing, and its status keeps it behind the others.
+            if !claimed.is_unservable() {
+                claimed.status = None;
+            }
+            if !claimed.kept.is_empty() {
+                claimed.kept.clear();
+                interest.wake();
+            }
+        }
+    }
+
     /// Returns the call that replaces the scheduler's claims, if one is needed. With `must_repeat`,
     /// unchanged claims are sent too.
     pub(super) fn call(
@@ -125,6 +146,7 @@ impl Claims {
         now: Time,
         around: &Surroundings<'_>,
         must_repeat: bool,
+        interest: &mut Interest,
     ) -> Option<Call> {
         self.run_timers(now);
         let is_overdue = self.repeat_at.take_if(|at| *at <= now).is_some();
@@ -135,8 +157,10 @@ impl Claims {
                 let claim = self.all.get_mut(&name).and_then(|one| one.claim(around));
                 claims.extend(claim.cloned());
             }
-            is_needed |= claims != self.sent;
-            self.sent = claims;
+            if claims != self.sent {
+                is_needed = true;
+                self.set_sent(claims, interest);
+            }
         }
         if !is_needed {
             return None;
@@ -150,6 +174,10 @@ impl Claims {
         self.repeat_at = (!self.are_answered()).then_some(now + wait);
         Some(Call::Claims(self.sent.clone()))
     }
+}
+
+fn names(claims: &[Claim]) -> BTreeSet<&str> {
+    claims.iter().map(|claim| claim.name.as_str()).collect()
 }
 
 /// Whether `after` holds at least as much as `before` on each agent.
@@ -234,11 +262,12 @@ impl Pool {
     /// Records the master's report on the scheduler's claims.
     pub fn on_claims(&mut self, statuses: &[ClaimStatus]) {
         let claims = &mut self.claims;
+        let sent = names(&claims.sent);
         for status in statuses {
             let Some(claimed) = claims.all.get_mut(status.name.as_str()) else {
                 continue;
             };
-            if !claimed.is_due {
+            if !claimed.is_due || !sent.contains(status.name.as_str()) {
                 // The status is about an earlier claim with the same name.
                 continue;
             }
@@ -341,6 +370,7 @@ impl Pool {
             region: self.agents.region(),
             agents: &self.agents,
         };
-        calls.extend(self.claims.call(now, &around, must_repeat));
+        let interest = &mut self.interest;
+        calls.extend(self.claims.call(now, &around, must_repeat, interest));
     }
 }

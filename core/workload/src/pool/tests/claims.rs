@@ -195,6 +195,42 @@ fn later_work_gets_held_capacity_only_after_the_hold_has_ended() {
 }
 
 #[test]
+fn nothing_is_kept_for_a_claim_that_is_no_longer_sent() {
+    let lose_all_agents: fn(&mut Pool) = |pool| {
+        let mut terms = terms("app", 0);
+        terms.only = vec![AgentId::new("b").unwrap()];
+        terms.avoid = terms.only.clone();
+        pool.claim(terms, &needs(4, &[]), 1, &Census::default());
+    };
+    let crowd_out: fn(&mut Pool) = |pool| {
+        for number in 0..CLAIMS_MAX {
+            let mut terms = terms(&format!("older{number}"), -1);
+            terms.hold_for = Some(Duration::from_secs(1));
+            pool.claim(terms, &needs(4, &[]), 1, &Census::default());
+        }
+    };
+    for end_claim in [lose_all_agents, crowd_out] {
+        let mut pool = claiming_pool();
+        claim_of(&mut pool, &needs(4, &[]), 1, &Census::default()).unwrap();
+        let holding = [status("app", ClaimState::Holding, "cpus:2")];
+        pool.on_claims(&holding);
+        give(&mut pool, &[offer("a", "cpus:3", "")]);
+        pool.keep_held("app");
+        settle(&mut pool, 300, true);
+
+        end_claim(&mut pool);
+        let calls = settle(&mut pool, 400, true);
+        assert!(calls.iter().any(|call| matches!(call, Call::Revive { .. })));
+        // The master sent this report before it received the call.
+        pool.on_claims(&holding);
+        assert_eq!(pool.explain_claim("app"), None);
+        give(&mut pool, &[offer("a", "cpus:3", "")]);
+        pool.keep_held("app");
+        assert_eq!(place(&mut pool, &needs(1, &[]), 3, "").len(), 3);
+    }
+}
+
+#[test]
 fn claims_that_never_fit_give_way_if_there_are_too_many() {
     let mut pool = claiming_pool();
     for number in 0..=CLAIMS_MAX {
