@@ -116,10 +116,17 @@ impl Pool {
             };
             let with_held = demand.claim.and_then(|name| self.with_kept(name, supply));
             let supply = with_held.as_ref().unwrap_or(supply);
-            findings.has_other_region |= !census.allows_region_of(&supply.agent);
             let reasons = test.reasons(supply);
-            tally.add(reasons.iter().next());
+            let first = reasons.iter().next();
+            let is_remote = !census.allows_region_of(&supply.agent);
+            if is_remote && first == Some(Reason::UnfulfilledConstraint) {
+                findings.remote += 1;
+            }
+            tally.add(first);
             findings.add(reasons, supply.capacity(), || {
+                if is_remote {
+                    return None;
+                }
                 let uneven = || {
                     if test.is_uneven {
                         census.groupings().next()

@@ -25,8 +25,9 @@ pub(crate) struct Findings<'a> {
     most: [Amounts; Reason::ALL.len()],
     /// The first constraint that was violated.
     constraint: Option<String>,
-    /// Whether an agent is ruled out because it is in another region than the masters.
-    pub(crate) has_other_region: bool,
+    /// How many of the agents that count for [`Reason::UnfulfilledConstraint`] are ruled out
+    /// because they are in another region than the masters.
+    pub(crate) remote: usize,
 }
 
 impl<'a> Findings<'a> {
@@ -40,7 +41,7 @@ impl<'a> Findings<'a> {
             counts: Default::default(),
             most: Default::default(),
             constraint: None,
-            has_other_region: false,
+            remote: 0,
         }
     }
 
@@ -104,6 +105,25 @@ impl<'a> Findings<'a> {
         format!("No offer fits: {}.", parts.join("; "))
     }
 
+    fn constraint_clause(&self) -> String {
+        let mut parts = Vec::new();
+        let local = self.counts[Reason::UnfulfilledConstraint as usize] - self.remote;
+        if local > 0 {
+            let agents = agents(local);
+            parts.push(match &self.constraint {
+                Some(constraint) => format!("constraints such as {constraint} rule out {agents}"),
+                None => format!("constraints rule out {agents}"),
+            });
+        }
+        if self.remote > 0 {
+            let agents = agents(self.remote);
+            parts.push(format!(
+                "another region on {agents} (only work with a constraint on @region runs there)"
+            ));
+        }
+        parts.join("; ")
+    }
+
     fn clause(&self, reason: Reason) -> String {
         let needs = self.needs;
         let agents = agents(self.counts[reason as usize]);
@@ -123,13 +143,7 @@ impl<'a> Findings<'a> {
                 )
             }
             Reason::UnfulfilledRole => format!("resources of another role on {agents}"),
-            Reason::UnfulfilledConstraint => match &self.constraint {
-                Some(constraint) => format!("constraints such as {constraint} rule out {agents}"),
-                None if self.has_other_region => format!(
-                    "another region on {agents} (only work with a constraint on @region runs there)"
-                ),
-                None => format!("constraints rule out {agents}"),
-            },
+            Reason::UnfulfilledConstraint => self.constraint_clause(),
             Reason::NoCorrespondingReservationFound => {
                 format!("the instance's volume is not among the free resources of {agents}")
             }

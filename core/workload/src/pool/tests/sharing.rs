@@ -64,6 +64,23 @@ fn only_work_with_a_constraint_on_regions_leaves_the_masters_region() {
 }
 
 #[test]
+fn an_explanation_counts_other_regions_apart_from_constraints() {
+    let mut pool = pool(&[]);
+    pool.set_region(Some("home"));
+    give(&mut pool, &[in_region("a", "home"), in_region("b", "far")]);
+    settle(&mut pool, 0, true);
+    let needs = needs(1, &[]);
+    let demand = Demand::new(&needs, 1);
+    let waiting = Waiting::new(at(0));
+    let why = pool.explain(at(0), &demand, &census("hostname:IS:b"), &waiting, 9);
+    assert_eq!(
+        why.sentence,
+        "No offer fits: constraints such as hostname:IS:b rule out 1 agent; another region on 1 \
+         agent (only work with a constraint on @region runs there)."
+    );
+}
+
+#[test]
 fn tasks_that_start_together_take_nothing_unless_all_fit() {
     let mut pool = pool(&[offer("a", "cpus:4", ""), offer("b", "cpus:2", "")]);
     let needs = needs(2, &[]);
