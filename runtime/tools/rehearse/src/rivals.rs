@@ -39,7 +39,8 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
     // If the change removes an app, waiting apps compete for its resources: they are offered at the
     // same time as the new apps request theirs.
     let races = !change.orders.removed.is_empty() && cluster.apps.values().any(Service::waits);
-    if searched.is_none() && hit.is_none() && !has_load && !races {
+    let holder = app_with_hold(cluster, change);
+    if searched.is_none() && hit.is_none() && holder.is_none() && !has_load && !races {
         return None;
     }
     let verdicts = verdicts(cluster, change, seeds)?;
@@ -47,6 +48,11 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
         if let Verdict::CannotTell(
             why @ (Uncertainty::HiddenLoad | Uncertainty::Claimed(_) | Uncertainty::Gang(_)),
         ) = verdict
+        {
+            return Some(why.to_string());
+        }
+        if holder.is_some()
+            && let Verdict::CannotTell(why @ Uncertainty::Held(_)) = verdict
         {
             return Some(why.to_string());
         }
@@ -68,7 +74,24 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
     let restarts =
         |name| format!("{name} loses tasks, and their replacements may take the capacity first.");
     let race = races.then(|| Uncertainty::HiddenLoad.to_string());
-    searched.map(rescued).or(hit.map(restarts)).or(race)
+    let held = holder.map(|id| format!("The change may need capacity that is held for {id}."));
+    let rival = searched.map(rescued).or(hit.map(restarts));
+    rival.or(race).or(held)
+}
+
+/// An app for which the master holds capacity that the change could take. In the runs, that
+/// capacity is free until the app claims it again, and the master may then choose other agents.
+fn app_with_hold<'a>(cluster: &'a Cluster, change: &Change) -> Option<&'a str> {
+    let scheduler = &cluster.framework_of_apps()?.info.id;
+    let has_rival = |id: &String| {
+        change.removes_hosts()
+            || change.orders.job.is_some()
+            || change.orders.after.keys().any(|changed| changed != id)
+    };
+    let claim = cluster.export.claims.iter().find(|claim| {
+        claim.framework_id == *scheduler && claim.has_holds() && has_rival(&claim.name)
+    })?;
+    Some(&claim.name)
 }
 
 fn rescued(app: &App) -> String {
@@ -112,6 +135,12 @@ fn verdicts(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<Vec<Ver
                 .predict(scheduler, request, true)
                 .map(|one| one.verdict),
         );
+    }
+    if let Some(job) = &change.orders.job
+        && let Some(framework) = cluster.framework_of_jobs()
+        && let Some(id) = &framework.info.id
+    {
+        verdicts.extend(capacity.run(id, job));
     }
     for seed in seeds.iter().filter(|_| change.removes_hosts()) {
         let lost = change.lost(*seed);
