@@ -53,6 +53,20 @@ impl<'a, L: Replicated> Context<'a, L> {
         })
     }
 
+    /// Whether the agent is in another region than the masters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_remote(&self, agent: &AgentInfo) -> bool {
+        let home = self.world.nodes.iter().find_map(|node| match &node.spec {
+            Spec::Master(config) => config.leading.region.as_ref(),
+            _ => None,
+        });
+        match (home, &agent.domain) {
+            (Some(home), Some(domain)) => domain.region != *home,
+            _ => false,
+        }
+    }
+
     /// The run's counters and checkers.
     #[doc(hidden)]
     #[must_use]

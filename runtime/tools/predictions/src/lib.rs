@@ -94,6 +94,12 @@ fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     if has_sharing(seed) {
         cluster.add_sharing(&mut rng.fork("sharing"), true);
     }
+    // If the history alone breaks an invariant, this scenario repeats the failure.
+    write(
+        directory,
+        "truth.yaml",
+        &simulated::scenario(&cluster, None),
+    )?;
     let before = simulated::state(&cluster, None, seed)?;
     let Some((change, features)) = Change::draw(&mut rng, &cluster, &before) else {
         return Ok(None);
@@ -208,7 +214,12 @@ mod tests {
             (91_077, "the same, during a rehearsal"),
             (95_153, "a waiting app that takes what a removed one frees"),
             (97_707, "scaling down while an instance waits"),
+            (111_491, "a job that needs what is held for a pod"),
+            (111_515, "a claim whose last agent cannot use the network"),
             (111_866, "a random port that takes a fixed one"),
+            (115_247, "a submission that fits only in another region"),
+            (116_183, "a job that needs what is held for an app"),
+            (119_683, "an app that needs what is held for another one"),
         ];
         for (seed, cause) in seeds {
             results.add_simulated(seed, directory.path()).unwrap();

@@ -74,6 +74,8 @@ pub(super) fn any(cx: &Context<'_>, rng: &mut Rng, settings: &Settings, name: &s
         submission.array = Some(Indices::range(1, last));
         submission.running_max = rng.chance(1, 5).then(|| pick(rng, &[1, 2]));
     }
+    // Only work with a constraint on `@region` leaves the masters' region.
+    hosts.retain(|host| !cx.is_remote(host));
     Work {
         submission: Arc::new(submission),
         size,
