@@ -3,6 +3,7 @@
 //! tasks.
 
 use super::Service;
+use super::held::is_new;
 use super::tasks::{Class, Condition};
 use crate::Config;
 use crate::api::ActionKind;
@@ -31,6 +32,10 @@ impl Service {
         // Without `rollout`, a passed health check is enough, as in Marathon.
         if !app.health_checks.is_empty() && app.rollout == Rollout::default() {
             return false;
+        }
+        // Once a task of the previous version is ready, a canary can be killed in its favour.
+        if self.refill_version().is_some() && self.tasks.count(is_new) > 0 {
+            return true;
         }
         // A new task must wait for its minimum uptime only if it replaces another task, because the
         // kill of that other task depends on it.
