@@ -298,3 +298,29 @@ fn backups_of_volumes_are_deleted_only_by_order_or_retention() {
     ];
     reach("operator/backups", 6, &probes);
 }
+
+/// Runs seeds of `scenarios/NAME.yaml` that reach a rare case.
+fn repeat(name: &str, seeds: &[u64]) {
+    for &seed in seeds {
+        check(format!("scenarios/{name}.yaml"), &schedulers(), seed..=seed);
+    }
+}
+
+#[test]
+fn a_rollback_uses_no_secret_value_that_fails() {
+    // The secret is corrected during its restart, and the next restart misses its deadline.
+    repeat("services/adaptive", &[1890]);
+    // A group's deployment takes over the restart, and fails in another app.
+    repeat("services/adaptive_long", &[561]);
+}
+
+#[test]
+fn the_failure_of_a_corrected_secret_is_forgotten_when_its_deployment_ends() {
+    repeat("services/adaptive_long", &[183, 1822]);
+}
+
+#[test]
+fn a_task_of_the_previous_version_replaces_a_canary_only_after_its_minimum_uptime() {
+    repeat("services/adaptive", &[1859]);
+    repeat("services/adaptive_long", &[1746]);
+}

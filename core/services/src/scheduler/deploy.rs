@@ -87,6 +87,8 @@ impl Services {
                 service.confirm_secrets(cx);
             }
             service.end_action(cx);
+            // The failure of a secret that has been corrected was kept for this action.
+            service.review_secrets(cx);
         });
         if let Some(id) = self.deployments.finish_action(app) {
             self.end_steps(&id, turn);

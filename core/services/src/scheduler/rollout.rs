@@ -278,6 +278,10 @@ impl Services {
                 service.mark_secrets_failed(reverts, cx);
             });
         }
+        let mut with_failed_secrets = self.mark_secrets_of_others(app, plan, reverts, turn);
+        if has_unproven_secrets {
+            with_failed_secrets.insert(app.clone());
+        }
         // Store why the deployment failed, so that `cancel` reports this failure instead of a plain
         // cancellation.
         self.failure = Some(why.clone());
@@ -296,7 +300,7 @@ impl Services {
             let mut outcome = Outcome::Failed;
             // Do not report the app as rolled back if it still receives the secret value that made
             // it fail.
-            let keeps_cause = has_unproven_secrets && id == app && !self.has_reverted_secrets(id);
+            let keeps_cause = with_failed_secrets.contains(id) && !self.has_reverted_secrets(id);
             if successor.is_some()
                 && !keeps_cause
                 && let Ok(index) = targets.binary_search_by(|target| target.id.cmp(id))

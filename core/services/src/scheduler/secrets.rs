@@ -5,6 +5,7 @@ use crate::api::{Change, Deployment};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
 use crate::service::Service;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_workload::SecretVersions;
@@ -87,6 +88,28 @@ impl Services {
             .get(id)
             .and_then(Service::unapproved)
             .is_some()
+    }
+
+    /// Handles the restarts for changed secrets that `plan` has taken over, when it fails in
+    /// another app, `failed_in`. The new values count as failed in each app that they crash, so
+    /// that its rollback does not use them. Returns those apps.
+    pub(super) fn mark_secrets_of_others(
+        &mut self,
+        failed_in: &PathId,
+        plan: &Deployment,
+        reverts: bool,
+        turn: &mut Turn<'_>,
+    ) -> BTreeSet<PathId> {
+        let mut marked = BTreeSet::new();
+        for app in plan.apps.iter().filter(|app| app.id != *failed_in) {
+            self.with_service(&app.id, turn, |service, cx| {
+                if service.crashes_with_new_secrets() {
+                    service.mark_secrets_failed(reverts, cx);
+                    marked.insert(app.id.clone());
+                }
+            });
+        }
+        marked
     }
 
     /// Pins the apps of a rollback to the secret values that worked. Call this before the rollback

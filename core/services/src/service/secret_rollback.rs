@@ -112,6 +112,16 @@ impl Service {
         restart.is_some_and(|restart| Some(restart.config) == self.config())
     }
 
+    /// Whether a restart for changed secrets has no outcome yet, but tasks have crashed and no new
+    /// one is ready. The app may have no action, if a deployment has taken over the restart for a
+    /// later step.
+    pub fn crashes_with_new_secrets(&self) -> bool {
+        let mut failed = self.secret_state.failed.iter();
+        let has_outcome = failed.any(|(name, one)| self.secrets.get(name) == Some(&one.version));
+        let is_crashing = self.delay.is_some() && self.new_ready_count() == 0;
+        self.is_secret_restart() && !has_outcome && is_crashing
+    }
+
     /// Forgets the last restart for changed secrets, unless it created the active configuration.
     /// Call this when the secret versions that tasks receive have changed.
     pub(super) fn forget_earlier_secret_restart(&mut self) {
@@ -125,7 +135,7 @@ impl Service {
     /// If all instances are ready, records their secret versions as the last ones that worked.
     ///
     /// A *pin* makes tasks receive the previous value of a secret whose new value has failed.
-    pub(super) fn review_secrets(&mut self, cx: &mut Context<'_>) {
+    pub fn review_secrets(&mut self, cx: &mut Context<'_>) {
         if self.secrets.is_empty() && self.secret_state == SecretState::default() {
             return;
         }
@@ -180,8 +190,18 @@ impl Service {
     pub fn confirm_secrets(&mut self, cx: &mut Context<'_>) {
         // `pinned_until` is the version of the last rollback.
         let is_rollback = self.config() <= Some(self.secret_state.pinned_until);
+        let mut worked = BTreeMap::new();
+        for (name, version) in &self.secrets {
+            // If the secret changed again during the update, the tasks may work only because they
+            // received that newer value.
+            if cx.shared.secrets.get(name) <= Some(*version) {
+                worked.insert(name.clone(), *version);
+            } else if let Some(earlier) = self.secret_state.worked.get(name) {
+                worked.insert(name.clone(), *earlier);
+            }
+        }
         let confirmed = SecretState {
-            worked: self.secrets.clone(),
+            worked,
             ..SecretState::default()
         };
         if !is_rollback && self.secret_state != confirmed {
