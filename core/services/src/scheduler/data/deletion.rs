@@ -292,10 +292,23 @@ impl Services {
                 update_id,
             });
         }
-        if let Some(key) = self.data.deletions.by_operation.get(operation_id).cloned()
-            && status.state == OperationState::Finished
-        {
-            self.forget_volume(&key, turn);
+        let Some(key) = self.data.deletions.by_operation.get(operation_id).cloned() else {
+            return;
+        };
+        match status.state {
+            OperationState::Finished => self.forget_volume(&key, turn),
+            OperationState::Pending | OperationState::Recovering => {}
+            OperationState::Failed
+            | OperationState::Error
+            | OperationState::Dropped
+            | OperationState::Unreachable
+            | OperationState::GoneByOperator
+            | OperationState::Unknown => {
+                // A confirmation may never arrive, so the next offer decides. A retry alone is not
+                // enough: if its `CREATE` was lost too, the volume is never offered again.
+                self.data.deletions.forget_sent(&key);
+                self.shared.sweep(turn.now);
+            }
         }
     }
 
