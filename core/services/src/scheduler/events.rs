@@ -155,6 +155,7 @@ impl Services {
         if status.state.is_terminal() {
             turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {
+            self.dispute_volumes_of_unknown_task(status, turn);
             // Tasks are stored before they are launched, so an unknown task is one that the
             // scheduler has given up on. Kill it.
             let agent_id = status.agent_id.clone();

@@ -347,6 +347,14 @@ impl Service {
             .collect()
     }
 
+    /// Returns the reservations that stay idle while the app has this many instances. They need not
+    /// be marked as stopped, because a rolling update can lower the number of instances too.
+    pub fn surplus_reservations(&self, instances: usize) -> BTreeSet<&Arc<str>> {
+        let Reservations { all, idle } = &self.reservations;
+        let count = all.len().saturating_sub(instances);
+        idle.iter().rev().take(count).map(|(_, key)| key).collect()
+    }
+
     /// Removes the reservation `name` from the app, without deleting its volumes, and returns what
     /// is needed to attach it again. The caller must record in the same step what becomes of it,
     /// such as that it is kept or deleted. Returns `None` if the app has no such reservation.

@@ -6,7 +6,7 @@
 //! beside it, while a replaced or kept volume does not.
 
 use super::{Services, Turn};
-use crate::api::{Retention, VolumeState};
+use crate::api::{Retention, Task, VolumeState};
 use crate::definition::{PathId, Version};
 use crate::keys::SEARCH;
 use crate::service::{Shared, Timer};
@@ -14,6 +14,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
+use tepui_core::model::TaskStatus;
 use tepui_core::scheduler::replicated::{Entries, RESCUED};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
@@ -171,6 +172,47 @@ impl Services {
         }
         self.store_search(turn.step);
         self.touched.extend(self.services.keys().cloned());
+    }
+
+    /// Marks volumes as disputed if an unknown task may be running on them, although the backup of
+    /// the masters lists them as left over from a scale-down. The app would otherwise return to the
+    /// volumes that it used at the time of the backup. Offers cannot show this change, because an
+    /// idle volume keeps its CPUs and memory.
+    pub(in super::super) fn dispute_volumes_of_unknown_task(
+        &mut self,
+        status: &TaskStatus,
+        turn: &mut Turn<'_>,
+    ) {
+        if !self.data.search.was_rescued() {
+            return;
+        }
+        let Some(id) = PathId::of_task(&Task::instance_of(&status.task_id)) else {
+            return;
+        };
+        let (Some(definition), Some(service)) = (self.catalog.app(&id), self.services.get(&id))
+        else {
+            return;
+        };
+        // A suspended app resumes on its first volume.
+        let instances = definition.app.most_instances().max(1);
+        let surplus = service.surplus_reservations(instances as usize);
+        let mut disputed = Vec::new();
+        for (key, agent) in service.reservations() {
+            if status.agent_id.as_ref() != Some(&agent.id) {
+                continue;
+            }
+            if !surplus.contains(key) {
+                // A status does not name the task's volume, and a restart of this instance explains
+                // the task. An ordinary restart must not block the app.
+                return;
+            }
+            if service.is_unverified(key) {
+                disputed.push(Arc::clone(key));
+            }
+        }
+        for key in &disputed {
+            self.detach_as_replaced(key, Retention::Disputed, turn);
+        }
     }
 
     /// Checks a volume's record against an offer of the volume, if the record comes from a backup
