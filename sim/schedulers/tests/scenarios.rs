@@ -324,3 +324,19 @@ fn a_task_of_the_previous_version_replaces_a_canary_only_after_its_minimum_uptim
     repeat("services/adaptive", &[1859]);
     repeat("services/adaptive_long", &[1746]);
 }
+
+#[test]
+fn a_deletion_ends_if_its_volume_was_never_created() {
+    repeat("services/adaptive", &[1675]);
+}
+
+#[test]
+fn a_rescue_notices_that_an_app_has_moved_to_a_surplus_volume() {
+    repeat("operator/routing", &[580]);
+}
+
+#[test]
+fn a_refused_clone_reports_no_task_as_gone() {
+    repeat("operator/sharing", &[142, 1085]);
+    repeat("operator/everything", &[1085]);
+}
