@@ -180,6 +180,7 @@ impl Service {
             .count(|c| c.condition == Condition::Ready && !c.is_outdated);
         state.restart.is_none()
             && state.failed.is_empty()
+            && (self.has_its_secrets(known) || !self.restarts_for_secrets())
             && !self.has_old_secret(known)
             && ready >= self.wanted().max(1)
     }
@@ -190,14 +191,15 @@ impl Service {
     pub fn confirm_secrets(&mut self, cx: &mut Context<'_>) {
         // `pinned_until` is the version of the last rollback.
         let is_rollback = self.config() <= Some(self.secret_state.pinned_until);
-        let mut worked = BTreeMap::new();
-        for (name, version) in &self.secrets {
+        let mut worked = self.secrets.clone();
+        for (name, version) in &mut worked {
             // If the secret changed again during the update, the tasks may work only because they
-            // received that newer value.
-            if cx.shared.secrets.get(name) <= Some(*version) {
-                worked.insert(name.clone(), *version);
-            } else if let Some(earlier) = self.secret_state.worked.get(name) {
-                worked.insert(name.clone(), *earlier);
+            // received that newer value. So prefer a value that is known to have worked.
+            if self.restarts_for_secrets()
+                && cx.shared.secrets.get(name) != Some(*version)
+                && let Some(earlier) = self.secret_state.worked.get(name)
+            {
+                *version = *earlier;
             }
         }
         let confirmed = SecretState {
