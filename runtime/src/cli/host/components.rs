@@ -68,9 +68,8 @@ impl Host {
     /// The advice for a host whose identity can no longer be used.
     pub(super) fn how_to_join_again(directory: &Path) -> String {
         let stop = match units::exist_for(directory) {
-            // systemctl waits only for the units that it is given.
-            true => "run 'systemctl stop tepui.target tepui-master tepui-agent'",
-            false => "stop the host",
+            true => format!("run '{}'", units::STOP),
+            false => String::from("stop the host"),
         };
         let directory = directory.display();
         format!("{stop}, move {directory} away, and run 'tepui join ADDRESS TOKEN'")

@@ -16,6 +16,8 @@ const DIRECTORY: &str = "/var/lib/tepui/node";
 const TARGET: &str = "tepui.target";
 
 pub(super) const START: &str = "systemctl enable --now tepui.target";
+/// `systemctl` waits only for the units that it is given, and these two stop last.
+pub(super) const STOP: &str = "systemctl stop tepui.target tepui-master tepui-agent";
 pub(super) const RESTART: &str = "systemctl restart tepui.target";
 
 /// The users other than root as which the systemd units run.
@@ -77,7 +79,7 @@ fn restarts_cleanly(role: Role) -> bool {
 pub(super) fn check_stopped(directory: &Path) -> Result<(), Failure> {
     match exist_for(directory) && Role::ALL.into_iter().any(is_active) {
         true => Err(Failure::usage(format!(
-            "systemd runs this host: stop it first, with 'systemctl stop {TARGET}'"
+            "systemd runs this host: stop it first, with '{STOP}'"
         ))),
         false => Ok(()),
     }

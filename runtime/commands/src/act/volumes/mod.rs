@@ -95,7 +95,7 @@ enum Verb {
         #[command(flatten)]
         steps: Steps,
     },
-    /// Detach a volume from its app and keep it. The instance starts on an empty volume.
+    /// Detach a volume from its app and keep it. The instance starts on an idle or empty volume.
     #[command(visible_alias = "detach")]
     SetAside {
         /// The volume's full ID.

@@ -125,7 +125,15 @@ impl<'c> Changer<'c, '_, '_> {
             if volume.task_id.is_some() && !is_absent(self.agent(&volume.agent_id)?.as_ref()) {
                 return Err(failed(format!("a task uses {id}: scale {app} down first")));
             }
-            effects.push("Its instance starts on a new, EMPTY volume.".into());
+            let own = attached(self.all, app);
+            if own.iter().any(|one| one.id != *id && one.task_id.is_none()) {
+                effects.push(format!(
+                    "Its instance starts on an idle volume of {app}, with that volume's data. If \
+                     other instances need all of those, it starts on a new, EMPTY volume."
+                ));
+            } else {
+                effects.push("Its instance starts on a new, EMPTY volume.".into());
+            }
             typed = Some(app.clone());
         } else if volume.state == "unknown" && self.lacks_volume(app) {
             effects.push(format!(
