@@ -78,6 +78,28 @@ fn an_app_returns_to_the_value_that_worked_until_the_secret_is_corrected() {
 }
 
 #[test]
+fn a_value_that_was_replaced_during_its_update_is_only_the_last_resort() {
+    for (had_secret, expected) in [(true, "1"), (false, "2")] {
+        let first = if had_secret { web() } else { app("/web", 2) };
+        let mut bench = ready(&first);
+        store(&mut bench, 2, &[1]);
+        if !had_secret {
+            bench.change(put(&web()));
+        }
+        store(&mut bench, 3, &[1, 2]);
+        let update = bench.view("/web").deployment;
+        for task in bench.offer() {
+            bench.report(&task.task_id, TaskState::Running);
+        }
+        bench.wait(DEADLINE / 2);
+        bench.reap();
+        assert_ne!(bench.view("/web").deployment, update);
+        miss_deadline(&mut bench);
+        assert_eq!(next_pin(&mut bench).as_deref(), Some(expected));
+    }
+}
+
+#[test]
 fn tasks_that_started_with_the_failed_value_are_replaced() {
     let mut bench = ready(&web());
     store(&mut bench, 2, &[1]);
