@@ -90,9 +90,9 @@ impl Services {
             .is_some()
     }
 
-    /// Handles the restarts for changed secrets that `plan` has taken over, when it fails in
-    /// another app, `failed_in`. The new values count as failed in each app that they crash, so
-    /// that its rollback does not use them. Returns those apps.
+    /// Call this when `plan` has failed in the app `failed_in`. Its other apps may be in the middle
+    /// of a restart for changed secrets. If such an app is crashing, this marks the new values as
+    /// failed, so that the rollback does not use them. Returns the marked apps.
     pub(super) fn mark_secrets_of_others(
         &mut self,
         failed_in: &PathId,

@@ -180,6 +180,7 @@ impl Service {
             .count(|c| c.condition == Condition::Ready && !c.is_outdated);
         state.restart.is_none()
             && state.failed.is_empty()
+            // `has_old_secret` cannot tell while a secret is missing from the list.
             && (self.has_its_secrets(known) || !self.restarts_for_secrets())
             && !self.has_old_secret(known)
             && ready >= self.wanted().max(1)
