@@ -174,7 +174,7 @@ impl Service {
         };
         format!(
             "If the data is lost, restore a saved file with `tepui volumes restore {} FILE --agent \
-             HOST{replace}`, or start empty with `tepui volumes set-aside {key}`.",
+             HOST{replace}`, or use `tepui volumes set-aside {key}` to start without that data.",
             self.id
         )
     }

@@ -111,7 +111,7 @@ impl Services {
         let backup = self.backup_for_restore(id, key)?;
         Some(format!(
             "If the data is lost, `tepui volumes restore {id}` starts the app from its newest \
-             backup, of {} on {}. `tepui volumes set-aside {key}` starts it empty.",
+             backup, of {} on {}. `tepui volumes set-aside {key}` starts it without that data.",
             Version(backup.label.taken_at),
             backup.agent.hostname
         ))
