@@ -69,6 +69,12 @@ impl Service {
     /// A task is *old* if it is to be replaced, and *kept* otherwise.
     fn converge_instances(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
         let wanted = self.wanted();
+        // This precedes all kills. An app without tasks resumes on the volumes that it was given.
+        if self.reservations.idle().len() > 0
+            && self.tasks.count(Class::is_instance) >= wanted.max(1)
+        {
+            self.stop_idle_reservations(cx);
+        }
         let is_old = self.old_task_filter();
         let limits = UpgradeLimits::of(app, wanted);
         let capacity = limits.capacity;

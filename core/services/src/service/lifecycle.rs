@@ -286,6 +286,9 @@ impl Service {
         }
         *cx.budget = cx.budget.saturating_sub(1);
         let task = self.update(task_id, cx, |task| task.kill = Some(cause))?;
+        if cause == KillCause::Scaled {
+            self.stop_reservation_of(&task, cx);
+        }
         self.stop_checks(&task, cx.shared);
         self.set_deadline(&task, cx.now, cx.shared);
         cx.shared

@@ -26,7 +26,7 @@ pub(super) struct Reservation {
     /// Whether an offer or a task has shown that the reservation exists. Until then, the request
     /// for it may have been lost.
     is_confirmed: bool,
-    /// Whether its task was killed by a scale-down. Such a reservation is reused after all other
+    /// Whether a scale-down has stopped its instance. Such a reservation is reused after all other
     /// idle ones.
     is_stopped: bool,
     /// The app version of the last task on this reservation.
@@ -40,7 +40,7 @@ pub(super) struct Reservation {
     /// are then never created again.
     #[serde(default)]
     has_run: bool,
-    /// When the last task stopped. Used only if `is_stopped` is set.
+    /// When the last task stopped, or when a scale-down ordered that.
     #[serde(default)]
     stopped_at: Wall,
     /// Whether this record comes from a backup, and no offer or task has confirmed it yet.
@@ -322,10 +322,13 @@ impl Service {
                 .is_some_and(|active| ran >= active.last_config_change_at)
     }
 
-    /// The number of idle reservations on which the new version has already run.
+    /// The number of idle reservations that an instance will use, and on which the new version has
+    /// already run.
     pub(super) fn upgraded_idle_count(&self) -> usize {
+        let surplus = self.surplus_reservations(self.wanted());
         let idle = self.reservations.idle();
-        idle.filter(|(key, _)| self.is_upgraded(key)).count()
+        idle.filter(|(key, _)| self.is_upgraded(key) && !surplus.contains(key))
+            .count()
     }
 
     /// Returns the key and agent of the idle reservations on which the missing tasks will be
@@ -338,7 +341,11 @@ impl Service {
             // Put first the reservations that belong to the version that is being launched. Their
             // sort key is `false`, which sorts before `true`.
             let launches_new_version = self.refill_version().is_none();
-            idle.sort_by_key(|(key, _)| self.is_upgraded(key) != launches_new_version);
+            let surplus = self.surplus_reservations(self.wanted());
+            idle.sort_by_key(|(key, _)| {
+                let is_of_other_version = self.is_upgraded(key) != launches_new_version;
+                (surplus.contains(key), is_of_other_version)
+            });
         } else {
             idle.extend(self.reservations.idle().take(self.missing));
         }
@@ -348,7 +355,7 @@ impl Service {
     }
 
     /// Returns the reservations that stay idle while the app has this many instances. They need not
-    /// be marked as stopped, because a rolling update can lower the number of instances too.
+    /// be marked as stopped yet: see [`Self::stop_idle_reservations`].
     pub fn surplus_reservations(&self, instances: usize) -> BTreeSet<&Arc<str>> {
         let Reservations { all, idle } = &self.reservations;
         let count = all.len().saturating_sub(instances);
@@ -378,7 +385,7 @@ impl Service {
         {
             self.set_deadline(task, cx.now, cx.shared);
         }
-        // If a scale-down is still killing the task, the reservation is not marked as stopped yet.
+        // 0.2.0 does not mark a reservation as stopped while a scale-down is killing its task.
         let is_stopping = self
             .task_on(name)
             .is_some_and(|task| task.kill == Some(KillCause::Scaled));
@@ -561,13 +568,45 @@ impl Service {
         };
         // Record whether a scale-down killed the task. If so, its reservation is reused only after
         // all other idle reservations.
-        reservation.is_stopped = task.kill == Some(KillCause::Scaled);
-        reservation.stopped_at = cx.now.wall;
+        let is_scaled = task.kill == Some(KillCause::Scaled);
+        if !(is_scaled && reservation.is_stopped) {
+            reservation.stopped_at = cx.now.wall;
+        }
+        reservation.is_stopped = is_scaled;
         self.reservations
             .idle
             .insert((reservation.rank(), Arc::clone(key)));
         self.store_reservation(key, cx);
         self.await_confirmation(key, cx.now, cx.shared);
+    }
+
+    /// Marks the reservation of a task that a scale-down kills as stopped. The time of the order
+    /// counts, because a slow or unreachable task may end after one that served much longer.
+    pub(super) fn stop_reservation_of(&mut self, task: &Task, cx: &mut Context<'_>) {
+        if let Some(key) = &task.reservation
+            && let Some(reservation) = self.reservations.all.get_mut(key)
+        {
+            reservation.is_stopped = true;
+            reservation.stopped_at = task.unreachable_since.unwrap_or(cx.now.wall);
+            self.store_reservation(key, cx);
+        }
+    }
+
+    /// Marks all idle reservations as stopped. Call this when the app has enough tasks without
+    /// them. A scale-down kills no task on a reservation whose task has already ended, or was
+    /// replaced. Its data grows old, so it must not compete with that of a running instance.
+    pub(super) fn stop_idle_reservations(&mut self, cx: &mut Context<'_>) {
+        while let Some((None, key)) = self.reservations.idle.first().cloned() {
+            self.reservations.occupy(&key);
+            let mut reservation = self.reservations.all[&key].clone();
+            reservation.is_stopped = true;
+            // A volume that was attached, and not used since, has no such time.
+            if reservation.stopped_at == Wall::default() {
+                reservation.stopped_at = cx.now.wall;
+            }
+            self.reservations.restore(Arc::clone(&key), reservation);
+            self.store_reservation(&key, cx);
+        }
     }
 
     /// Handles the timeout of a reservation that was requested from the master. Returns true if no

@@ -16,6 +16,7 @@
 //! | `secrets-follow-the-guide` | missing, changed and failed secrets |
 //! | `launches-follow-the-guide` | what tasks receive, and the containers of pods |
 //! | `volumes-follow-the-guide` | the order of use, resizes, wipes and spares |
+//! | `instances-keep-their-volumes` | the volumes that a scale-down leaves idle |
 //! | `keeping-follows-the-guide` | keep times, recovered volumes and reclaimed disk space |
 //! | `recovery-follows-the-guide` | lost hosts, clones and rescued masters |
 //! | `definitions-follow-the-guide` | versions, groups, service ports and hints |
@@ -38,6 +39,7 @@ mod refusals;
 mod rollouts;
 mod scaling;
 mod secrets;
+mod surplus;
 mod upgrades;
 mod volumes;
 
@@ -48,7 +50,7 @@ use tepui_services::{Change, PathId};
 
 type Experiment = fn(&mut Bench) -> Checked;
 
-const PROMISES: [(&str, &[Experiment]); 16] = [
+const PROMISES: [(&str, &[Experiment]); 17] = [
     ("services.checks-follow-the-guide", checks::ALL),
     ("services.crashes-follow-the-guide", crashes::ALL),
     ("services.kills-follow-the-guide", kills::ALL),
@@ -61,6 +63,7 @@ const PROMISES: [(&str, &[Experiment]); 16] = [
     ("services.secrets-follow-the-guide", secrets::ALL),
     ("services.launches-follow-the-guide", launches::ALL),
     ("services.volumes-follow-the-guide", volumes::ALL),
+    ("services.instances-keep-their-volumes", surplus::ALL),
     ("services.keeping-follows-the-guide", keeping::ALL),
     ("services.recovery-follows-the-guide", recovery::ALL),
     ("services.definitions-follow-the-guide", definitions::ALL),
