@@ -286,8 +286,10 @@ impl Service {
         }
         *cx.budget = cx.budget.saturating_sub(1);
         let task = self.update(task_id, cx, |task| task.kill = Some(cause))?;
-        if cause == KillCause::Scaled {
-            self.stop_reservation_of(&task, cx);
+        if cause == KillCause::Scaled
+            && let Some(key) = &task.reservation
+        {
+            self.stop_reservation(key, cx);
         }
         self.stop_checks(&task, cx.shared);
         self.set_deadline(&task, cx.now, cx.shared);

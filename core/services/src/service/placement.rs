@@ -148,6 +148,8 @@ impl Service {
             key: Arc::clone(key),
             agent: Arc::clone(agent),
         });
-        attached.chain(idle).collect()
+        let mut all: Vec<Reservation> = attached.chain(idle).collect();
+        all.sort_by_key(|reservation| self.rank_of(&reservation.key));
+        all
     }
 }

@@ -20,6 +20,8 @@ use tepui_core::time::{Now, Wall};
 use tepui_core::wire;
 use tepui_workload::{Agent, Needs, Pool};
 
+mod stopped;
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Reservation {
     agent: Arc<Agent>,
@@ -40,7 +42,7 @@ pub(super) struct Reservation {
     /// are then never created again.
     #[serde(default)]
     has_run: bool,
-    /// When the last task stopped, or when a scale-down ordered that.
+    /// When the last task stopped, or roughly when a scale-down ordered that.
     #[serde(default)]
     stopped_at: Wall,
     /// Whether this record comes from a backup, and no offer or task has confirmed it yet.
@@ -578,35 +580,6 @@ impl Service {
             .insert((reservation.rank(), Arc::clone(key)));
         self.store_reservation(key, cx);
         self.await_confirmation(key, cx.now, cx.shared);
-    }
-
-    /// Marks the reservation of a task that a scale-down kills as stopped. The time of the order
-    /// counts, because a slow or unreachable task may end after one that served much longer.
-    pub(super) fn stop_reservation_of(&mut self, task: &Task, cx: &mut Context<'_>) {
-        if let Some(key) = &task.reservation
-            && let Some(reservation) = self.reservations.all.get_mut(key)
-        {
-            reservation.is_stopped = true;
-            reservation.stopped_at = task.unreachable_since.unwrap_or(cx.now.wall);
-            self.store_reservation(key, cx);
-        }
-    }
-
-    /// Marks all idle reservations as stopped. Call this when the app has enough tasks without
-    /// them. A scale-down kills no task on a reservation whose task has already ended, or was
-    /// replaced. Its data grows old, so it must not compete with that of a running instance.
-    pub(super) fn stop_idle_reservations(&mut self, cx: &mut Context<'_>) {
-        while let Some((None, key)) = self.reservations.idle.first().cloned() {
-            self.reservations.occupy(&key);
-            let mut reservation = self.reservations.all[&key].clone();
-            reservation.is_stopped = true;
-            // A volume that was attached, and not used since, has no such time.
-            if reservation.stopped_at == Wall::default() {
-                reservation.stopped_at = cx.now.wall;
-            }
-            self.reservations.restore(Arc::clone(&key), reservation);
-            self.store_reservation(&key, cx);
-        }
     }
 
     /// Handles the timeout of a reservation that was requested from the master. Returns true if no

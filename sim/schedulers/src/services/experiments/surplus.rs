@@ -4,13 +4,15 @@
 use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, require};
 use super::Experiment;
 use super::volumes::{Key, used};
-use tepui_services::{App, Control, Phase};
+use tepui_services::{App, Change, Control, KillSelection, Phase, Selection};
 
 pub(super) const ALL: &[Experiment] = &[
     the_removed_instance_was_down,
     an_update_removes_the_instance,
     the_removed_instance_stops_last,
     the_removed_instance_was_a_canary,
+    a_suspension_follows_the_kill_selection,
+    a_remaining_instance_was_down,
 ];
 
 /// Ends the only task in a random way, and expects its successor on the same volume.
@@ -98,4 +100,45 @@ fn the_removed_instance_was_a_canary(bench: &mut Bench) -> Checked {
     bench.crash(&task.id)?;
     bench.within(MINUTE, "the instance starts again", |b| b.alive(&app) == 1)?;
     runs_on(bench, &app, &current)
+}
+
+fn a_suspension_follows_the_kill_selection(bench: &mut Bench) -> Checked {
+    let mut app = bench.database("/db", 2, 50);
+    bench.deploy(&app)?;
+    bench.scale(&mut app, 1)?;
+    bench.finish(&app)?;
+    let current = used(bench, &app);
+    for instances in [2, 0, 1] {
+        bench.scale(&mut app, instances)?;
+        bench.finish(&app)?;
+    }
+    let keeps_oldest = app.kill_selection == KillSelection::YoungestFirst;
+    require(
+        (used(bench, &app) == current) == keeps_oldest,
+        "the instance resumes that a scale-down to one would have left",
+    )
+}
+
+fn a_remaining_instance_was_down(bench: &mut Bench) -> Checked {
+    let mut app = bench.database("/db", 3, 50);
+    app.backoff.first = MINUTE;
+    bench.deploy(&app)?;
+    let down = bench.any_task(&app)?;
+    bench.crash(&down.id)?;
+    bench.wait(SECOND)?;
+    let removed = bench.any_task(&app)?;
+    bench.change(Change::KillAndScale(Selection::Tasks(vec![
+        removed.id.clone(),
+    ])))?;
+    for instances in [0, 2] {
+        bench.scale(&mut app, instances)?;
+        bench.finish(&app)?;
+    }
+    require(
+        removed
+            .reservation
+            .as_ref()
+            .is_some_and(|key| !used(bench, &app).contains(key)),
+        "the volume of the removed instance stays idle",
+    )
 }
