@@ -58,8 +58,8 @@ pub fn run(setup: &Setup) -> Result<(), Error> {
     let mut report = Report::new("Large clusters in the simulator", SIMULATED);
     report.text(
         "Each cluster has three masters, and services whose tasks are all running. The leader is \
-         killed after half of the simulated time. All checks are on, and one thread simulates \
-         everything.",
+         killed after half of the simulated time. All checks are on, except that of claims above \
+         1,000 agents. One thread simulates everything.",
     );
     let mut table = Table::new(&[
         "agents",

@@ -26,8 +26,13 @@ type Trial = (&'static str, &'static [(&'static str, &'static str, f64)]);
 
 const TRIALS: [Trial; 4] = [
     (
-        "tasks --agents=500 --tasks=100000",
-        &[("100,000 launches on 500 simulated agents", "/seconds", 1e3)],
+        // One offer of each agent is enough, so no launch waits for the allocation interval.
+        "tasks --agents=2500 --tasks=100000",
+        &[(
+            "100,000 launches on 2,500 simulated agents",
+            "/seconds",
+            1e3,
+        )],
     ),
     (
         "schedulers scale --size=100 --rounds=5",
