@@ -3,7 +3,7 @@
 
 use super::Host;
 use crate::support::cluster::free_address;
-use crate::support::framework::{Framework, amount, little, task};
+use crate::support::framework::{Framework, amount, default_executor, little, task};
 use crate::support::needs::is_root;
 use crate::support::until;
 use serde_json::json;
@@ -221,4 +221,23 @@ fn the_cgroup_of_an_executor_is_removed_with_what_is_left_in_it() {
     framework.until("t", "TASK_KILLED");
     until("the group is removed", || (!group.exists()).then_some(()));
     assert!(!left.wait().unwrap().success());
+}
+
+#[test]
+fn tasks_of_a_group_that_are_killed_as_they_start_leave_no_files() {
+    let host = Host::start(&[]);
+    let mut framework = host.framework(true);
+    let names: Vec<String> = (0..32).map(|number| format!("t{number}")).collect();
+    // Only a few containers start at a time, so some are starting when the first task fails.
+    let mut tasks = vec![task("fails", "exit 1", &little())];
+    tasks.extend(names.iter().map(|name| task(name, "sleep 1000", &little())));
+    framework.launch_group(&default_executor("e"), &tasks);
+    framework.until("fails", "TASK_FAILED");
+    for name in &names {
+        framework.until(name, "TASK_KILLED");
+    }
+    until("the files of all containers are deleted", || {
+        let files = fs::read_dir(host.path("agent/meta/run/containers")).unwrap();
+        (files.count() == 0).then_some(())
+    });
 }

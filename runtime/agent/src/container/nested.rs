@@ -173,7 +173,7 @@ impl Nested {
         let nested = self.clone();
         let own = name.clone();
         tokio::spawn(async move {
-            let ended = nested.until_end(&own, started).await;
+            let ended = nested.until_end(&own, started, is_wanted).await;
             // Sending fails if no caller is waiting for the container's exit.
             let _ = end.send(Some(ended));
         });
@@ -185,8 +185,9 @@ impl Nested {
         Ok(entry)
     }
 
-    /// Waits for a container to exit, and ends those nested in it.
-    async fn until_end(&self, name: &Name, started: Started) -> Ended {
+    /// Waits for a container to exit, and ends those nested in it. `is_in_table` is false if its
+    /// launch was cancelled.
+    async fn until_end(&self, name: &Name, started: Started, is_in_table: bool) -> Ended {
         let Started {
             id,
             tree,
@@ -207,9 +208,9 @@ impl Nested {
             // container is removed.
             session.end();
         }
-        if !started.is_task {
-            // Delete the container's run files now only if it is not a task's. A task's files are
-            // needed until its exit has been reported.
+        // A task's run files are needed until its exit has been reported. They are deleted with
+        // those of its executor, which finds its tasks in the table.
+        if !(started.is_task && is_in_table) {
             self.containers.settings().run_dir.forget(&id);
         }
         if name.len() == 1 {
