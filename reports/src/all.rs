@@ -107,15 +107,6 @@ impl Entry {
         // Check again before each report, because the checkout may have been edited since the
         // command started.
         refuse_uncommitted(out)?;
-        let is_partial = selection
-            .flags
-            .iter()
-            .any(|flag| flag.starts_with("--only"));
-        if is_partial && self.name != MUTANTS && is_published(out) {
-            return Err(Error(String::from(
-                "a part of a report is not published: remove --only, or add --out DIR",
-            )));
-        }
         // Generate into a draft directory. Some reports write partial results, which must not
         // replace the published report or count as up to date.
         let draft = target_directory().join("reports").join(self.name);

@@ -194,15 +194,6 @@ fn uncommitted_changes_are_not_published() {
 }
 
 #[test]
-fn a_part_of_a_report_is_not_published() {
-    let Some(checkout) = Checkout::new() else {
-        return;
-    };
-    let part = ["all", "growth", "--binary=code.rs", "--", "--only=secrets"];
-    checkout.expect(&part, false, "remove --only");
-}
-
-#[test]
 fn a_report_that_fails_or_cannot_run_leaves_the_published_one() {
     let Some(checkout) = Checkout::new() else {
         return;
