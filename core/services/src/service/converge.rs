@@ -69,7 +69,8 @@ impl Service {
     /// A task is *old* if it is to be replaced, and *kept* otherwise.
     fn converge_instances(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
         let wanted = self.wanted();
-        // This precedes all kills. An app without tasks resumes on the volumes that it was given.
+        // If the app has enough tasks, its idle volumes are surplus. Mark them before any task is
+        // killed. Skip a suspended app, so that it resumes on a volume that was restored meanwhile.
         if self.reservations.idle().len() > 0
             && self.tasks.count(Class::is_instance) >= wanted.max(1)
         {

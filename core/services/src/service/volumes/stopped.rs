@@ -35,7 +35,8 @@ impl Service {
         let unmarked = idle.take_while(|(rank, _)| rank.is_none());
         let mut keys: Vec<Arc<str>> = unmarked.map(|(_, key)| Arc::clone(key)).collect();
         keys.reverse();
-        // The oldest data goes first. A volume without a time was attached, and not used since.
+        // Mark the oldest data first, so that it is reused last. A volume without a time was
+        // attached and not used since, and counts as the newest.
         keys.sort_by_key(|key| {
             let at = self.reservations.all[key].stopped_at;
             (at == Wall::default(), at)
@@ -52,7 +53,8 @@ impl Service {
             Some((Some(Reverse(at)), _)) => now.max(*at),
             _ => now,
         };
-        // Each ending task may have taken one later millisecond. Counting them avoids a search.
+        // The reservations of stopping tasks are not idle yet, and may have later times. Adding a
+        // millisecond for each such task avoids a search through all reservations.
         let ending = self.tasks.count(|c| c.condition == Condition::Ending);
         Wall(latest.0.saturating_add_unsigned(ending as u64 + 1))
     }
