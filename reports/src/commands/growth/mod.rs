@@ -46,6 +46,11 @@ const REASONS: &[(&str, &str)] = &[
          larger cluster needs more rounds, and each task chooses among more hosts.",
     ),
     (
+        "plan-fit-shape",
+        "The instructions grow linearly, as `valgrind --tool=cachegrind` shows. Each takes longer \
+         in the large cluster, probably because less of it fits into the processor's cache.",
+    ),
+    (
         "plan-replay",
         "Under all policies but Random, each task gets the best of all hosts, from a tree. As in \
          sorting, the cost of each task grows with the logarithm of the size.",
