@@ -37,6 +37,7 @@ mod pulls;
 mod restarts;
 mod revocable;
 mod samples;
+mod second_starts;
 mod secrets;
 mod secure;
 mod statistics;

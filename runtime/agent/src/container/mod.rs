@@ -13,7 +13,8 @@
 //! - In a secure cluster, `privacy` hides other tasks' files from a container, and executors are
 //!   identified by a [`token`] or by `recognize`. [`ownership`] determines who owns a container.
 //! - [`output`] rotates stdout and stderr.
-//! - [`run_dir`] and [`pid_file`] store what a restarted agent needs, and `recover` reads it.
+//! - [`run_dir`], [`pid_file`] and `tombstone` store what a restarted agent needs. `recover` finds
+//!   its containers.
 //! - [`tree`] and [`sweeper`] kill all processes of a container. [`watchdog`] kills the containers
 //!   of an agent that has died.
 
@@ -70,6 +71,7 @@ pub mod sweeper;
 mod table;
 mod terminals;
 pub mod token;
+pub(crate) mod tombstone;
 pub mod tree;
 pub mod update;
 pub mod usage;

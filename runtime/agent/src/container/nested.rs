@@ -9,6 +9,7 @@ use super::sandbox::touch;
 use super::session::Session;
 use super::share::Share;
 use super::stop::{DESTROYED, Stop};
+use super::tombstone;
 use super::tree::Tree;
 use rustix::process::Signal;
 use std::io;
@@ -211,7 +212,8 @@ impl Nested {
         // A task's run files are needed until its exit has been reported. They are deleted with
         // those of its executor, which finds its tasks in the table.
         if !(started.is_task && is_in_table) {
-            self.containers.settings().run_dir.forget(&id);
+            let settings = self.containers.settings();
+            tombstone::replace_run_files(&settings.work_dir, &settings.run_dir, &id);
         }
         if name.len() == 1 {
             // If the sandbox still exists when the agent restarts, its age for deletion counts from

@@ -12,6 +12,7 @@ use super::roots::RootFs;
 use super::sandbox::open_output;
 use super::share::Share;
 use super::stop::Stop;
+use super::tombstone;
 use super::tree::{Tree, adopters};
 use super::user::User;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -155,7 +156,7 @@ pub(super) fn image_of(info: Option<&v1::ContainerInfo>) -> Option<&v1::Image> {
 }
 
 impl Containers {
-    /// Starts a container. Blocks until its program runs. If that fails, nothing is left of it.
+    /// Starts a container. Blocks until its program runs. If that fails, only its sandbox is left.
     pub(super) fn start(&self, order: &Order<'_>, streams: Streams) -> Result<Begun, String> {
         let settings = self.settings();
         let id = order.id;
@@ -198,7 +199,7 @@ impl Containers {
         started.inspect_err(|_| {
             parts.group.iter().for_each(remove);
             self.dismantle_now(id);
-            settings.run_dir.forget(id);
+            tombstone::replace_run_files(&settings.work_dir, &settings.run_dir, id);
         })
     }
 

@@ -18,6 +18,7 @@ use super::record::{self, RecordVersion};
 use super::run_dir::{ContainerFiles, RunDir};
 use super::sandbox::{WorkDir, touch};
 use super::settings::Settings;
+use super::tombstone;
 use super::tree::adopters;
 use rustix::process::{Signal, setsid};
 use std::ffi::OsString;
@@ -105,7 +106,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
             eprintln!("{}", files.unreadable.join("\n"));
             reported.clone_from(&files.unreadable);
         }
-        let left = end_containers(&run_dir, files, networks.as_ref(), overdue)?;
+        let left = end_containers(&work_dir, &run_dir, files, networks.as_ref(), overdue)?;
         if overdue {
             eprintln!("no agent came back within {timeout:?}: killed all containers but {left}");
         }
@@ -136,7 +137,7 @@ pub fn kill_before_deletion(work_dir: &Path) -> io::Result<()> {
         lock => lock?,
     };
     // An agent without root attaches no container to a network.
-    end_containers(&run_dir, run_dir.all()?, None, true)?;
+    end_containers(work_dir, &run_dir, run_dir.all()?, None, true)?;
     Ok(())
 }
 
@@ -158,11 +159,13 @@ fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
 /// Kills the containers that must not run without an agent. If `all` is set, because no agent has
 /// returned, kills every container. Returns how many containers are left.
 fn end_containers(
+    work_dir: &Path,
     run_dir: &RunDir,
     files: ContainerFiles,
     networks: Option<&Networks>,
     all: bool,
 ) -> io::Result<usize> {
+    let work_dir = WorkDir::at(work_dir.to_owned());
     let adopters = adopters(std::process::id());
     let mut left = files.unreadable.len();
     let mut was_nested = false;
@@ -190,7 +193,7 @@ fn end_containers(
             eprintln!("{id} is still attached to networks: {error}");
         }
         touch(&file.fields.sandbox);
-        run_dir.forget(&id);
+        tombstone::replace_run_files(&work_dir, run_dir, &id);
         was_nested |= file.fields.outer.is_some();
     }
     if was_nested {

@@ -3,25 +3,25 @@
 //! restarted agent recreates the executors, which then resume monitoring their tasks.
 
 pub mod checks;
+mod previous;
 
 use crate::container::Ended as ContainerEnd;
 use crate::container::cluster_secrets::interruption;
 use crate::container::launch::Containers;
 use crate::container::nested::Name;
-use crate::container::own::{TaskContainer, is_for_groups, name_of};
+use crate::container::own::{TaskContainer, is_for_groups};
 use crate::container::recover::RecoveredContainer;
 use crate::container::stop::Stop;
-use crate::container::version_1;
+use crate::container::{proc_fs, tombstone};
 use crate::http::executor::ExecutorApi;
 use checks::Checks;
 use parking_lot::Mutex;
+use previous::{Previous, Search};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::agent::{
-    AgentNode, ContainerLaunch, FormerExecutor, Input as AgentInput, KillRecord,
-};
+use tepui_core::agent::{AgentNode, ContainerLaunch, FormerExecutor, Input as AgentInput};
 use tepui_core::executor::{CommandExecutor, Config, Effect, Identity, Input, Mode, ResumedTask};
 use tepui_core::ids::{Peer, TaskId};
 use tepui_core::model::{TaskInfo, TaskState};
@@ -61,7 +61,7 @@ pub fn launch(launch: Arc<ContainerLaunch>, containers: Containers, agent: Execu
 pub struct Resumed {
     own: OwnExecutor,
     inputs: mpsc::Receiver<Event<CommandExecutor>>,
-    tasks: Vec<(ResumedTask, Option<RecoveredContainer>)>,
+    tasks: Vec<(ResumedTask, Previous)>,
 }
 
 impl Resumed {
@@ -74,6 +74,11 @@ impl Resumed {
         containers: &Containers,
         agent: &ExecutorApi,
     ) -> Vec<Resumed> {
+        let mut search = Search {
+            found,
+            settings: containers.settings(),
+            was_rebooted: proc_fs::boot_id().is_ok_and(|id| id != machine.checkpoint().boot_id),
+        };
         let mut resumed = Vec::new();
         for previous in machine.former_executors() {
             let FormerExecutor { launch, tasks } = previous;
@@ -85,28 +90,23 @@ impl Resumed {
             };
             let launch = Arc::new(launch);
             let with_containers = tasks.into_iter().map(|mut task| {
-                let previous = found.remove(&name_of(&launch, &task.info.task_id, in_groups));
-                // Restore pending kills from the run directory. The journal does not record the
-                // kills that the executor itself started, for example after failed health checks.
-                let run_dir = &containers.settings().run_dir;
-                if previous
-                    .as_ref()
-                    .is_some_and(|own| run_dir.is_killed(&own.id))
-                {
-                    task.kill.get_or_insert(KillRecord { grace: None });
-                }
+                let previous = search.claim(&launch, &mut task, in_groups);
                 (task, previous)
             });
             // Leave out tasks that were never started. The agent launches every task again that the
             // executor does not report.
-            let known = with_containers
-                .filter(|(task, found)| found.is_some() || task.reported != TaskState::Staging);
+            let known = with_containers.filter(|(task, previous)| {
+                !matches!(previous, Previous::NotStarted) || task.reported != TaskState::Staging
+            });
             let tasks: Vec<_> = known.collect();
             machine.add_live_container(launch.container_id.clone());
             let (node, inputs) = Handle::queue();
             containers.open_own(&launch, node.clone(), in_groups);
             let own = OwnExecutor::new(launch, in_groups, containers.clone(), agent.clone(), node);
-            for previous in tasks.iter().filter_map(|(_, previous)| previous.as_ref()) {
+            for (_, previous) in &tasks {
+                let Previous::Container(previous) = previous else {
+                    continue;
+                };
                 containers.resume_outer_cgroup(&own.launch, previous);
                 // Only an existing container proves that the previous agent finished creating the
                 // executor's sandbox. `set` fails harmlessly if an earlier task has called it.
@@ -187,9 +187,10 @@ impl OwnExecutor {
     async fn run(
         self,
         inputs: mpsc::Receiver<Event<CommandExecutor>>,
-        tasks: Vec<(ResumedTask, Option<RecoveredContainer>)>,
+        tasks: Vec<(ResumedTask, Previous)>,
     ) {
-        let id = self.launch.container_id.clone();
+        let launch = Arc::clone(&self.launch);
+        let id = &launch.container_id;
         let containers = self.containers.clone();
         let status = match fresh_rng("executor") {
             Ok(rng) => self.run_machine(inputs, tasks, &rng).await,
@@ -198,13 +199,18 @@ impl OwnExecutor {
                 None
             }
         };
-        containers.close_own(&id, status).await;
+        if status.is_none() && launch.checkpoint {
+            // The executor was stopped before it could report the end of its tasks.
+            let work_dir = &containers.settings().work_dir;
+            tombstone::leave(work_dir, &work_dir.sandbox(&launch));
+        }
+        containers.close_own(id, status).await;
     }
 
     async fn run_machine(
         self,
         inputs: mpsc::Receiver<Event<CommandExecutor>>,
-        tasks: Vec<(ResumedTask, Option<RecoveredContainer>)>,
+        tasks: Vec<(ResumedTask, Previous)>,
         rng: &Rng,
     ) -> Option<i32> {
         let clock = Clock::start();
@@ -275,23 +281,16 @@ impl OwnExecutor {
     }
 
     /// Resumes a task that a previous agent launched.
-    fn resume(&self, task: ResumedTask, previous: Option<RecoveredContainer>) {
-        let Some(previous) = previous else {
-            if task.reported == TaskState::Starting {
-                // The agent stopped before the task's container was started.
-                self.start(task.info);
-            } else {
+    fn resume(&self, task: ResumedTask, previous: Previous) {
+        let previous = match previous {
+            Previous::Container(previous) => previous,
+            Previous::NotStarted => return self.start(task.info),
+            Previous::Gone(why) => {
                 let own = self.clone();
-                let cause = match version_1::has_ended_tasks() {
-                    true => "after an upgrade from a release before 0.2.0",
-                    false => "when its host loses power",
-                };
-                let gone = Err(format!(
-                    "it ran, but its container is gone, as happens {cause}"
-                ));
+                let gone = Err(String::from(why));
                 tokio::spawn(async move { own.follow(&task.info, gone, Duration::ZERO).await });
+                return;
             }
-            return;
         };
         let stop = self.insert(&task.info.task_id);
         let own = self.clone();

@@ -1,0 +1,49 @@
+//! The file in a sandbox that tells a restarted agent not to start a task again.
+//!
+//! A task's program starts before the agent's journal says so, and until then only its PID file
+//! shows that it has run. So whoever deletes that file before the task's end is in the journal must
+//! first leave a tombstone. It is deleted with the sandbox. It is not synced, because no task is
+//! resumed after a reboot.
+
+use super::pid_file::PidFile;
+use super::run_dir::RunDir;
+use super::sandbox::WorkDir;
+use rustix::fs::{AtFlags, Mode, OFlags, openat, statat};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+const NAME: &str = ".tepui-killed";
+
+/// Leaves a tombstone in a sandbox, unless that sandbox is missing.
+pub(crate) fn leave(work_dir: &WorkDir, sandbox: &Path) {
+    let create = || -> io::Result<()> {
+        // `EXCL` also keeps this from following a link that the task has created.
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let mode = Mode::from_raw_mode(0o644);
+        openat(work_dir.enter(sandbox)?, NAME, flags, mode)?;
+        Ok(())
+    };
+    if let Err(error) = create()
+        && !matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound)
+    {
+        let sandbox = sandbox.display();
+        tracing::warn!(%sandbox, "cannot record the kill for a restarted agent: {error}");
+    }
+}
+
+/// Deletes the run files of a container whose end the journal may lack. Leaves a tombstone if its
+/// program may have run, and a restarted agent would resume it.
+pub(super) fn replace_run_files(work_dir: &WorkDir, run_dir: &RunDir, id: &str) {
+    if let Ok(Some(file)) = PidFile::read(&run_dir.pid_file(id))
+        && file.fields.outlives_agent
+    {
+        leave(work_dir, &file.fields.sandbox);
+    }
+    run_dir.forget(id);
+}
+
+/// Whether a sandbox has a tombstone.
+pub(crate) fn is_in(work_dir: &WorkDir, sandbox: &Path) -> bool {
+    let directory = work_dir.enter(sandbox);
+    directory.is_ok_and(|directory| statat(directory, NAME, AtFlags::SYMLINK_NOFOLLOW).is_ok())
+}
