@@ -211,9 +211,9 @@ fn docker_tasks_run_without_an_engine() {
     assert!(why.contains("container.docker.network: "), "{why}");
 }
 
-/// Forwards connections from `socket` to the engine. Requests to remove a container are held back
-/// while the returned lock is held.
-fn forward(socket: &Path, engine: String) -> Arc<RwLock<()>> {
+/// Forwards connections from `socket` to the engine. Requests for which `waits` is true are held
+/// back while the returned lock is held.
+pub fn forward(socket: &Path, engine: String, waits: fn(&str) -> bool) -> Arc<RwLock<()>> {
     let listener = UnixListener::bind(socket).unwrap();
     let gate = Arc::default();
     let shared: Arc<RwLock<()>> = Arc::clone(&gate);
@@ -226,7 +226,7 @@ fn forward(socket: &Path, engine: String) -> Arc<RwLock<()>> {
         let mut bytes = [0; 4096];
         thread::spawn(move || {
             while let Ok(count @ 1..) = agent.read(&mut bytes) {
-                let _open = bytes.starts_with(b"DELETE ").then(|| gate.read());
+                let _open = waits(&String::from_utf8_lossy(&bytes[..count])).then(|| gate.read());
                 engine.write_all(&bytes[..count])?;
             }
             engine.shutdown(Shutdown::Both)
@@ -247,7 +247,9 @@ fn an_agent_that_exits_waits_a_limited_time_for_the_removal_of_its_containers() 
     let engine = Engine::start(false).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("socket");
-    let gate = forward(&socket, engine.socket());
+    let gate = forward(&socket, engine.socket(), |request| {
+        request.starts_with("DELETE ")
+    });
     let flag = format!("--docker_socket={}", socket.display());
     for is_answered in [true, false] {
         let mut host = Host::start(&[&flag, "--task_users=ordinary"]);

@@ -3,9 +3,12 @@
 //! reached the disk.
 
 use super::disk::restart;
+use super::docker::{docker, forward};
+use super::images::image;
+use super::installed::Registry;
 use super::{Host, sandboxes, through};
 use crate::support::framework::{Framework, default_executor, little, task};
-use crate::support::needs::is_root;
+use crate::support::needs::{available, is_root};
 use crate::support::{http_json, until};
 use serde_json::{Value, json};
 use std::fs;
@@ -13,6 +16,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 use tepui_check::skip;
+use tepui_testkit::docker::Engine;
 
 struct Bench {
     framework: Framework,
@@ -69,7 +73,10 @@ impl Bench {
     fn start_single_task(&mut self) {
         self.framework.launch(&[self.task("t", "sleep 1000")]);
         self.save_journal(&["t"]);
-        until("the task runs", || (self.starts() == ["t"]).then_some(()));
+        until("the task runs", || {
+            let is_running = self.host.metric("slave/tasks_running") == 1.0;
+            (is_running && self.starts() == ["t"]).then_some(())
+        });
     }
 
     fn crash(&mut self) {
@@ -150,6 +157,17 @@ fn tasks_of_a_group_that_are_killed_as_they_start_are_not_started_again() {
     bench.save_journal(&names);
     bench.until_live_tasks(1.0);
     bench.crash();
+    // The failed task would often cancel a second start in time, so also check what prevents one.
+    let links = sandboxes(&bench.host.path("agent")).remove(0).join("tasks");
+    let records = bench.host.path("agent/meta/run/containers");
+    for name in bench.starts() {
+        let sandbox = links.join(&name).canonicalize().unwrap();
+        let has_record = records.join(sandbox.file_name().unwrap()).exists();
+        assert!(
+            has_record || sandbox.join(".tepui-killed").exists(),
+            "nothing shows that {name} has run"
+        );
+    }
     restart(&mut bench.host, "--gc_delay=1weeks");
     bench.until_live_tasks(1.0);
     let mut starts = bench.starts();
@@ -181,4 +199,49 @@ fn no_task_is_started_after_a_reboot() {
     assert_eq!(gone["message"], "the host rebooted");
     assert!(!sandbox.exists(), "the agent has begun to start the task");
     assert_eq!(bench.starts(), ["t"]);
+}
+
+#[test]
+fn a_docker_task_that_is_killed_as_it_starts_is_not_started_again() {
+    if !is_root() || !available(&["dockerd", "docker-registry", "umoci", "skopeo", "curl"]) {
+        return;
+    }
+    let registry = Registry::start();
+    let engine = Engine::start(false).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("socket");
+    // The last step of a start is to inspect the running container.
+    let gate = forward(&socket, engine.socket(), |request| {
+        request.contains("/containers/mesos-") && request.contains("/json")
+    });
+    let flag = format!("--docker_socket={}", socket.display());
+    let mut bench = Bench::new(&[&flag]);
+    let mut task = bench.task("t", "");
+    task["container"] = docker(&image(&registry));
+    task["command"]["value"] =
+        json!("cd $MESOS_SANDBOX; test -e ran && exit 0; echo >ran; sleep 1000");
+    let closed = gate.write().unwrap();
+    bench.framework.launch(&[task]);
+    bench.save_journal(&["t"]);
+    until("the task runs", || {
+        let sandbox = sandboxes(&bench.host.path("agent")).pop()?;
+        sandbox.join("ran").exists().then_some(())
+    });
+    assert_eq!(bench.host.metric("slave/tasks_starting"), 1.0);
+    bench
+        .framework
+        .call("KILL", json!({ "task_id": { "value": "t" } }));
+    bench.until_live_tasks(0.0);
+    drop(closed);
+    until("the container is removed", || engine.is_empty());
+    bench.crash();
+    restart(&mut bench.host, &flag);
+    let ended = until("the task has ended", || {
+        let status = bench.framework.until_any("t");
+        (status["state"] != "TASK_STARTING").then_some(status)
+    });
+    assert!(
+        ended["message"].to_string().contains("it may have run"),
+        "{ended}"
+    );
 }

@@ -26,6 +26,7 @@ use super::sandbox::{open_output, seclude};
 use super::settings::Settings;
 use super::share::Share;
 use super::stop::Stop;
+use super::tombstone;
 use super::volumes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -184,6 +185,11 @@ impl Containers {
         let describe = move || containers.describe_docker(&own, &own_task, &kind, &starting);
         let ((container, fetched), directory, limits) = self.in_turn(true, stop, describe).await?;
         docker.requested.lock().insert(id.to_owned());
+        let leave_tombstone = || {
+            if launch.checkpoint {
+                tombstone::leave(&self.settings().work_dir, &directory);
+            }
+        };
         let start = async {
             if is_resumed {
                 // A previous agent has pulled the image, and the container may be running. So skip
@@ -208,16 +214,26 @@ impl Containers {
             }
             let sandbox = docker.sandbox(id, &directory);
             let started = docker.engine.start(container, sandbox).await;
-            started.map_err(|error| error.to_string())
+            started
+                .inspect_err(|_| leave_tombstone())
+                .map_err(|error| error.to_string())
+        };
+        let cancelled = async {
+            stop.requested().await;
+            // This must happen before `start` is dropped, which removes the container.
+            leave_tombstone();
         };
         let running = tokio::select! {
             running = start => running?,
-            () = stop.requested() => {
+            () = cancelled => {
                 return Err(String::from("the container was destroyed meanwhile"));
             }
         };
-        let started = self.enter_docker(&docker, launch, task, running, directory);
-        let container = started.inspect_err(|_| self.remove_docker(id))?;
+        let started = self.enter_docker(&docker, launch, task, running, directory.clone());
+        let container = started.inspect_err(|_| {
+            leave_tombstone();
+            self.remove_docker(id);
+        })?;
         let directory = container.sandbox.as_path();
         self.rotate_output(id, directory, limits);
         let pid = self.store_pid(&launch.container_id, &container.tree);

@@ -11,6 +11,7 @@ use super::privileges::IDS;
 use super::sandbox::{create_inner, inner_path, make_passable};
 use super::start::image_of;
 use super::stop::Stop;
+use super::tombstone;
 use super::user::User;
 use super::volumes;
 use std::fs::{self, File};
@@ -160,7 +161,8 @@ impl Containers {
         let around = settings.work_dir.sandbox(launch);
         let id = nested_id(&launch.container_id, &task.task_id);
         let opened = File::open(&around).map_err(failed)?;
-        create_inner(&opened.into(), &id, &user)?;
+        let inner = create_inner(&opened.into(), &id, &user)?;
+        tombstone::clear(&inner);
         let tasks = around.join("tasks");
         fs::create_dir_all(&tasks).map_err(failed)?;
         let link = tasks.join(task.task_id.as_str());

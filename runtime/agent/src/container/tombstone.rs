@@ -2,14 +2,15 @@
 //!
 //! A task's program starts before the agent's journal says so, and until then only its PID file
 //! shows that it has run. So whoever deletes that file before the task's end is in the journal must
-//! first leave a tombstone. It is deleted with the sandbox. It is not synced, because no task is
-//! resumed after a reboot.
+//! first leave a tombstone. A tombstone is deleted with its sandbox. It is not synced, because no
+//! task is started after a reboot.
 
 use super::pid_file::PidFile;
 use super::run_dir::RunDir;
 use super::sandbox::WorkDir;
-use rustix::fs::{AtFlags, Mode, OFlags, openat, statat};
+use rustix::fs::{AtFlags, Mode, OFlags, openat, statat, unlinkat};
 use std::io::{self, ErrorKind};
+use std::os::fd::OwnedFd;
 use std::path::Path;
 
 const NAME: &str = ".tepui-killed";
@@ -42,8 +43,17 @@ pub(super) fn replace_run_files(work_dir: &WorkDir, run_dir: &RunDir, id: &str) 
     run_dir.forget(id);
 }
 
-/// Whether a sandbox has a tombstone.
-pub(crate) fn is_in(work_dir: &WorkDir, sandbox: &Path) -> bool {
-    let directory = work_dir.enter(sandbox);
-    directory.is_ok_and(|directory| statat(directory, NAME, AtFlags::SYMLINK_NOFOLLOW).is_ok())
+/// Deletes the tombstone of an earlier task that had the same sandbox.
+pub(super) fn clear(sandbox: &OwnedFd) {
+    // Usually there is none. One that stays only keeps a restarted agent from starting the task.
+    let _ = unlinkat(sandbox, NAME, AtFlags::empty());
+}
+
+/// Whether a sandbox has a tombstone, or cannot be examined.
+pub(crate) fn may_be_in(work_dir: &WorkDir, sandbox: &Path) -> bool {
+    let find = || -> io::Result<()> {
+        statat(work_dir.enter(sandbox)?, NAME, AtFlags::SYMLINK_NOFOLLOW)?;
+        Ok(())
+    };
+    !find().is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }

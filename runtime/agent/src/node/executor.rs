@@ -12,7 +12,7 @@ use crate::container::nested::Name;
 use crate::container::own::{TaskContainer, is_for_groups};
 use crate::container::recover::RecoveredContainer;
 use crate::container::stop::Stop;
-use crate::container::{proc_fs, tombstone};
+use crate::container::tombstone;
 use crate::http::executor::ExecutorApi;
 use checks::Checks;
 use parking_lot::Mutex;
@@ -74,11 +74,6 @@ impl Resumed {
         containers: &Containers,
         agent: &ExecutorApi,
     ) -> Vec<Resumed> {
-        let mut search = Search {
-            found,
-            settings: containers.settings(),
-            was_rebooted: proc_fs::boot_id().is_ok_and(|id| id != machine.checkpoint().boot_id),
-        };
         let mut resumed = Vec::new();
         for previous in machine.former_executors() {
             let FormerExecutor { launch, tasks } = previous;
@@ -89,6 +84,11 @@ impl Resumed {
                 continue;
             };
             let launch = Arc::new(launch);
+            let mut search = Search {
+                found,
+                settings: containers.settings(),
+                journal: machine.checkpoint(),
+            };
             let with_containers = tasks.into_iter().map(|mut task| {
                 let previous = search.claim(&launch, &mut task, in_groups);
                 (task, previous)

@@ -5,9 +5,9 @@ use crate::container::own::name_of;
 use crate::container::recover::RecoveredContainer;
 use crate::container::sandbox::inner_path;
 use crate::container::settings::Settings;
-use crate::container::{tombstone, version_1};
+use crate::container::{proc_fs, tombstone, version_1};
 use std::collections::BTreeMap;
-use tepui_core::agent::{ContainerLaunch, KillRecord};
+use tepui_core::agent::{Checkpoint, ContainerLaunch, KillRecord};
 use tepui_core::executor::ResumedTask;
 use tepui_core::model::TaskState;
 
@@ -16,9 +16,9 @@ use tepui_core::model::TaskState;
 pub(super) enum Previous {
     /// The container was started, and may have exited since.
     Container(Box<RecoveredContainer>),
-    /// The task's program has certainly not run.
+    /// Nothing shows that the task's program has run, and it is still wanted.
     NotStarted,
-    /// The task's program may have run, so it must not be started. The text is for its status.
+    /// The task must not be started. The text says why.
     Gone(&'static str),
 }
 
@@ -27,8 +27,8 @@ pub(super) struct Search<'a> {
     /// The containers that no task has claimed yet.
     pub(super) found: &'a mut BTreeMap<Name, RecoveredContainer>,
     pub(super) settings: &'a Settings,
-    /// Whether the host was rebooted since the agent last ran.
-    pub(super) was_rebooted: bool,
+    /// The agent's journal, as the previous process left it.
+    pub(super) journal: &'a Checkpoint,
 }
 
 impl Search<'_> {
@@ -47,7 +47,7 @@ impl Search<'_> {
             }
             return Previous::Container(Box::new(container));
         }
-        if self.was_rebooted {
+        if proc_fs::boot_id().is_ok_and(|id| id != self.journal.boot_id) {
             return Previous::Gone("its host was rebooted");
         }
         if !matches!(task.reported, TaskState::Staging | TaskState::Starting) {
@@ -56,14 +56,25 @@ impl Search<'_> {
                     "it ran, but its container is gone, as happens after an upgrade from a \
                      release before 0.2.0"
                 }
-                false => "it ran, but its container is gone, as happens when its host loses power",
+                false => {
+                    "it ran, but its container is gone, as happens when its agent is down for long"
+                }
             });
+        }
+        if task.kill.is_some() && task.reported == TaskState::Starting {
+            return Previous::Gone("it was killed as it started");
+        }
+        let executor = self
+            .journal
+            .executor(&launch.framework_id, &launch.executor_id);
+        if executor.is_some_and(|executor| executor.terminating) {
+            return Previous::Gone("its executor was shut down");
         }
         if !self.has_tombstone(launch, &name) {
             return Previous::NotStarted;
         }
         if in_group {
-            // An executor cancels the starts in a group when another task of it ends.
+            // The usual cause is that another task of the group has ended, which kills this one.
             task.kill.get_or_insert(KillRecord { grace: None });
         }
         Previous::Gone("it may have run, but its container was killed before the agent restarted")
@@ -75,6 +86,6 @@ impl Search<'_> {
         let outer = work_dir.sandbox(launch);
         let inner = name.get(1).map(|id| inner_path(&outer, id));
         let mut sandboxes = inner.into_iter().chain([outer]);
-        sandboxes.any(|sandbox| tombstone::is_in(work_dir, &sandbox))
+        sandboxes.any(|sandbox| tombstone::may_be_in(work_dir, &sandbox))
     }
 }
