@@ -212,7 +212,7 @@ fn a_docker_task_that_is_killed_as_it_starts_is_not_started_again() {
     let socket = directory.path().join("socket");
     // The last step of a start is to inspect the running container.
     let gate = forward(&socket, engine.socket(), |request| {
-        request.contains("/containers/mesos-") && request.contains("/json")
+        request.starts_with("GET ") && request.contains("/containers/mesos-")
     });
     let flag = format!("--docker_socket={}", socket.display());
     let mut bench = Bench::new(&[&flag]);
