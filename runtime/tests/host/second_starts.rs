@@ -10,6 +10,7 @@ use super::{Host, sandboxes, through};
 use crate::support::framework::{Framework, default_executor, little, task};
 use crate::support::needs::{available, is_root};
 use crate::support::{http_json, until};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
@@ -244,4 +245,18 @@ fn a_docker_task_that_is_killed_as_it_starts_is_not_started_again() {
         ended["message"].to_string().contains("it may have run"),
         "{ended}"
     );
+}
+
+/// `tepui local` stops its agent in this way.
+#[test]
+fn a_task_that_was_only_fetching_is_started_after_all_containers_were_destroyed() {
+    let mut bench = Bench::new(&["--kill_on_exit"]);
+    bench.framework.launch(&[bench.task("t", "true")]);
+    let _fetch = bench.server.accept().unwrap();
+    bench.save_journal(&["t"]);
+    bench.host.agents[0].signal(Signal::SIGTERM);
+    assert_eq!(bench.host.agents[0].wait(), 0);
+    restart(&mut bench.host, "--gc_delay=1weeks");
+    bench.framework.until("t", "TASK_FINISHED");
+    assert_eq!(bench.starts(), ["t"]);
 }

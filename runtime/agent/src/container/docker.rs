@@ -33,6 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tepui_core::agent::ContainerLaunch;
 use tepui_core::model::{Reason, TaskInfo, Termination};
@@ -185,8 +186,9 @@ impl Containers {
         let describe = move || containers.describe_docker(&own, &own_task, &kind, &starting);
         let ((container, fetched), directory, limits) = self.in_turn(true, stop, describe).await?;
         docker.requested.lock().insert(id.to_owned());
+        let may_run = AtomicBool::new(is_resumed);
         let leave_tombstone = || {
-            if launch.checkpoint {
+            if launch.checkpoint && may_run.load(Ordering::Relaxed) {
                 tombstone::leave(&self.settings().work_dir, &directory);
             }
         };
@@ -213,6 +215,7 @@ impl Containers {
                 })?;
             }
             let sandbox = docker.sandbox(id, &directory);
+            may_run.store(true, Ordering::Relaxed);
             let started = docker.engine.start(container, sandbox).await;
             started
                 .inspect_err(|_| leave_tombstone())

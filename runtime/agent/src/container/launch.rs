@@ -15,6 +15,7 @@ use super::start::{Begun, Order, Outer};
 use super::stop::{DESTROYED, Stop};
 use super::table::{Run, Table};
 use super::terminals::Terminals;
+use super::tombstone;
 use super::tree::Tree;
 use super::volumes::directory_of;
 use parking_lot::{Mutex, MutexGuard};
@@ -374,13 +375,19 @@ impl Containers {
     pub(super) async fn over(&self, id: &ContainerId, ended: Option<Ended>, message: &str) {
         let group = self.table().group(id);
         let sandbox = self.table().close(id);
-        let run_dir = &self.settings().run_dir;
+        let (status, limit) = ended.map_or((None, None), |ended| (ended.status, ended.limit));
+        let settings = self.settings();
+        let forget = |id: &str| match status {
+            Some(_) => settings.run_dir.forget(id),
+            // An executor that was stopped has not reported the end of its tasks.
+            None => tombstone::replace_run_files(&settings.work_dir, &settings.run_dir, id),
+        };
         // Kill any nested containers that have started since the first round of kills.
         for nested in self.nested().close(id) {
             if !nested.has_ended() {
                 kill(nested.tree).await;
             }
-            run_dir.forget(&nested.id);
+            forget(&nested.id);
         }
         if let Some(group) = group {
             remove_for_certain(group).await;
@@ -388,11 +395,10 @@ impl Containers {
         self.dismantle(id.as_str()).await;
         // Delete the container's files last: if the agent stops before that, it needs them to find
         // the cgroup after a restart. A container that never started has none.
-        run_dir.forget(id.as_str());
+        forget(id.as_str());
         if let Some(sandbox) = sandbox {
             self.release(sandbox);
         }
-        let (status, limit) = ended.map_or((None, None), |ended| (ended.status, ended.limit));
         self.report(Report::Exited {
             container_id: id.clone(),
             status,

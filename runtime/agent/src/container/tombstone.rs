@@ -16,7 +16,7 @@ use std::path::Path;
 const NAME: &str = ".tepui-killed";
 
 /// Leaves a tombstone in a sandbox, unless that sandbox is missing.
-pub(crate) fn leave(work_dir: &WorkDir, sandbox: &Path) {
+pub(super) fn leave(work_dir: &WorkDir, sandbox: &Path) {
     let create = || -> io::Result<()> {
         // `EXCL` also keeps this from following a link that the task has created.
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;

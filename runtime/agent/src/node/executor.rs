@@ -12,7 +12,6 @@ use crate::container::nested::Name;
 use crate::container::own::{TaskContainer, is_for_groups};
 use crate::container::recover::RecoveredContainer;
 use crate::container::stop::Stop;
-use crate::container::tombstone;
 use crate::http::executor::ExecutorApi;
 use checks::Checks;
 use parking_lot::Mutex;
@@ -189,8 +188,7 @@ impl OwnExecutor {
         inputs: mpsc::Receiver<Event<CommandExecutor>>,
         tasks: Vec<(ResumedTask, Previous)>,
     ) {
-        let launch = Arc::clone(&self.launch);
-        let id = &launch.container_id;
+        let id = self.launch.container_id.clone();
         let containers = self.containers.clone();
         let status = match fresh_rng("executor") {
             Ok(rng) => self.run_machine(inputs, tasks, &rng).await,
@@ -199,12 +197,7 @@ impl OwnExecutor {
                 None
             }
         };
-        if status.is_none() && launch.checkpoint {
-            // The executor was stopped before it could report the end of its tasks.
-            let work_dir = &containers.settings().work_dir;
-            tombstone::leave(work_dir, &work_dir.sandbox(&launch));
-        }
-        containers.close_own(id, status).await;
+        containers.close_own(&id, status).await;
     }
 
     async fn run_machine(

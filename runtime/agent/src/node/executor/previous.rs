@@ -56,9 +56,7 @@ impl Search<'_> {
                     "it ran, but its container is gone, as happens after an upgrade from a \
                      release before 0.2.0"
                 }
-                false => {
-                    "it ran, but its container is gone, as happens when its agent is down for long"
-                }
+                false => "it ran, but its container was removed before the agent restarted",
             });
         }
         if task.kill.is_some() && task.reported == TaskState::Starting {
@@ -80,12 +78,11 @@ impl Search<'_> {
         Previous::Gone("it may have run, but its container was killed before the agent restarted")
     }
 
-    /// Whether the sandbox of the container `name`, or that of its executor, has a tombstone.
+    /// Whether the sandbox of the container `name` has a tombstone.
     fn has_tombstone(&self, launch: &ContainerLaunch, name: &Name) -> bool {
         let work_dir = &self.settings.work_dir;
         let outer = work_dir.sandbox(launch);
         let inner = name.get(1).map(|id| inner_path(&outer, id));
-        let mut sandboxes = inner.into_iter().chain([outer]);
-        sandboxes.any(|sandbox| tombstone::may_be_in(work_dir, &sandbox))
+        tombstone::may_be_in(work_dir, &inner.unwrap_or(outer))
     }
 }
