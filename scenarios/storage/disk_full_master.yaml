@@ -7,6 +7,9 @@ workload:
   - batch: { name: etl, jobs: 100, every: 2s, lasts: [1s, 5s] }
 faults:
   - { when: { task-running: 10 }, after: 2s, disk: { of: leader, full: true }, for: 5min }
+  # Tasks cause no writes on a master, but a quota does.
+  - { at: 30s, operator: { quota: { role: other, limit: { cpus: 1 } } } }
 liveness: { after: 330s, within: 60s }
 expect:
   at_most: { task_restarts: 0, tasks_lost: 0, elections: 4 }
+  at_least: { halts: 1 }
