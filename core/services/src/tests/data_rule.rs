@@ -290,7 +290,7 @@ fn a_host_with_another_address_does_not_succeed_one_that_was_marked_gone() {
 
 #[test]
 fn a_replaced_volume_does_not_expire_if_its_host_was_lost_unnoticed() {
-    for away in [2 * 3600 * SECOND, 10 * DAY] {
+    for away in [SECOND, 2 * 3600 * SECOND, 10 * DAY] {
         let mut host = Host::with(&db());
         let other = host.add("other");
         host.change(scaled(0));
@@ -304,6 +304,47 @@ fn a_replaced_volume_does_not_expire_if_its_host_was_lost_unnoticed() {
         assert_eq!((host.on_disk(0).len(), host.deletions()), (1, vec![]));
         assert!(warnings(&host)[0].1.contains("returned with host"));
     }
+}
+
+#[test]
+fn a_volume_that_was_replaced_before_its_host_counted_as_lost_does_not_expire() {
+    for instances in [1, 0] {
+        for fails_over in [false, true] {
+            for state in [TaskState::Unreachable, TaskState::GoneByOperator] {
+                let mut host = Host::with(&db());
+                let other = host.add("other");
+                host.change(scaled(instances));
+                host.disconnect(0);
+                host.restore("/db", &other);
+                if fails_over {
+                    host.bench.fail_over();
+                }
+                host.lose(0, state);
+                host.run(5);
+                host.rejoin(0);
+                host.run(5);
+                host.bench.wait(10 * DAY);
+                host.run(3);
+                assert_eq!((host.on_disk(0).len(), host.deletions()), (1, vec![]));
+                assert!(warnings(&host)[0].1.contains("returned with host"));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_replaced_volume_expires_if_its_host_was_lost_only_after_it_offered_it() {
+    let mut host = Host::with(&sized("/other", 100, 100));
+    host.change(put(&db()));
+    let first = host.used_key();
+    host.restore("/db", &super::hosts::agent_id());
+    host.lose(0, TaskState::Unreachable);
+    host.run(5);
+    host.rejoin(0);
+    host.run(5);
+    host.bench.wait(10 * DAY);
+    host.run(3);
+    assert_eq!(host.deletions(), [(first, DeletionCause::Expired)]);
 }
 
 #[test]

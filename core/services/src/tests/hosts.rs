@@ -77,6 +77,17 @@ impl Host {
         agent_id
     }
 
+    /// Simulates that the machine `index` is down, while the master still has it as registered.
+    pub fn disconnect(&mut self, index: usize) {
+        // This is the master's answer about a task that a registered agent does not have.
+        self.machines[index].away = Some(TaskState::Gone);
+        for task in &self.bench.launched {
+            if task.agent_id == self.machines[index].agent_id {
+                self.running.remove(&task.task_id);
+            }
+        }
+    }
+
     /// Simulates the loss of the agent on the machine `index`, and reports each of its tasks to the
     /// scheduler with the state `state`.
     pub fn lose(&mut self, index: usize, state: TaskState) {

@@ -120,6 +120,19 @@ fn a_volume_that_was_taken_back_after_the_backup_does_not_expire() {
 }
 
 #[test]
+fn a_kept_volume_from_the_backup_is_not_reclaimed() {
+    let mut host = Host::with(&sized("/db", 100, 400));
+    let key = host.used_key();
+    host.change(Change::DeleteApp(path("/db")));
+    let backup = host.bench.entries.clone();
+    host.bench.request(Request::SetAside(key)).unwrap();
+    rescue(&mut host, &backup);
+    host.change(put(&sized("/greedy", 100, 400)));
+    host.run(120);
+    assert_eq!(host.deletions(), []);
+}
+
+#[test]
 fn an_unknown_volume_that_is_set_aside_no_longer_stops_its_app() {
     let mut host = Host::with(&app("/web", 0));
     let backup = host.bench.entries.clone();

@@ -14,8 +14,7 @@ use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::time::Now;
 use tepui_workload::OfferedReservation;
 
-/// How often to query the master about an agent, while an app waits for its volume or a second
-/// agent offers that volume.
+/// How often [`Services::probe_hosts`] queries the master about an agent.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Services {
@@ -42,6 +41,16 @@ impl Services {
             self.data.waiting.insert(id.clone());
             self.plan_probes(PROBE_INTERVAL, now);
         }
+    }
+
+    /// Starts probing the agent of a volume that has just been replaced.
+    pub(super) fn watch_host_of_replaced(&mut self, key: &Arc<str>, now: Now) {
+        // An agent without a task may be absent already, because no status has reported that.
+        let after = match self.has_task_on(key) {
+            true => PROBE_INTERVAL,
+            false => Duration::ZERO,
+        };
+        self.plan_probes(after, now);
     }
 
     /// Decides whether the agent that offers the volume `key` may take it over from `home`, the
@@ -93,10 +102,12 @@ impl Services {
         is_successor
     }
 
-    /// Queries the master for the state of each agent whose volume an app waits for, or whose
-    /// volume a second agent offers. Repeats periodically while there are such agents. The query
-    /// reconciles a made-up task on the agent, and the master's answer shows the agent's state.
+    /// Queries the master for the state of each agent whose volume an app waits for, a second agent
+    /// offers, or a user has just replaced. Repeats periodically while there are such agents. The
+    /// query reconciles a made-up task on the agent, and the master's answer shows its state.
     pub(in super::super) fn probe_hosts(&mut self, turn: &mut Turn<'_>) {
+        let unseen = self.agents_of_unseen_volumes(turn.now.wall);
+        let mut agents: BTreeSet<AgentId> = unseen.cloned().collect();
         let services = &self.services;
         let hosts = &mut self.shared.hosts;
         hosts.expire_duplicates(turn.now.mono);
@@ -104,9 +115,7 @@ impl Services {
             .waiting
             .retain(|id| services.get(id).is_some_and(Service::awaits_volumes));
         let duplicates = hosts.duplicates();
-        let mut agents: BTreeSet<AgentId> = duplicates
-            .map(|(_, duplicate)| duplicate.home.clone())
-            .collect();
+        agents.extend(duplicates.map(|(_, duplicate)| duplicate.home.clone()));
         if agents.is_empty() && self.data.waiting.is_empty() {
             return;
         }
@@ -179,6 +188,7 @@ impl Services {
             // Request offers (a "sweep"): another agent that offered this agent's volumes may now
             // take them over.
             self.shared.sweep(turn.now);
+            self.mark_unseen_volumes_lost(agent_id, turn);
         }
     }
 

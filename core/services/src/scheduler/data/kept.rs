@@ -58,6 +58,19 @@ pub struct Kept {
     pub(super) is_unseen: bool,
 }
 
+impl Kept {
+    /// Whether the volume is due to expire, although its agent may have been down since before it
+    /// was replaced.
+    fn may_be_lost(&self) -> bool {
+        self.is_unseen && self.retention == Retention::Timed
+    }
+
+    /// Whether the agent has taken so long to offer the replaced volume that it counts as lost.
+    fn is_overdue(&self, now: Wall) -> bool {
+        self.may_be_lost() && after(self.since.0, SEEN_WITHIN) < now
+    }
+}
+
 /// How to keep a reservation that is detached from its app.
 #[derive(Clone, Copy)]
 pub(super) struct Keeping {
@@ -88,6 +101,9 @@ pub fn restore(
         if kept.retention == Retention::Timed {
             let end = restored_deadline(now, kept.until);
             shared.timers.set(Timer::Kept(key.into()), end);
+        }
+        if kept.may_be_lost() {
+            shared.timers.set(Timer::Hosts, now.mono);
         }
         all.insert(key.into(), kept);
     }
@@ -125,7 +141,33 @@ impl Services {
             .timers
             .set(Timer::Kept(Arc::clone(key)), turn.now.mono + time);
         self.shared.sweep(turn.now);
+        if kept.may_be_lost() {
+            self.watch_host_of_replaced(key, turn.now);
+        }
         self.put_kept(key, kept, turn);
+    }
+
+    /// Returns the agents whose state decides whether a replaced volume expires. They must be
+    /// probed, because no status reports the loss of an agent without tasks.
+    pub(super) fn agents_of_unseen_volumes(&self, now: Wall) -> impl Iterator<Item = &AgentId> {
+        self.kept
+            .values()
+            .filter(move |kept| kept.may_be_lost() && !kept.is_overdue(now))
+            .map(|kept| &kept.agent_id)
+    }
+
+    /// Cancels the expiry of the volumes that an absent agent has not offered since they were
+    /// replaced. Nobody has had a chance to save their latest data.
+    pub(super) fn mark_unseen_volumes_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
+        let unseen: Vec<Arc<str>> = self
+            .kept
+            .iter()
+            .filter(|(_, kept)| kept.may_be_lost() && kept.agent_id == *agent_id)
+            .map(|(key, _)| Arc::clone(key))
+            .collect();
+        for key in &unseen {
+            self.set_retention(key, Retention::Lost, turn);
+        }
     }
 
     /// Changes the retention of a kept volume (one that is not attached to an app) to one that does
@@ -356,12 +398,10 @@ impl Services {
         kept.agent = Some(Arc::clone(&offered.agent));
         kept.is_confirmed = true;
         kept.past.has_volumes = true;
-        // `is_unseen` means that the agent has not offered the volume since it was replaced.
-        let is_late = before.is_unseen && after(kept.since.0, SEEN_WITHIN) < turn.now.wall;
         kept.is_unseen = false;
         // The volume has reappeared after the app continued without it while its agent was away.
         // Mark it as returned, so that a user decides what happens to its data.
-        if kept.retention == Retention::Lost || (kept.retention == Retention::Timed && is_late) {
+        if kept.retention == Retention::Lost || before.is_overdue(turn.now.wall) {
             kept.retention = Retention::Returned(turn.now.wall);
         }
         if kept != *before {

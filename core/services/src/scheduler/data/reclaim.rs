@@ -160,14 +160,17 @@ impl Services {
         if !self.may_reclaim() {
             return;
         }
+        let rescued_at = self.data.search.rescued_at();
         let mut offered: BTreeMap<AgentId, Vec<(Version, Arc<str>, PathId)>> = BTreeMap::new();
         for (key, agent_id) in self.shared.pool.reservations() {
             // Never reclaim a spare volume: data is being copied into it, and it may hold the only
-            // copy of that data.
+            // copy of that data. Nor one whose record is from a backup of the masters: a user may
+            // have set it aside after that backup.
             if let Some(kept) = self.kept.get(&key)
                 && kept.state != VolumeState::Spare
                 && kept.retention == Retention::Timed
                 && kept.agent_id == agent_id
+                && rescued_at.is_none_or(|at| at < kept.since.0)
             {
                 let volume = (kept.since, key, kept.app.clone());
                 offered.entry(agent_id).or_default().push(volume);

@@ -87,7 +87,7 @@ fn apps_wait_for_their_host(bench: &mut Bench) -> Checked {
 }
 
 fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
-    let way = bench.number(0, 3);
+    let way = bench.number(0, 4);
     if way == 0 {
         bench.configure(|config| config.keep_volumes = Duration::ZERO)?;
     }
@@ -101,6 +101,7 @@ fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
             bench.lose_host(host, TaskState::Unreachable)?;
             bench.order(Request::SetAside(Arc::clone(&key)))?;
         }
+        4 => replace_before_the_loss_is_noticed(bench, &mut app, &key, host)?,
         _ => {
             if way == 3 {
                 // Scale to zero first, so that the scheduler does not notice the loss of the host:
@@ -119,7 +120,7 @@ fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
     })?;
     let new = used(bench, &app).remove(0);
     bench.maybe_fail_over()?;
-    let wait = bench.pick(&[2 * HOUR, 40 * DAY]);
+    let wait = bench.pick(&[MINUTE, 2 * HOUR, 40 * DAY]);
     bench.wait(wait)?;
     bench.reboot_host(host)?;
     bench.within(11 * MINUTE, "the return of the volume is a warning", |b| {
@@ -138,6 +139,31 @@ fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
         bench.order(Request::SetAside(key))?;
     }
     require(warnings(bench).is_empty(), "a decision ends the warning")
+}
+
+/// Replaces the volume `key` while its host is down, but the master still has it as registered.
+fn replace_before_the_loss_is_noticed(
+    bench: &mut Bench,
+    app: &mut App,
+    key: &Key,
+    host: usize,
+) -> Checked {
+    if bench.toss() {
+        bench.scale(app, 0)?;
+        bench.finish(app)?;
+    }
+    for task in bench.instances(app) {
+        bench.process(&task.id).program.stops_after = DAY;
+    }
+    bench.cluster.hosts[host].is_active = false;
+    let spare = make_spare(bench, app, (host + 1) % 4)?;
+    bench.change(attach(&spare, &[key]))?;
+    bench.maybe_fail_over()?;
+    bench.wait_up_to(MINUTE)?;
+    bench.lose_host(host, TaskState::Unreachable)?;
+    bench.cluster.activate_all();
+    bench.scale(app, 1)?;
+    Ok(())
 }
 
 fn wipes_wait_for_their_host(bench: &mut Bench) -> Checked {
