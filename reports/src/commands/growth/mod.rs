@@ -21,6 +21,10 @@ use std::time::Duration;
 /// The larger size is this many times the usual one.
 const FACTOR: usize = 10;
 
+const LINEAR_INSTRUCTIONS: &str = "The instructions grow linearly, as `valgrind --tool=cachegrind` \
+    shows. Each takes longer in the large cluster, probably because less of it fits into the \
+    processor's cache.";
+
 /// The rows whose job itself needs more than linear work, each with the reason.
 const REASONS: &[(&str, &str)] = &[
     (
@@ -45,11 +49,11 @@ const REASONS: &[(&str, &str)] = &[
         "The number of hosts is found by bisection, and each round places all tasks again. A \
          larger cluster needs more rounds, and each task chooses among more hosts.",
     ),
-    (
-        "plan-fit-shape",
-        "The instructions grow linearly, as `valgrind --tool=cachegrind` shows. Each takes longer \
-         in the large cluster, probably because less of it fits into the processor's cache.",
-    ),
+    ("plan-fit-shape", LINEAR_INSTRUCTIONS),
+    ("plan-fragmentation", LINEAR_INSTRUCTIONS),
+    ("plan-compact-moves", LINEAR_INSTRUCTIONS),
+    ("plan-lose-host", LINEAR_INSTRUCTIONS),
+    ("plan-grow-headroom", LINEAR_INSTRUCTIONS),
     (
         "plan-replay",
         "Under all policies but Random, each task gets the best of all hosts, from a tree. As in \
