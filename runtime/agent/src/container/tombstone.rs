@@ -1,9 +1,9 @@
 //! The file in a sandbox that tells a restarted agent not to start a task again.
 //!
 //! A task's program starts before the agent's journal says so, and until then only its PID file
-//! shows that it has run. So whoever deletes that file before the task's end is in the journal must
-//! first leave a tombstone. A tombstone is deleted with its sandbox. It is not synced, because no
-//! task is started after a reboot.
+//! shows that it has run. So code that deletes the PID file before the journal records the task's
+//! end must first leave a tombstone. A tombstone is deleted with its sandbox. It is not synced,
+//! because no task is started after a reboot.
 
 use super::pid_file::PidFile;
 use super::run_dir::RunDir;
@@ -45,7 +45,8 @@ pub(super) fn replace_run_files(work_dir: &WorkDir, run_dir: &RunDir, id: &str) 
 
 /// Deletes the tombstone of an earlier task that had the same sandbox.
 pub(super) fn clear(sandbox: &OwnedFd) {
-    // Usually there is none. One that stays only keeps a restarted agent from starting the task.
+    // Errors are ignored: usually the file does not exist. If it cannot be deleted, the only
+    // effect is that a restarted agent does not start this task.
     let _ = unlinkat(sandbox, NAME, AtFlags::empty());
 }
 
