@@ -67,6 +67,20 @@ fn a_preview_compares_a_rollout_in_either_spelling() {
 }
 
 #[test]
+fn a_recovery_says_when_the_replaced_volume_can_be_deleted() {
+    let with_kept_volumes = |call: &Call| {
+        let reply = sample::reply(call);
+        let text = String::from_utf8_lossy(&reply.body).replace("/old", "/shop/db");
+        let body = text.into();
+        Reply { body, ..reply }
+    };
+    let recover = TestRequest::get("/ui/change?do=take-back&app=/shop/db&volumes=v-2");
+    let page = text(&exchange(recover, &sample::cluster(Size::Small), with_kept_volumes).0);
+    assert!(page.contains("Its data can be deleted after 3"), "{page}");
+    assert!(page.contains("or earlier if an app needs"), "{page}");
+}
+
+#[test]
 fn kept_volumes_are_taken_back_or_deleted_together() {
     let list = text(&send(TestRequest::get("/ui/apps")).0);
     assert!(

@@ -119,6 +119,53 @@ fn a_saved_file_replaces_a_lost_host_whose_volume_stays() {
 }
 
 #[test]
+fn a_volume_that_is_replaced_while_its_host_is_only_disconnected_does_not_expire() {
+    let flags = [
+        "--set=master.max_agent_ping_timeouts=900",
+        "--set=master.agent_reregister_timeout=15mins",
+    ];
+    let mut site = Site::start(2, &flags);
+    let db = site.database("/db");
+    let file = site.cluster.path("db.tar").display().to_string();
+    (site.cluster).says(&["volumes", "save", "/db", &file, "--live"]);
+    site.cluster.says(&["scale", "/db", "0", "--yes"]);
+
+    site.power_off(db.host);
+    site.until_output(&["agents"], "disconnected");
+    let other = format!("--agent={}", site.ip(3 - db.host));
+    let preview = site.output(&["volumes", "restore", "/db", &file, &other, "--dry-run"]);
+    (site.cluster).says(&["volumes", "restore", "/db", &file, &other, "--yes"]);
+    (site.cluster).says(&["mark-gone", &site.ip(db.host), "--yes"]);
+    site.until_output(&["volumes"], " lost ");
+    assert!(preview.contains("It is kept for 7 days"), "{preview}");
+}
+
+#[test]
+fn take_back_warns_if_no_instance_uses_the_recovered_volume() {
+    let site = Site::start(2, &[]);
+    let first = site.database("/db");
+    let file = site.cluster.path("db.tar").display().to_string();
+    (site.cluster).says(&["volumes", "save", "/db", &file, "--live"]);
+    (site.cluster).says(&["volumes", "restore", "/db", &file, "--yes"]);
+    site.cluster.says(&["scale", "/db", "2", "--yes"]);
+    site.cluster.says(&["scale", "/db", "1", "--yes"]);
+    let take_back = |state: &str, consent: &str| {
+        let replaced = until("the app has such a volume", || {
+            site.volumes().into_iter().find(|one| one["state"] == state)
+        });
+        let replace = format!("--replace={}", replaced["id"].as_str().unwrap());
+        (site.cluster).says(&["volumes", "take-back", &first.id, &replace, consent])
+    };
+    assert!(take_back("idle", "--dry-run").contains("stays IDLE"));
+    assert!(!take_back("used", "--dry-run").contains("stays IDLE"));
+    assert!(take_back("idle", "--yes").contains("is idle: /db runs on other data"));
+
+    (site.cluster).says(&["volumes", "set-aside", &first.id, "--yes"]);
+    assert!(!take_back("used", "--yes").contains("is idle"));
+    assert_eq!(site.until_used("/db", 2).id, first.id);
+}
+
+#[test]
 fn without_keep_volumes_the_preview_of_mark_gone_says_that_the_app_starts_empty() {
     let mut site = Site::start(2, &["--set=service.keep_volumes=0secs"]);
     let db = site.database("/db");

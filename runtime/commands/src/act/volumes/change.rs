@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
 use tepui_page::act::Preview;
+use tepui_page::model::AgentState;
 use tepui_page::schedulers::App;
 use waiter::Waiter;
 
@@ -128,12 +129,28 @@ impl<'c> Changer<'c, '_, '_> {
             let place = volume.place();
             let is_unknown = |one: &Volume| one.app_id == volume.app_id && one.state == "unknown";
             let agent = self.agent(&volume.agent_id)?;
-            let kept = match self.all.iter().any(is_unknown) || is_absent(agent.as_ref()) {
-                true => "is kept until you wipe it.",
-                false => &for_a_time,
+            let is_disconnected =
+                (agent.as_ref()).is_some_and(|agent| agent.state == AgentState::Disconnected);
+            let kept = if self.all.iter().any(is_unknown) {
+                String::from("It is kept until you wipe it.")
+            } else if is_disconnected && volume.task_id.is_none() {
+                // The master may still offer this volume, which the scheduler takes as a sign that
+                // its host is alive.
+                format!(
+                    "It {for_a_time} Its host does not respond: to be sure that the volume never \
+                     expires, run `tepui volumes set-aside {id}` afterwards."
+                )
+            } else if is_absent(agent.as_ref()) {
+                format!(
+                    "If its host is still down at that moment, and stays down until it counts as \
+                     unreachable, the volume is kept until you wipe it. Otherwise it {for_a_time}"
+                )
+            } else {
+                format!("It {for_a_time}")
             };
-            effects.push(format!("The volume {id} on {place} is replaced. It {kept}"));
+            effects.push(format!("The volume {id} on {place} is replaced. {kept}"));
             if volume.task_id.is_none() {
+                effects.extend(self.surplus_warning(volume));
                 continue;
             }
             if is_absent(agent.as_ref()) {
@@ -147,6 +164,22 @@ impl<'c> Changer<'c, '_, '_> {
             }
         }
         Ok(effects)
+    }
+
+    /// Warns that no instance may start on the volume that replaces an `idle` one, if the app has
+    /// more volumes than it needs.
+    fn surplus_warning(&mut self, idle: &Volume) -> Option<String> {
+        let app = &idle.app_id;
+        let found = read_app(self.session, &mut self.service, app).ok()?;
+        // A suspended app resumes on its first volume.
+        let needed = found.instances.max(1) as usize;
+        (attached(self.all, app).len() > needed).then(|| {
+            format!(
+                "{app} has more volumes than instances. If {} is a surplus one, its replacement \
+                 stays IDLE too, and {app} runs on its other data.",
+                idle.id
+            )
+        })
     }
 
     /// Selects the volumes of `app` that `count` new volumes replace: those named by the user, or

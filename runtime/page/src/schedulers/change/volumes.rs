@@ -12,13 +12,15 @@ use serde_json::{Value, json};
 
 /// The maximum number of volumes that one change can delete. Each needs a separate request.
 const DELETED_MAX: usize = 100;
+/// The scheduler keeps a replaced volume for at least a day, whatever `--keep_volumes` says.
+const REPLACED_SECONDS_MIN: f64 = 86_400.0;
 
 /// Plans a change of the volumes that `ids` names.
 pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Result<Plan, Stop> {
     let app = absolute(change.name());
-    let all = Volumes::read(to)?.volumes;
+    let listed = Volumes::read(to)?;
     // The permission was checked for this app only, so ignore the volumes of other apps.
-    let all: Vec<&Volume> = all.iter().filter(|one| one.app == app).collect();
+    let all: Vec<&Volume> = listed.volumes.iter().filter(|one| one.app == app).collect();
     let find = |id: &str| {
         let text = format!("{app} has no volume {}.", start(id, 100));
         let unknown = Refusal::NotFound(text, "See the list of apps.".to_string());
@@ -48,7 +50,8 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
         }
         for id in replaced.iter().take(NAMED) {
             plan.say(format!(
-                "Volume {id} is replaced, and kept. Its task is stopped."
+                "Volume {id} is replaced, and its task is stopped. {}",
+                retention(&listed)
             ));
         }
         plan.apps.push(app.clone());
@@ -71,6 +74,16 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
     }
     plan.expect(&(Vec::from_iter(named.iter().map(|one| &one.state)), own));
     Ok(plan)
+}
+
+/// Describes how long a replaced volume is certain to be kept.
+fn retention(listed: &Volumes) -> String {
+    let time = seconds(listed.keep_seconds.max(REPLACED_SECONDS_MIN));
+    let exception = match listed.reclaims_early {
+        Some(false) => "",
+        Some(true) | None => ", or earlier if an app needs its disk space",
+    };
+    format!("Its data can be deleted after {time}{exception}.")
 }
 
 /// Describes what happens to the volumes of an app that is destroyed.

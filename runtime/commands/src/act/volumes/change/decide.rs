@@ -110,8 +110,31 @@ impl<'c> Changer<'c, '_, '_> {
             );
         } else {
             self.until_serving(app, &mut Waiter::new(steps.timeout))?;
+            text.push_str(&self.unused_note(app, &ids(&taken)));
         }
         done(self.session, steps.consent, &text)
+    }
+
+    /// Returns a sentence for each `recovered` volume if the app runs only on other volumes.
+    fn unused_note(&mut self, app: &str, recovered: &[&str]) -> String {
+        // The recovery has succeeded, even if the volumes cannot be listed.
+        let all = super::read(self.session, &mut self.service).unwrap_or_default();
+        let own = attached(&all, app);
+        let mut used = own.iter().filter(|one| one.task_id.is_some()).peekable();
+        if used.peek().is_none() || used.any(|one| recovered.contains(&one.id.as_str())) {
+            return String::new();
+        }
+        let mut note = String::new();
+        for volume in own {
+            let id = volume.id.as_str();
+            if recovered.contains(&id) {
+                note.push_str(&format!(
+                    " But {id} is idle: {app} runs on other data. To switch, run `tepui volumes \
+                     set-aside {id}`, and then `tepui volumes take-back {id} --replace USED_ID`."
+                ));
+            }
+        }
+        note
     }
 
     pub fn set_aside(&mut self, volume: &Volume, consent: Consent) -> Result<(), Failure> {
