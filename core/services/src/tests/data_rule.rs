@@ -337,7 +337,7 @@ fn a_replaced_volume_expires_if_its_host_was_lost_only_after_it_offered_it() {
     let mut host = Host::with(&sized("/other", 100, 100));
     host.change(put(&db()));
     let first = host.used_key();
-    host.restore("/db", &super::hosts::agent_id());
+    host.restore("/db", &hosts::agent_id());
     host.lose(0, TaskState::Unreachable);
     host.run(5);
     host.rejoin(0);
