@@ -113,6 +113,8 @@ fn a_saved_file_replaces_a_lost_host_whose_volume_stays() {
     site.until_rejoined(db.host, "the volume has returned", |site| {
         (site.output(&["status"]).contains("earlier volume returned")).then_some(())
     });
+    let preview = site.output(&["volumes", "take-back", &db.id, "--dry-run"]);
+    assert!(preview.contains("also has later writes"), "{preview}");
     (site.cluster).says(&["volumes", "take-back", &db.id, "--yes"]);
     assert_eq!(site.until_used("/db", 3).id, db.id);
     assert_eq!(site.starts(db.host, &db.id)[..2], newest);
@@ -160,6 +162,8 @@ fn take_back_warns_if_no_instance_uses_the_recovered_volume() {
     assert!(!take_back("used", "--dry-run").contains("stays IDLE"));
     assert!(take_back("idle", "--yes").contains("is idle: /db runs on other data"));
 
+    let preview = site.output(&["volumes", "set-aside", &first.id, "--dry-run"]);
+    assert!(preview.contains("No instance uses it"), "{preview}");
     (site.cluster).says(&["volumes", "set-aside", &first.id, "--yes"]);
     assert!(!take_back("used", "--yes").contains("is idle"));
     assert_eq!(site.until_used("/db", 2).id, first.id);

@@ -157,7 +157,7 @@ impl Services {
     }
 
     /// Cancels the expiry of the volumes that an absent agent has not offered since they were
-    /// replaced. Nobody has had a chance to save their latest data.
+    /// replaced. No user has had a chance to save their latest data.
     pub(super) fn mark_unseen_volumes_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
         let unseen: Vec<Arc<str>> = self
             .kept

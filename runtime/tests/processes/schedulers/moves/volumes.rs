@@ -220,5 +220,5 @@ fn a_volume_of_a_dead_host_is_restored_on_another() {
         let starts = fs::read_to_string(site.cluster.path("starts")).ok()?;
         (starts.trim() == "2").then_some(())
     });
-    assert_eq!(site.states(), ["replaced", "used"]);
+    assert_eq!(site.states(), ["lost", "used"]);
 }

@@ -48,6 +48,14 @@ impl<'c> Changer<'c, '_, '_> {
         found.is_ok_and(|found| own < found.instances as usize)
     }
 
+    /// Whether the app has instances, and each of them has a task on a volume.
+    fn runs_all_instances(&mut self, app: &str) -> bool {
+        let own = attached(self.all, app);
+        let used = own.iter().filter(|one| one.task_id.is_some()).count();
+        let found = read_app(self.session, &mut self.service, app);
+        found.is_ok_and(|found| used > 0 && used == found.instances as usize)
+    }
+
     /// Fails if any of these volumes is on an unreachable agent, where no task could start.
     fn require_agents_of(&mut self, volumes: &[&Volume]) -> Result<(), Failure> {
         for volume in volumes {
@@ -85,7 +93,14 @@ impl<'c> Changer<'c, '_, '_> {
             effects.push(format!("The other unknown volumes of {app} are kept."));
         } else if let Some(latest) = taken[0].kept_since {
             let since = latest.near(self.session.now());
-            effects.push(format!("The data is as it was at {since} UTC."));
+            effects.push(if taken[0].state == "lost" {
+                format!(
+                    "The app has continued without it since {since} UTC. If its task kept \
+                     running on the lost host, it also has later writes."
+                )
+            } else {
+                format!("The data is as it was at {since} UTC.")
+            });
         }
         effects.extend(self.replacing(&replaced)?);
         if replaced.is_empty() && !is_unknown {
@@ -149,7 +164,11 @@ impl<'c> Changer<'c, '_, '_> {
                 return Err(failed(format!("a task uses {id}: scale {app} down first")));
             }
             let own = attached(self.all, app);
-            if own.iter().any(|one| one.id != *id && one.task_id.is_none()) {
+            if volume.task_id.is_none() && self.runs_all_instances(app) {
+                effects.push(format!(
+                    "No instance uses it: {app} keeps running on its other volumes."
+                ));
+            } else if own.iter().any(|one| one.id != *id && one.task_id.is_none()) {
                 effects.push(format!(
                     "Its instance starts on an idle volume of {app}, with that volume's data. If \
                      other instances need all of those, it starts on a new, EMPTY volume."
