@@ -216,8 +216,11 @@ impl Leading {
         let plan = if let Some(plan) = self.obstacle(key, now) {
             plan
         } else if let Some(until) = self.unconfirmed_until(key, now) {
-            self.claims.standing_mut(key).recheck_at = Some(until);
-            return 0;
+            let Some(plan) = self.without_surplus(key, until) else {
+                self.claims.standing_mut(key).recheck_at = Some(until);
+                return 0;
+            };
+            plan
         } else if self.can_ever_fit(key, &mut visits) {
             self.make_plan(key, &mut visits, draft, now)
         } else if self.agents.len() == 0 || !self.agents.recovered().is_empty() {
@@ -265,6 +268,28 @@ impl Leading {
             return None;
         }
         Some(until)
+    }
+
+    /// Returns a plan that only gives up the parts that a claim no longer asks for, or `None` if it
+    /// holds no such part. Firm holds are the last to go.
+    fn without_surplus(&self, key: Key, recheck_at: Time) -> Option<Plan> {
+        let standing = &self.claims[key];
+        let mut holds = Vec::from_iter(self.claims.holds_of(key));
+        holds.sort_by_key(|(_, held)| !held.is_firm);
+        let mut plan = Plan::nothing(standing.idle, Some(recheck_at));
+        let per_agent = standing.claim.parts_per_agent().unwrap_or(u32::MAX);
+        let mut left = standing.claim.count;
+        let mut has_surplus = false;
+        for (agent, held) in holds {
+            let parts = held.parts.min(left).min(per_agent);
+            left -= parts;
+            has_surplus |= parts < held.parts;
+            if parts > 0 {
+                let is_firm = held.is_firm;
+                plan.holds.insert(agent, Planned { parts, is_firm });
+            }
+        }
+        has_surplus.then_some(plan)
     }
 
     fn make_plan(&mut self, key: Key, visits: &mut usize, draft: &mut Draft, now: Time) -> Plan {
