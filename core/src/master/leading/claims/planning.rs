@@ -11,7 +11,7 @@ use crate::model::{ClaimState, HOLD_FOR_MAX};
 use crate::placement::{self, Need, parts_guaranteed, parts_within, reduced, slack};
 use crate::resources::{Quantities, Role};
 use crate::time::Time;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -271,11 +271,17 @@ impl Leading {
     }
 
     /// Returns a plan that only gives up the parts that a claim no longer asks for, or `None` if it
-    /// holds no such part. Firm holds are the last to go.
+    /// holds no such part. The most useful holds stay, so that few preemptions are wasted.
     fn without_surplus(&self, key: Key, recheck_at: Time) -> Option<Plan> {
         let standing = &self.claims[key];
         let mut holds = Vec::from_iter(self.claims.holds_of(key));
-        holds.sort_by_key(|(_, held)| !held.is_firm);
+        let only = BTreeSet::from_iter(&standing.claim.only);
+        let avoided = BTreeSet::from_iter(&standing.claim.avoid);
+        holds.sort_by_cached_key(|(agent, held)| {
+            let id = &self.agents[*agent].id;
+            let is_ruled_out = avoided.contains(id) || !(only.is_empty() || only.contains(id));
+            (is_ruled_out, !held.is_firm, !held.is_complete())
+        });
         let mut plan = Plan::nothing(standing.idle, Some(recheck_at));
         let per_agent = standing.claim.parts_per_agent().unwrap_or(u32::MAX);
         let mut left = standing.claim.count;

@@ -102,13 +102,19 @@ fn a_lowered_claim_releases_its_surplus_although_a_launch_postpones_its_plan() {
     let mut cluster = Cluster::new(&config(Some(300)), &[&[2], &[2]]);
     cluster.claim(WEB, &[shop(2)]);
     let offer = cluster.offers(&cluster.web).remove(0);
-    cluster.harness.call(WEB, Call::Claims([shop(1)].into()));
+    let mut lowered = shop(1);
+    lowered.avoid.push(cluster.agents[0].clone());
+    cluster.harness.call(WEB, Call::Claims([lowered].into()));
     let other = sized("other", &offer.agent_id, "cpus:0.5");
     cluster.harness.accept(WEB, &offer.id, &[other]);
     cluster.harness.wait(Duration::from_millis(100));
     let views = cluster.harness.leading.claims(cluster.harness.at());
-    let parts = views[0].status.holds.iter().map(|hold| hold.parts);
-    assert_eq!(Vec::from_iter(parts), [1]);
+    let parts = views[0]
+        .status
+        .holds
+        .iter()
+        .map(|hold| (&hold.agent_id, hold.parts));
+    assert_eq!(Vec::from_iter(parts), [(&cluster.agents[1], 1)]);
 }
 
 #[test]
