@@ -3,6 +3,7 @@
 
 use crate::masters::cluster::{Masters, has_weight};
 use crate::support::{state_dir, until};
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 use tepui_node::disk::SavedMasters;
@@ -134,5 +135,19 @@ fn an_agent_stays_with_its_cluster() {
         until(text, || {
             (masters.0.agents[0].log_text().matches(text).count() >= times).then_some(())
         });
+        until_id_is_stored(&masters);
     }
+}
+
+/// An agent logs its ID before it stores it. If it is killed in between, it starts as a new one.
+fn until_id_is_stored(masters: &Masters) {
+    let agent = &masters.0.agents[0];
+    let log = agent.log_text();
+    let (_, rest) = log.split_once("registered as ").unwrap();
+    let (id, _) = rest.split_once(' ').unwrap();
+    until("the agent has stored its ID", || {
+        let files = fs::read_dir(agent.work_dir.join("meta/journal")).ok()?;
+        let mut contents = files.filter_map(|file| fs::read(file.ok()?.path()).ok());
+        contents.find(|bytes| String::from_utf8_lossy(bytes).contains(id))
+    });
 }
