@@ -3,7 +3,6 @@
 
 use crate::masters::cluster::{Masters, has_weight};
 use crate::support::{state_dir, until};
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 use tepui_node::disk::SavedMasters;
@@ -120,34 +119,29 @@ fn an_agent_stays_with_its_cluster() {
     // Restart master 2, so that its cluster holds more elections and reaches higher ballots than
     // that of master 1. After master 2 has rejected the agent, the agent must still accept the
     // lower ballots of master 1.
-    for _ in 0..2 {
+    for _ in 0..3 {
         masters.set_weight("x");
         masters.kill(2);
         masters.start(2, &[2]);
     }
-    for (master, text, times) in [
-        (1, "registered ", 1),
-        (2, "this agent is of another cluster", 1),
-        (1, "registered ", 2),
-    ] {
+    let start_agent = |masters: &mut Masters, master| {
         let flag = format!("--master={}", masters.address(master));
         masters.0.start_agent(0, &[&flag]);
+    };
+    let until_logged = |masters: &Masters, text: &str, times: usize| {
         until(text, || {
             (masters.0.agents[0].log_text().matches(text).count() >= times).then_some(())
         });
-        until_id_is_stored(&masters);
-    }
-}
+    };
+    start_agent(&mut masters, 1);
+    until_logged(&masters, "registered as ", 1);
+    // An agent logs its ID before it has stored it, but re-registers only afterwards.
+    masters.kill(1);
+    masters.start(1, &[1]);
+    until_logged(&masters, "re-registered ", 1);
 
-/// An agent logs its ID before it stores it. If it is killed in between, it starts as a new one.
-fn until_id_is_stored(masters: &Masters) {
-    let agent = &masters.0.agents[0];
-    let log = agent.log_text();
-    let (_, rest) = log.split_once("registered as ").unwrap();
-    let (id, _) = rest.split_once(' ').unwrap();
-    until("the agent has stored its ID", || {
-        let files = fs::read_dir(agent.work_dir.join("meta/journal")).ok()?;
-        let mut contents = files.filter_map(|file| fs::read(file.ok()?.path()).ok());
-        contents.find(|bytes| String::from_utf8_lossy(bytes).contains(id))
-    });
+    start_agent(&mut masters, 2);
+    until_logged(&masters, "this agent is of another cluster", 1);
+    start_agent(&mut masters, 1);
+    until_logged(&masters, "re-registered ", 2);
 }
