@@ -16,9 +16,11 @@ use std::process::Command;
 use tepui_testkit::docker::Engine;
 
 /// A shell that exits immediately on SIGTERM, with two children: a program that takes a while to
-/// exit, and a daemon outside the shell's process group.
+/// exit, and a daemon outside the shell's process group. Both sleep in short steps, because a
+/// `sleep` that starts just after the signal does not receive it.
 const SLOW: &str = "cd $MESOS_SANDBOX; \
-    (busybox setsid sh -c 'trap \"echo daemon; exit\" TERM; touch a; sleep 1000 & wait' &); \
+    (busybox setsid sh -c 'trap \"echo daemon; exit\" TERM; touch a; \
+        while :; do sleep 0.1; done' &); \
     sh -c 'trap \"sleep 0.3; echo saved; exit\" TERM; touch b; while :; do sleep 0.1; done'; \
     echo continued";
 

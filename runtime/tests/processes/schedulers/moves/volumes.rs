@@ -30,7 +30,8 @@ impl Site {
         let directory = cluster.directory().display();
         let cmd = format!(
             "trap 'while [ -e {directory}/hold ]; do sleep 0.05; done; exit' TERM; \
-             echo >> data/starts; wc -l < data/starts > {directory}/starts; sleep 900 & wait"
+             echo >> data/starts; wc -l < data/starts > {directory}/starts; \
+             while :; do sleep 0.1; done"
         );
         let volume =
             json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 120 } });
