@@ -146,7 +146,7 @@ fn a_gang_that_has_lost_a_member_does_not_succeed() {
 #[test]
 fn a_command_that_does_not_read_its_input_stops_with_its_client() {
     let script = r#"
-        command='trap "touch stopped; exit" TERM; touch started; while :; do sleep 0.1; done'
+        command='trap "touch stopped" TERM; touch started; sleep 1000 & wait'
         $TEPUI_GANG_RSH 1 "$command" </dev/zero & client=$!
         until test -e started; do sleep 0.05; done
         kill $client
@@ -177,8 +177,7 @@ const SHELL_SCRIPT: &str = r#"
     $rsh member-1 cat <sent | cmp - sent
     $rsh 1 'echo to stderr >&2; exit 7' 2>&1 >/dev/null; echo $?
     $rsh 2 true 2>&1; echo $?
-    $rsh 1 'trap "touch stopped; exit" TERM; touch started; while :; do sleep 0.1; done' &
-    client=$!
+    $rsh 1 'trap "touch stopped" TERM; touch started; sleep 1000 & wait' & client=$!
     until $rsh 1 test -e started; do sleep 0.05; done
     kill $client
     until $rsh 1 test -e stopped; do sleep 0.05; done
