@@ -25,6 +25,10 @@ const LINEAR_INSTRUCTIONS: &str = "The instructions grow linearly, as `valgrind 
     shows. Each takes longer in the large cluster, probably because less of it fits into the \
     processor's cache.";
 
+const INSTRUCTIONS_WITHIN_LIMIT: &str = "The instructions stay within the limit, as `valgrind \
+    --tool=cachegrind` shows. The rest is probably the processor's cache, which holds less of the \
+    large cluster.";
+
 /// The rows whose job itself needs more than linear work, each with the reason.
 const REASONS: &[(&str, &str)] = &[
     (
@@ -33,10 +37,18 @@ const REASONS: &[(&str, &str)] = &[
          the small cluster almost fits into the processor's cache, and that of the large one must \
          be read from memory.",
     ),
+    ("agents", INSTRUCTIONS_WITHIN_LIMIT),
+    ("instances", INSTRUCTIONS_WITHIN_LIMIT),
     (
         "versions-all-kept",
         "Each change stores the app's whole list of versions, in the format that the previous \
          release reads after a downgrade. By default that list is short.",
+    ),
+    (
+        "domains",
+        "Each reload of HAProxy needs the configuration of all apps, so ten times the apps make \
+         each update ten times as large. They also arrive over a longer time, which takes more \
+         updates. Collecting changes for longer would delay new domains.",
     ),
     (
         "plan-compact-running",
