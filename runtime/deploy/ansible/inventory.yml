@@ -2,7 +2,7 @@
 all:
   vars:
     ansible_pipelining: true
-    tepui_package: /srv/packages/tepui_0.3.0_amd64.deb
+    tepui_package: /srv/packages/tepui_0.4.0_amd64.deb
     tepui_package_sha256: the sum from SHA256SUMS
   children:
     tepui_masters:

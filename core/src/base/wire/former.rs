@@ -14,11 +14,12 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 /// The schemas of earlier versions, oldest first. The last one belongs to the previous release.
-pub(super) const PINNED: [&str; 5] = [
+pub(super) const PINNED: [&str; 6] = [
     include_str!("earlier/2.txt"),
     include_str!("earlier/3.txt"),
     include_str!("earlier/4.txt"),
     include_str!("earlier/5.txt"),
+    include_str!("earlier/6.txt"),
     include_str!("former.txt"),
 ];
 
