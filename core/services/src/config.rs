@@ -7,7 +7,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Role;
-use tepui_workload::DefaultUser;
+use tepui_workload::{DefaultUser, Defaults};
 
 /// The scheduler's settings. Marathon's name for each is given in parentheses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,6 +56,9 @@ pub struct Config {
     /// retention time is over, in order to use their disk space.
     #[serde(default)]
     pub reclaim: Reclaim,
+    /// The release whose defaults apply.
+    #[serde(default)]
+    pub defaults: Defaults,
 }
 
 /// Which apps that are waiting for disk space may have unattached volumes deleted for them before
@@ -92,6 +95,7 @@ impl Default for Config {
             framework: None,
             new_groups_enforce_roles: false,
             reclaim: Reclaim::default(),
+            defaults: Defaults::default(),
         }
     }
 }

@@ -46,12 +46,12 @@ services:
     volumes: ["agent2:/var/lib/tepui"]
   service:
     <<: *daemon
-    command: service --cron=10.248.0.32:4400 --mesos_role=services --keep_volumes=7days --reclaim_volumes=false --require_balance_permission=true
+    command: service --cron=10.248.0.32:4400 --mesos_role=services --keep_volumes=7days --reclaim_volumes=false --require_balance_permission=true --defaults=0.4
     networks: {default: {ipv4_address: 10.248.0.31}}
     ports: ["127.0.0.1:8080:8080"]
   cron:
     <<: *daemon
-    command: cron --mesos_role=batch
+    command: cron --mesos_role=batch --defaults=0.4
     networks: {default: {ipv4_address: 10.248.0.32}}
     ports: ["127.0.0.1:4400:4400"]
 

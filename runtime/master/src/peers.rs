@@ -131,10 +131,10 @@ impl Connections {
         previous.map(|entry| entry.from.ip())
     }
 
-    /// Describes one connected node of an earlier release, as in "agent at 10.0.0.7".
+    /// Describes one connected node of a release before 0.3.0, as in "agent at 10.0.0.7".
     pub(crate) fn earlier_node(&self) -> Option<String> {
         let open = self.0.open.lock();
-        let earlier = open.values().find(|entry| entry.version < wire::VERSION)?;
+        let earlier = open.values().find(|entry| entry.version < wire::OF_0_3)?;
         Some(format!("{} at {}", name(earlier.kind), earlier.from.ip()))
     }
 

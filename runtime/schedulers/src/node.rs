@@ -273,7 +273,6 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
         if self.oldest_version != node.oldest_version() {
             self.oldest_version = node.oldest_version();
             self.owner.update(|status| {
-                status.has_older_nodes = node.has_older_nodes();
                 status.oldest_version = node.oldest_version();
             });
         }

@@ -4,7 +4,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Scalar;
-use tepui_workload::DefaultUser;
+use tepui_workload::{DefaultUser, Defaults};
 
 /// The settings of a scheduler instance. All instances of one scheduler should have the same
 /// settings.
@@ -36,6 +36,9 @@ pub struct Config {
     /// The settings of the queue of submitted work.
     #[serde(default)]
     pub queue: tepui_queue::Config,
+    /// The release whose defaults apply.
+    #[serde(default)]
+    pub defaults: Defaults,
 }
 
 /// The default resources of a job. The API fills them in.
@@ -55,6 +58,7 @@ impl Default for Config {
             retry_delay: Duration::from_secs(60),
             disable_after_failures: 0,
             history: 100,
+            defaults: Defaults::default(),
             history_total: 300_000,
             history_bytes_max: 128 << 20,
             open_runs_max: 100,

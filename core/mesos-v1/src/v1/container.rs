@@ -1,6 +1,6 @@
 //! Containers: isolation, network, devices.
 
-use crate::v1::{ContainerId, Labels, Volume};
+use crate::v1::{ContainerId, ContainerOptions, Labels, Volume, VolumeOptions};
 
 message! {
     NetworkInfo {
@@ -49,6 +49,9 @@ message! {
         optional linux_info: Box<LinuxInfo> = 8;
         optional rlimit_info: Box<RLimitInfo> = 9;
         optional tty_info: TtyInfo = 10;
+        // Mesos has no such fields, so they have numbers that it will not use.
+        optional options: Box<ContainerOptions> = 1001;
+        optional volume_options: VolumeOptions = 1002;
     }
 
     ContainerStatus {
@@ -96,6 +99,8 @@ pub mod network_info {
             required host_port: u32 = 1;
             required container_port: u32 = 2;
             optional protocol: String = 3;
+            // Whether only the cluster's hosts may connect. Mesos has no such field.
+            optional internal: bool = 1001;
         }
     }
 }

@@ -1,6 +1,14 @@
 //! Images and volumes of containers.
 
 message! {
+    // Tepui's addition to `ContainerInfo`, for the task's persistent volumes.
+    VolumeOptions {
+        // Whether a new volume starts with the owner, mode and files of the image's directory.
+        optional seed_from_image: bool = 1;
+        // Whether a volume may outgrow its size while its disk has room.
+        optional soft_size: bool = 2;
+    }
+
     Image {
         required r#type: image::Type = 1;
         optional appc: image::Appc = 2;

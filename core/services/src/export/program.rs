@@ -85,7 +85,9 @@ impl Program {
             privileged: _,
             parameters,
             volumes,
+            options,
         } = container;
+        self.take(options);
         self.replace(image, "image");
         self.take(parameters);
         for volume in volumes {

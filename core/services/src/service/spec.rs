@@ -123,7 +123,7 @@ pub fn spare_needs(definition: &Definition, config: &Config) -> Needs {
 /// Builds the full spec for launching a task of an ordinary app.
 pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     let app = &task.definition.app;
-    let mut spec = bare(app);
+    let mut spec = bare(app, config);
     let variables = environment(app, &task.host_ports, task, config);
     spec.command.environment = variables.into_iter().collect();
     let executor = app.custom_executor();
@@ -135,7 +135,7 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
 /// Returns the task spec that all tasks of an app have in common, without per-task values such as
 /// ports. The permissions of a caller who changes the app are checked against it.
 pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
-    let mut spec = bare(app);
+    let mut spec = bare(app, config);
     spec.command.environment = app.env.clone().into_iter().collect();
     spec.executor = app
         .custom_executor()
@@ -146,7 +146,7 @@ pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
 
 /// Builds the part of a task spec that comes from the app's definition alone. The caller adds the
 /// environment, the executor's id and the default user.
-pub(super) fn bare(app: &App) -> TaskSpec {
+pub(super) fn bare(app: &App, config: &Config) -> TaskSpec {
     let command = match app.custom_executor() {
         Some(path) => executor_command(path, app),
         None => workload::command(app.cmd.as_deref(), &app.args, app.image().is_some()),
@@ -160,6 +160,9 @@ pub(super) fn bare(app: &App) -> TaskSpec {
         .labels
         .iter()
         .filter(|(key, _)| !key.starts_with(SECRET_VERSION_LABEL));
+    let default_grace = config
+        .defaults
+        .kill_grace(app.is_resident(), app.image().is_some());
     TaskSpec {
         name: app.id.reversed(),
         command: CommandInfo {
@@ -180,7 +183,8 @@ pub(super) fn bare(app: &App) -> TaskSpec {
             name: app.id.reversed(),
         }),
         labels: labels.map(label).collect(),
-        kill_grace: app.kill_grace,
+        kill_grace: app.kill_grace.or(default_grace),
+        defaults: config.defaults,
         ..TaskSpec::default()
     }
 }

@@ -54,7 +54,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The version of the schema that this build writes.
-pub const VERSION: u16 = 7;
+pub const VERSION: u16 = 8;
+
+/// The version that release 0.2.0 writes. Compare with such a constant, and not with [`VERSION`],
+/// to refuse a feature that older nodes lack: it must stay available during later upgrades.
+pub const OF_0_2: u16 = 6;
+
+/// The version that release 0.3.0 writes.
+pub const OF_0_3: u16 = 7;
+
+/// The version that release 0.4.0 writes.
+pub const OF_0_4: u16 = 8;
 
 /// The oldest version that this build reads. Version 1 had another encoding.
 pub const OLDEST: u16 = 2;

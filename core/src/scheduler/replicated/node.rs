@@ -139,14 +139,6 @@ impl<L: Replicated> ReplicatedNode<L> {
         self.session.driver()
     }
 
-    /// Whether the leading master, or a connected instance of this scheduler, runs an earlier
-    /// release. If such an instance became the leader, it would drop the stored fields that its
-    /// release does not have.
-    #[must_use]
-    pub const fn has_older_nodes(&self) -> bool {
-        self.session.has_older_nodes
-    }
-
     /// The oldest [wire version](crate::wire::VERSION) of the leading master and the connected
     /// instances; `None` until a master has reported it.
     #[must_use]

@@ -32,8 +32,6 @@ pub(super) struct Session {
     joined: Option<Peer>,
     /// The last connection on which the master has answered with `Lead`.
     leads: Option<Peer>,
-    /// Whether the last answer to a ping showed a node of an earlier release.
-    pub(super) has_older_nodes: bool,
     /// The oldest wire format version that the master reported in its last answer to a ping.
     #[serde(default)]
     pub(super) oldest_version: Option<u16>,
@@ -57,7 +55,6 @@ impl Session {
             pings: Pings::default(),
             joined: None,
             leads: None,
-            has_older_nodes: false,
             oldest_version: None,
             region: None,
         }
@@ -181,7 +178,6 @@ impl Session {
         }) = message
         {
             self.pings.on_pong(number);
-            self.has_older_nodes = oldest_version < crate::wire::VERSION;
             self.oldest_version = Some(oldest_version);
         }
         if is_current && !is_reply {

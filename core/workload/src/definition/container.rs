@@ -1,5 +1,6 @@
 //! Containers, their volumes and their networks.
 
+use super::ContainerOptions;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -21,6 +22,9 @@ pub struct Container {
     pub parameters: Vec<(String, String)>,
     /// What is mounted into the container.
     pub volumes: Vec<Volume>,
+    /// How the program runs. Only for [`ContainerKind::Mesos`].
+    #[serde(default)]
+    pub options: ContainerOptions,
 }
 
 /// The program that runs a container.

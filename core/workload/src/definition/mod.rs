@@ -2,9 +2,11 @@
 
 mod check;
 mod container;
+mod defaults;
 mod fetch;
 mod group;
 mod limits;
+mod options;
 mod ports;
 mod secrets;
 mod task;
@@ -15,9 +17,11 @@ pub use container::{
     Container, ContainerKind, DiskKind, LinuxInfo, NamedNetwork, Network, PersistentVolume, Volume,
     VolumeSource,
 };
+pub use defaults::{Defaults, UnknownDefaults};
 pub use fetch::Fetch;
 pub use group::{GroupMember, GroupSpec, SharedDirectory, TaskAmounts};
 pub use limits::{Limit, ResourceLimits};
+pub use options::{ConfigFile, ContainerOptions, ExtraHost, Tmpfs, Ulimit};
 pub use ports::{Port, Protocol, SERVICE_PORT_LABEL, port_variables, variable_name};
 pub use secrets::{FileAccess, SecretVersions, Secrets};
 pub use task::{ARGUMENT_BYTES_MAX, Discovery, TaskSpec, command};

@@ -31,6 +31,10 @@ pub struct Port {
     /// the first of them.
     #[serde(default)]
     pub networks: Vec<String>,
+    /// Whether only the cluster's hosts may connect to the mapped host port. Clients then find the
+    /// port through a load balancer, so the task's variables have the container's port.
+    #[serde(default)]
+    pub is_internal: bool,
 }
 
 /// The transport protocols of a port.

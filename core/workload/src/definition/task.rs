@@ -1,6 +1,8 @@
 //! The description of one task, and its translation to `TaskInfo`.
 
-use super::{Container, Fetch, HealthCheck, LinuxInfo, Network, Port, ResourceLimits, Secrets};
+use super::{
+    Container, Defaults, Fetch, HealthCheck, LinuxInfo, Network, Port, ResourceLimits, Secrets,
+};
 use crate::{Placement, messages};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -59,6 +61,9 @@ pub struct TaskSpec {
     /// How much the task may use beyond its resources.
     #[serde(default)]
     pub limits: ResourceLimits,
+    /// The cluster's defaults, which decide what the fields above leave open.
+    #[serde(default)]
+    pub defaults: Defaults,
 }
 
 /// A task's information for service discovery.

@@ -148,6 +148,7 @@ fn mappings(spec: &TaskSpec, host_ports: &[u16], network: usize) -> Vec<PortMapp
             host_port: Some(host.into()),
             container_port: Some(port.inside(Some(host)).into()),
             protocol: text(name),
+            internal: port.is_internal.then_some(true),
         }));
     }
     out

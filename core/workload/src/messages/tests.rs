@@ -59,6 +59,7 @@ fn every_field(kind: ContainerKind, network: Network, probe: Probe) -> TaskSpec 
                 volume(true, VolumeSource::Host("/srv".into())),
                 volume(false, VolumeSource::Persistent(PersistentVolume::default())),
             ],
+            ..Container::default()
         }),
         network,
         ports: vec![

@@ -202,6 +202,7 @@ fn published(text: &str) -> Result<PortMapping, String> {
         host_port: Some(host_port.into()),
         container_port: Some(container_port.into()),
         protocol: Some(protocol.to_owned()),
+        internal: None,
     })
 }
 

@@ -12,7 +12,7 @@ const EARLIER_RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
 /// How long another master may take to report its release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The addresses of the masters that may not run this release.
+/// The addresses of the masters that may run a release before 0.3.0.
 #[derive(Debug, Default)]
 struct Doubtful {
     earlier: Vec<String>,
@@ -27,7 +27,7 @@ fn new_verb(rights: &Rights) -> Option<Verb> {
 impl AccessManager {
     async fn doubtful_masters(&self) -> Doubtful {
         let mut doubtful = Doubtful::default();
-        if tepui_node::format::get().version() < wire::VERSION {
+        if tepui_node::format::get().version() < wire::OF_0_3 {
             doubtful.earlier.push(self.parts.me.address.clone());
             return doubtful;
         }
@@ -57,8 +57,8 @@ impl AccessManager {
         wanted
     }
 
-    /// Checks that all masters, and the connected agents and schedulers, run this release. `what`
-    /// is the subject of the error, such as "The permission 'deploy'".
+    /// Checks that all masters, and the connected agents and schedulers, run 0.3.0 or later.
+    /// `what` is the subject of the error, such as "The permission 'deploy'".
     ///
     /// # Errors
     /// If a node runs an earlier release, or a master does not answer.

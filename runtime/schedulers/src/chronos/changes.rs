@@ -15,6 +15,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
+use tepui_core::wire;
 use tepui_formats::chronos::read;
 use tepui_jobs::{Done, Job, JobName, OnPreempted, Orphans, Post, Request, Trigger, format_utc};
 
@@ -105,9 +106,7 @@ pub async fn answer(
 
 /// Whether a master or a scheduler instance runs release 0.2.0 or an earlier one.
 pub fn has_nodes_before_0_3(api: &Api) -> bool {
-    const WIRE_VERSION_OF_0_3: u16 = 7;
-    let oldest = api.instance.status().oldest_version;
-    oldest.is_some_and(|version| version < WIRE_VERSION_OF_0_3)
+    api.instance.status().has_nodes_before(wire::OF_0_3)
 }
 
 /// Names a setting of the job that release 0.2.0 would ignore, and would drop with the next change.
@@ -170,7 +169,7 @@ async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), R
         jobs.into_iter().find(is_new)
     });
     match first_new.await? {
-        Some(job) if api.instance.status().has_nodes_before_0_2() => Err(format!(
+        Some(job) if api.instance.status().has_nodes_before(wire::OF_0_2) => Err(format!(
             "job '{}' cannot have secrets until the masters and all instances of `tepui cron` are \
              upgraded, because an earlier release would drop them",
             job.name

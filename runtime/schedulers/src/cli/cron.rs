@@ -104,6 +104,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         history: flags.job_results_max,
         user: flags.instance.default_user()?,
         queue: flags.queue.config(),
+        defaults: flags.instance.defaults,
         ..Config::default()
     };
     let settings = Settings {

@@ -13,7 +13,7 @@ use tepui_node::http::browser::Authority;
 use tepui_node::net::address;
 use tepui_node::net::find::Masters;
 use tepui_recorder::{Recording, RecordingFlags};
-use tepui_workload::DefaultUser;
+use tepui_workload::{DefaultUser, Defaults};
 
 /// The constants that differ between `tepui service` and `tepui cron`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +67,10 @@ pub struct InstanceFlags {
     /// [default: marathon for service, chronos for cron].
     #[arg(long, env = "TEPUI_FRAMEWORK_NAME", alias = "mesos_framework_name")]
     framework_name: Option<String>,
+    /// The release whose defaults apply: 0.3 or 0.4. With 0.4, images get what Docker gives them,
+    /// and the keys that 0.3.0 ignored take effect. Running tasks change when they restart.
+    #[arg(long, env = "TEPUI_DEFAULTS", default_value_t = Defaults::default())]
+    pub(super) defaults: Defaults,
     /// The role whose offers are used.
     #[arg(long, env = "TEPUI_MESOS_ROLE", default_value = "*")]
     pub(super) mesos_role: String,

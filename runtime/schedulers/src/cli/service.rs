@@ -122,6 +122,7 @@ impl Flags {
             deployments_max: self.max_running_deployments as usize,
             user: self.instance.default_user()?,
             keep_volumes: self.keep_volumes,
+            defaults: self.instance.defaults,
             reclaim: match self.reclaim_volumes {
                 true => Reclaim::ByPermission,
                 false => Reclaim::Never,

@@ -84,20 +84,17 @@ pub struct Status {
     pub framework_id: Option<String>,
     /// `host:port` of the master to which this instance connected last.
     pub master: Option<String>,
-    /// Whether the leading master or another instance runs an earlier release.
-    pub has_older_nodes: bool,
     /// The oldest wire protocol version among the leading master and all instances, including this
     /// one. `None` until a master has reported it.
     pub oldest_version: Option<u16>,
 }
 
 impl Status {
-    /// Whether the leading master or another instance of this scheduler runs a release older than
-    /// 0.2.0.
+    /// Whether the leading master or another instance of this scheduler writes a wire version
+    /// below `version`, such as [`tepui_core::wire::OF_0_3`].
     #[must_use]
-    pub fn has_nodes_before_0_2(&self) -> bool {
-        const WIRE_VERSION_OF_0_2: u16 = 6;
-        (self.oldest_version).is_some_and(|version| version < WIRE_VERSION_OF_0_2)
+    pub fn has_nodes_before(&self, version: u16) -> bool {
+        self.oldest_version.is_some_and(|oldest| oldest < version)
     }
 }
 

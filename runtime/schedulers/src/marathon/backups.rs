@@ -14,6 +14,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::time::Wall;
+use tepui_core::wire;
 use tepui_http::secure::{Expect, connect};
 use tepui_http::{Link, encoded};
 use tepui_node::net::socket::TcpTimeouts;
@@ -123,7 +124,7 @@ async fn poll(instance: &Instance<Services>) -> Option<Vec<BackupJob>> {
     }
     // A leader of the previous release would not know the records. Check this after the read,
     // because a new leader may not have received the releases of the other nodes before.
-    if instance.status().has_older_nodes {
+    if instance.status().has_nodes_before(wire::OF_0_3) {
         return None;
     }
     match instance.ask(Request::Backups(BackupRequest::Poll)).await {

@@ -20,7 +20,9 @@ const NEW_CLUSTER: &[(Role, &str, &str)] = &[
     (Role::Master, "agent_order", "gpupacking"),
     (Role::Service, "reclaim_volumes", "false"),
     (Role::Service, "require_balance_permission", "true"),
+    (Role::Service, "defaults", "0.4"),
     (Role::Cron, "mesos_role", "batch"),
+    (Role::Cron, "defaults", "0.4"),
 ];
 
 /// Flags that a joining host copies from the cluster, in addition to those listed above.

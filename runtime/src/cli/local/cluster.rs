@@ -84,6 +84,9 @@ impl Cluster<'_> {
         for api in &ports.apis {
             let command = api.kind.command;
             let mut arguments = vec![String::from(command), format!("--master={masters}")];
+            if directory::has_defaults_0_4(directory) {
+                arguments.extend(flags_of_new_cluster(Role::Service, &["defaults"]));
+            }
             if api.kind == CRON {
                 arguments.extend(as_init(Role::Cron, &["mesos_role"]));
             } else if std::env::var_os("TEPUI_MESOS_ROLE").is_none() {

@@ -18,6 +18,9 @@ const OTHER_NAMES: [&str; 5] = ["agent-", "lock", "logs", "lost+found", "state"]
 /// Release 0.2.0 did not write it, so the clusters of that release keep their behaviour.
 const SHARING: &str = "sharing";
 
+/// Like [`SHARING`], for a cluster with the defaults of 0.4.0.
+const DEFAULTS_0_4: &str = "defaults-0.4";
+
 /// Creates a directory for each master, and lets tasks reach their files.
 ///
 /// # Errors
@@ -44,7 +47,9 @@ pub(super) fn prepare(directory: &Path, masters: u16) -> Result<(), Failure> {
         let own = directory.join(format!("{MASTER}{number}"));
         fs::create_dir_all(&own).map_err(failed)?;
         if found == 0 {
-            fs::write(own.join(SHARING), "").map_err(failed)?;
+            for mark in [SHARING, DEFAULTS_0_4] {
+                fs::write(own.join(mark), "").map_err(failed)?;
+            }
         }
     }
     let_tasks_pass(directory).map_err(failed)
@@ -52,9 +57,18 @@ pub(super) fn prepare(directory: &Path, masters: u16) -> Result<(), Failure> {
 
 /// Whether the cluster gets the settings for sharing that `tepui init` gives a new cluster.
 pub(super) fn has_sharing_settings(directory: &Path) -> bool {
+    has_mark(directory, SHARING)
+}
+
+/// Whether the cluster was created with the defaults of 0.4.0.
+pub(super) fn has_defaults_0_4(directory: &Path) -> bool {
+    has_mark(directory, DEFAULTS_0_4)
+}
+
+fn has_mark(directory: &Path, mark: &str) -> bool {
     let masters = (1..=u16::MAX).map(|number| directory.join(format!("{MASTER}{number}")));
     let mut masters = masters.take_while(|own| own.is_dir());
-    masters.any(|own| own.join(SHARING).exists())
+    masters.any(|own| own.join(mark).exists())
 }
 
 /// Lets tasks that do not run as root traverse the directory, to reach their sandboxes and volumes.
@@ -104,5 +118,6 @@ fn a_file_of_the_user_is_neither_changed_nor_taken_for_a_mark() {
         assert!(prepare(directory, 1).is_ok());
         assert_eq!(fs::read_to_string(notes).unwrap(), "notes");
         assert_eq!(has_sharing_settings(directory), is_new);
+        assert_eq!(has_defaults_0_4(directory), is_new);
     }
 }

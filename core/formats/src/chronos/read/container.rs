@@ -23,6 +23,7 @@ pub(super) fn read(
         privileged: fields.flag("privileged", false)?,
         parameters: fields.pairs("parameters", "key")?,
         volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
+        options: Default::default(),
     };
     // Secret files need a container. Without an image, Docker cannot provide one, so use the
     // agent's own containerizer.

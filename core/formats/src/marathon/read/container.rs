@@ -52,6 +52,7 @@ pub fn read(json: &Field<'_>) -> Container {
             .filter(|item| item.at("secret").is_missing())
             .filter_map(|item| volume(&item))
             .collect(),
+        options: Default::default(),
     }
 }
 

@@ -143,6 +143,7 @@ fn endpoint(json: &Field<'_>, network: &Network) -> Port {
         name: json.at("name").required().name(),
         labels: json.at("labels").texts_by_name(),
         networks: network::network_names(json, network),
+        is_internal: false,
     };
     if matches!(network, Network::Named(_)) && port.host_port.is_none() && port.container_port == 0
     {

@@ -34,7 +34,7 @@ pub async fn make(call: &Call) -> Answer {
     });
     let id = existing("App", &app.await?)?;
     call.require(Action::UpdateApps, &id)?;
-    call.require_upgraded()?;
+    call.require_release_0_3()?;
     call.ask(Request::Backups(BackupRequest::Make(id))).await?;
     Ok((StatusCode::ACCEPTED, json(b"{}".to_vec())).into_response())
 }

@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tepui_core::model::HostServices;
 use tepui_core::time::Now;
+use tepui_core::wire;
 use tepui_formats::marathon;
 use tepui_node::access::Caller;
 use tepui_services::{App, Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
@@ -141,7 +142,7 @@ impl Call {
         let force = self.query.flag("force", deletes_app)?;
         let dry_run = self.is_dry_run()?;
         self.check(&change).await?;
-        if self.api.instance.status().has_older_nodes {
+        if self.api.instance.status().has_nodes_before(wire::OF_0_3) {
             self.refuse_newest_settings(change.clone(), force).await?;
         }
         let request = PendingRequest {
@@ -230,7 +231,7 @@ impl Call {
             guard: None,
         };
         let changed = self.submit(preview).await?;
-        let is_before_0_2 = self.api.instance.status().has_nodes_before_0_2();
+        let is_before_0_2 = self.api.instance.status().has_nodes_before(wire::OF_0_2);
         let apps = changed.deployment.apps.iter();
         let mut added = apps.filter_map(|app| {
             let before = app.before.as_ref().map(|one| &*one.app);
@@ -251,16 +252,16 @@ impl Call {
         Err(Error::invalid_at("/", text))
     }
 
-    /// Fails while any master or scheduler instance runs the previous release. Call this for
-    /// requests whose result that release would ignore.
-    pub fn require_upgraded(&self) -> Result<(), Error> {
-        refuse_if_older(self.api.instance.status().has_older_nodes)
+    /// Fails while any master or scheduler instance runs a release before 0.3.0. Call this for
+    /// requests whose result such a release would ignore.
+    pub fn require_release_0_3(&self) -> Result<(), Error> {
+        refuse_if_older(self.api.instance.status().has_nodes_before(wire::OF_0_3))
     }
 
     /// Fails while any master or scheduler instance runs a release before 0.2.0. Call this for
     /// requests whose result such a release would ignore.
     pub fn require_release_0_2(&self) -> Result<(), Error> {
-        refuse_if_older(self.api.instance.status().has_nodes_before_0_2())
+        refuse_if_older(self.api.instance.status().has_nodes_before(wire::OF_0_2))
     }
 
     /// Applies `change` to the scheduler's apps, and responds with the resulting deployment.

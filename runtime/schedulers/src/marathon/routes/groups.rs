@@ -7,6 +7,7 @@ use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::response::IntoResponse;
 use tepui_core::access::Action;
+use tepui_core::wire;
 use tepui_formats::marathon::read;
 use tepui_services::{Change, Definition, Mode, PathId, Version};
 
@@ -47,7 +48,7 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
         .body(move |body| hints.collect(|hints| read::group_change(body, &path, mode, hints)))
         .await?;
     if let Change::Group { group, .. } = &change
-        && call.api.instance.status().has_nodes_before_0_2()
+        && call.api.instance.status().has_nodes_before(wire::OF_0_2)
         && (group.groups.iter().flatten().chain([group])).any(|one| one.enforce_role == Some(true))
     {
         let text = "needs the masters and all instances of `tepui service` to be upgraded";

@@ -238,7 +238,7 @@ impl Call {
         self.require_admin()?;
         self.caller.specify(what);
         self.refuse_dry_run()?;
-        self.require_upgraded()
+        self.require_release_0_3()
     }
 
     pub fn require_tasks(&self, action: Action, tasks: &Selection) -> Result<(), Error> {

@@ -132,7 +132,7 @@ pub async fn set_aside(call: &Call, key: &str) -> Answer {
     call.require_volume(key)?;
     // A scheduler of the previous release would delete the detached volume when its retention
     // period expires.
-    call.require_upgraded()?;
+    call.require_release_0_3()?;
     call.ask(Request::SetAside(key.into())).await?;
     Ok(json(b"{}".to_vec()))
 }

@@ -30,6 +30,8 @@ tepui_init_settings:
   - {part: service, key: keep_volumes, value: 7days}
   - {part: service, key: reclaim_volumes, value: false}
   - {part: service, key: require_balance_permission, value: true}
+  - {part: service, key: defaults, value: "0.4"}
+  - {part: cron, key: defaults, value: "0.4"}
   - {part: cron, key: mesos_role, value: batch}
 tepui_kept_settings: >-
   {% set kept = {'master': {}, 'agent': {}, 'service': {}, 'cron': {}} -%}

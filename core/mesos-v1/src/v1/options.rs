@@ -1,0 +1,51 @@
+//! Tepui's additions to `ContainerInfo`: the options of `docker run` that Mesos lacks.
+
+message! {
+    ContainerOptions {
+        // With either of these, the command is built by Docker's rules, and not from `CommandInfo`.
+        optional entrypoint: container_options::Words = 1;
+        optional command: container_options::Words = 2;
+        optional working_dir: String = 3;
+        // Applies if the image has no `WORKDIR`, instead of the sandbox.
+        optional default_working_dir: String = 4;
+        repeated tmpfs: container_options::Tmpfs = 5;
+        optional read_only: bool = 6;
+        repeated cap_add: String = 7;
+        repeated cap_drop: String = 8;
+        optional stop_signal: String = 9;
+        repeated extra_hosts: container_options::ExtraHost = 10;
+        repeated files: container_options::File = 11;
+        // The variables of `CommandInfo` that do not override those of the image.
+        repeated default_variables: String = 12;
+        // Whether the image's `HEALTHCHECK` is the task's health check.
+        optional checks_as_image: bool = 13;
+    }
+}
+
+/// Types nested in [`ContainerOptions`].
+pub mod container_options {
+    message! {
+        Words {
+            repeated words: String = 1;
+        }
+
+        Tmpfs {
+            required path: String = 1;
+            optional size_bytes: u64 = 2;
+            optional mode: u32 = 3;
+            optional exec: bool = 4;
+        }
+
+        ExtraHost {
+            required name: String = 1;
+            required address: String = 2;
+        }
+
+        File {
+            required path: String = 1;
+            optional content: String = 2;
+            optional owner: String = 3;
+            optional mode: u32 = 4;
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Instances with an identity, and the names on the cluster network.

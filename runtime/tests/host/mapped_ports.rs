@@ -1,0 +1,1 @@
+//! Who can reach a mapped port, and what `tepui doctor` says about it.

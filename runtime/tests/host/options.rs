@@ -1,0 +1,1 @@
+//! Docker's options in the built-in runtime.

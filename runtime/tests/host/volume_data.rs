@@ -1,0 +1,1 @@
+//! The data in persistent volumes is safe with default settings.
