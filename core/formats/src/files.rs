@@ -1,6 +1,6 @@
 //! Reads and writes complete definitions, for programs that do not provide an HTTP API.
 
-use crate::{chronos, marathon};
+use crate::{chronos, marathon, options};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,6 +8,7 @@ use serde_json::Value;
 use tepui_core::time::Wall;
 use tepui_jobs::{DefaultSize, Job};
 use tepui_services::{App, AppChange, Change, GroupUpdate, PathId};
+use tepui_workload::ContainerOptions;
 
 /// Whether a definition is that of a job: it has a name and no id.
 #[must_use]
@@ -126,6 +127,32 @@ pub fn normalize_routing(definition: &mut Value) {
         keys.remove(key);
     }
     keys.append(&mut written);
+}
+
+/// Rewrites the options of an app, a job or each container of a pod as the APIs show them, so that
+/// a file can be compared with a response. Changes nothing if one of them is invalid.
+pub fn normalize_options(definition: &mut Value) {
+    let members = definition
+        .get_mut("containers")
+        .and_then(Value::as_array_mut);
+    members.into_iter().flatten().for_each(normalize_options);
+    if is_job(definition) {
+        chronos::read::move_command(definition);
+    }
+    // A job's own `command` is a line for the shell.
+    let keeps_command = is_job(definition) && definition["command"].is_string();
+    let line = keeps_command.then(|| definition["command"].take());
+    let problems = marathon::read::Problems::default();
+    let mut read = ContainerOptions::default();
+    options::apply(&problems.root(definition), &mut read);
+    if let (Ok(read), Some(keys)) = (problems.or(read), definition.as_object_mut()) {
+        keys.retain(|key, _| !options::KEYS.contains(&key.as_str()));
+        let written = options::keys(&read).into_iter();
+        keys.extend(written.map(|(key, value)| (key.into(), value)));
+    }
+    if let Some(line) = line {
+        definition["command"] = line;
+    }
 }
 
 /// The definition of a job, without its counters. [`job`] reads it back.

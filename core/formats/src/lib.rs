@@ -4,6 +4,7 @@
 //! - [`apps`], [`app_or_group`], [`job`], [`write_app`], [`write_job`]: one call for tools.
 //! - [`marathon`], [`chronos`]: the readers and writers, with the details that the APIs need.
 //! - [`short`]: the short forms that apps and jobs share, and errors in their terms.
+//! - [`options`]: Docker's options, which apps, pods and jobs share.
 //! - [`Hints`]: what is accepted in a definition, but will not do what it says.
 //! - [`TaskIdParts`]: the app, the instance and the container in a task's id.
 //!
@@ -17,12 +18,13 @@ pub mod chronos;
 mod files;
 mod hints;
 pub mod marathon;
+pub mod options;
 pub mod short;
 mod task_id;
 
 pub use files::{
-    app_or_group, apps, definitions, is_job, job, job_with_size, normalize_routing, write_app,
-    write_job,
+    app_or_group, apps, definitions, is_job, job, job_with_size, normalize_options,
+    normalize_routing, write_app, write_job,
 };
 pub use hints::Hints;
 pub use task_id::TaskIdParts;

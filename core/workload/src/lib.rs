@@ -49,10 +49,10 @@ pub use constraint::{Census, Condition, Constraint, ConstraintError, Operator};
 pub use definition::{
     ARGUMENT_BYTES_MAX, CheckPort, CheckResult, ConfigFile, Container, ContainerKind,
     ContainerOptions, DefaultUser, Defaults, Discovery, DiskKind, ExtraHost, Fetch, FileAccess,
-    GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, NamedNetwork, Network, PersistentVolume,
-    Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL, SecretVersions, Secrets,
-    SharedDirectory, TaskAmounts, TaskSpec, Tmpfs, Ulimit, UnknownDefaults, Volume, VolumeSource,
-    command, port_variables, variable_name,
+    GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, NamedNetwork, Network, OptionProblem,
+    PersistentVolume, Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL, SecretVersions,
+    Secrets, SharedDirectory, Surroundings, TaskAmounts, TaskSpec, Tmpfs, Ulimit, UnknownDefaults,
+    Volume, VolumeSource, command, port_variables, variable_name,
 };
 pub use entries::{entries_below, put_entry};
 pub use kills::Kills;

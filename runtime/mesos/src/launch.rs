@@ -7,6 +7,7 @@
 use crate::protobuf;
 use crate::reflect::Message;
 use crate::secrets;
+use crate::v1::container_options::DEFAULT_CAPABILITIES;
 use crate::v1::volume::Mode;
 use crate::v1::{self, executor_info, linux_info::IpcMode, mount_propagation};
 use tepui_core::access::{HostPath, Launch};
@@ -191,6 +192,15 @@ fn add_parts(
     for limit in container.rlimit_info.iter().flat_map(|info| &info.rlimits) {
         let name = limit.r#type.map_or("", |kind| kind.name());
         add_privilege(launch, PRIORITIES.contains(&name), name);
+    }
+    for name in container
+        .options
+        .iter()
+        .flat_map(|options| &options.cap_add)
+    {
+        // Adding back what `cap_drop` has removed gives the task nothing that others lack.
+        let is_usual = DEFAULT_CAPABILITIES.contains(&name.as_str());
+        add_privilege(launch, !is_usual, &format!("the capability {name}"));
     }
     if let Some(linux) = &container.linux_info {
         let sets = [

@@ -3,6 +3,7 @@
 
 use crate::ports::free_ports;
 pub use crate::support::needs::available;
+use serde_json::Value;
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -253,6 +254,35 @@ impl Builder {
                 target,
             ],
         );
+        self
+    }
+
+    /// Sets a key of the image's `config` that umoci does not know, such as `Healthcheck`. Call
+    /// this last, because umoci would drop the key.
+    pub fn set(&self, key: &str, value: Value) -> &Builder {
+        let blobs = self.layout().join("blobs/sha256");
+        let read = |path: &Path| serde_json::from_slice::<Value>(&fs::read(path).unwrap()).unwrap();
+        let load = |descriptor: &Value| {
+            let digest = descriptor["digest"].as_str().unwrap();
+            read(&blobs.join(digest.trim_start_matches("sha256:")))
+        };
+        let store = |descriptor: &mut Value, document: &Value| {
+            let new = blobs.join("new");
+            let text = document.to_string();
+            fs::write(&new, &text).unwrap();
+            let digest = run("sha256sum", &[new.to_str().unwrap()])[..64].to_owned();
+            fs::rename(new, blobs.join(&digest)).unwrap();
+            descriptor["digest"] = format!("sha256:{digest}").into();
+            descriptor["size"] = text.len().into();
+        };
+        let index_path = self.layout().join("index.json");
+        let mut index = read(&index_path);
+        let mut manifest = load(&index["manifests"][0]);
+        let mut config = load(&manifest["config"]);
+        config["config"][key] = value;
+        store(&mut manifest["config"], &config);
+        store(&mut index["manifests"][0], &manifest);
+        fs::write(index_path, index.to_string()).unwrap();
         self
     }
 

@@ -166,6 +166,13 @@ fn task(job: &Job, default_user: &str) -> Value {
     });
     if let Some(described) = &job.container {
         shown["container"] = container(described, &job.network);
+        for (key, value) in crate::options::keys(&described.options) {
+            match key {
+                // Chronos' clients expect a string in the job's own `command`.
+                "command" => shown["container"][key] = value,
+                _ => shown[key] = value,
+            }
+        }
     }
     if let Some(group) = &job.network_group {
         shown["networkGroup"] = json!(group);
@@ -244,6 +251,17 @@ fn fetch(file: &Fetch) -> Value {
 }
 
 fn container(container: &Container, network: &Network) -> Value {
+    // No `..` here, so that a new field does not compile until it is written.
+    let Container {
+        kind,
+        image,
+        force_pull,
+        privileged,
+        parameters,
+        volumes,
+        // Written by `task`.
+        options: _,
+    } = container;
     let (mode, named) = match network {
         Network::Host => ("HOST", &[][..]),
         Network::Bridge => ("BRIDGE", &[][..]),
@@ -255,14 +273,14 @@ fn container(container: &Container, network: &Network) -> Value {
         json!({ "name": network.name, "labels": labels })
     };
     let mut shown = json!({
-        "type": name_of(&KINDS, &container.kind),
-        "image": container.image.as_deref().unwrap_or_default(),
+        "type": name_of(&KINDS, kind),
+        "image": image.as_deref().unwrap_or_default(),
         "network": mode,
         "networkInfos": Value::from_iter(named.iter().map(info)),
-        "volumes": Value::from_iter(container.volumes.iter().filter_map(volume)),
-        "forcePullImage": container.force_pull,
-        "privileged": container.privileged,
-        "parameters": pairs("key", container.parameters.iter().map(|(k, v)| (k, v))),
+        "volumes": Value::from_iter(volumes.iter().filter_map(volume)),
+        "forcePullImage": force_pull,
+        "privileged": privileged,
+        "parameters": pairs("key", parameters.iter().map(|(k, v)| (k, v))),
     });
     if let Some(first) = named.first() {
         shown["networkName"] = json!(first.name);

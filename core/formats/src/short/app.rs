@@ -2,10 +2,11 @@
 
 use super::{Expanded, Kind, expand, is_blank};
 use crate::marathon::PROBLEMS_MAX;
+use crate::marathon::read::IMAGE_CHECK;
 use alloc::format;
 use serde_json::{Value, json};
 use tepui_services::{App, Problem};
-use tepui_workload::Network;
+use tepui_workload::{Defaults, Network};
 
 /// The short keys that become parts of `container`, each with the part that it replaces in a
 /// partial update.
@@ -19,8 +20,9 @@ const CONTAINER_KEYS: [(&str, &str); 5] = [
 
 /// Expands the keys that a request sets in `app`. In a partial update, `app` is the current
 /// definition, and a short key changes only its own part of that.
-pub(crate) fn expand_onto(keys: &Value, app: &App) -> Expanded {
+pub(crate) fn expand_onto(keys: &Value, app: &App, defaults: Defaults) -> Expanded {
     let mut expanded = Expanded::new(Kind::App, keys);
+    expanded.defaults = defaults;
     if keys.is_object() {
         expanded.app(Some(app));
     }
@@ -102,6 +104,25 @@ impl Expanded {
         has_own_network.then_some(false)
     }
 
+    fn is_on_bridge(&self, current: Option<&App>) -> bool {
+        let newer = self.definition["networks"][0]["mode"].as_str();
+        let older = self.definition["container"]["docker"]["network"].as_str();
+        match newer.or(older) {
+            Some(mode) => ["container/bridge", "bridge"].contains(&&*mode.to_ascii_lowercase()),
+            None if !is_blank(&self.definition["networks"]) => false,
+            None => current.is_some_and(|app| app.network == Network::Bridge),
+        }
+    }
+
+    /// Whether the built-in runtime runs the container, as opposed to Docker Engine.
+    fn has_own_runtime(&self) -> bool {
+        let container = &self.definition["container"];
+        match container["type"].as_str() {
+            Some(kind) => kind.eq_ignore_ascii_case("MESOS"),
+            None => is_blank(&container["docker"]["image"]),
+        }
+    }
+
     /// Expands `port`. With `has_short_image` and no other network, the container joins the bridge.
     fn port(&mut self, has_short_image: bool, current: Option<&App>) {
         let Some(given) = self.take("port") else {
@@ -130,7 +151,11 @@ impl Expanded {
                        fixed port, add `networks: [{mode: container/bridge}]`";
             return self.ignore("port", why);
         }
-        let mappings = json!([{ "containerPort": number as u16 }]);
+        let mut mappings = json!([{ "containerPort": number as u16 }]);
+        // The host's port is arbitrary, so only load balancers and health checks have a use for it.
+        if (chosen.is_none() || self.is_on_bridge(current)) && self.has_own_runtime() {
+            mappings[0]["internal"] = json!(true);
+        }
         if self.put("port", "/container/portMappings", mappings) && chosen.is_none() {
             self.put("port", "/networks", json!([{ "mode": "container/bridge" }]));
         }
@@ -158,8 +183,18 @@ impl Expanded {
             (_, Some(line)) if is_command => {
                 json!({ "protocol": "COMMAND", "command": { "value": line } })
             }
+            (Some(word), _) if word.eq_ignore_ascii_case("image") => {
+                json!({ "protocol": "COMMAND", "command": { "value": IMAGE_CHECK } })
+            }
+            _ if is_command && given["args"].is_array() => {
+                json!({ "protocol": "COMMAND", "command": { "argv": given["args"] } })
+            }
             _ => return self.ignore("health", FORMS),
         };
+        let is_of_0_4 = check["protocol"] == "COMMAND" && !given["cmd"].is_string();
+        if is_of_0_4 && !self.defaults.has_0_4() {
+            return self.ignore("health", Defaults::HOW_TO_ENABLE);
+        }
         // With Marathon's defaults, a new instance would wait 15 seconds for its first check, and a
         // minute for the second.
         check["delaySeconds"] = json!(0);

@@ -21,6 +21,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::{Map, Value, json};
 use tepui_services::Problem;
+use tepui_workload::Defaults;
 
 /// What a definition defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +56,8 @@ pub struct Expanded {
     declares_secrets: bool,
     /// The `secrets` of the app that a partial update changes.
     inherited_secrets: Map<String, Value>,
+    /// The defaults of the cluster, or the newest ones if they are unknown.
+    defaults: Defaults,
 }
 
 /// Expands the short forms in a definition.
@@ -106,6 +109,7 @@ impl Expanded {
             uses_secrets: false,
             declares_secrets: !is_blank(&definition["secrets"]),
             inherited_secrets: Map::new(),
+            defaults: Defaults::NEWEST,
         }
     }
 
@@ -280,7 +284,7 @@ impl Expanded {
 }
 
 /// Whether a value stands for "not set". Forms and clients send empty values for that.
-fn is_blank(value: &Value) -> bool {
+pub(crate) fn is_blank(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::String(text) => text.is_empty(),
@@ -302,7 +306,7 @@ fn scalar_text(value: &Value) -> Option<String> {
 }
 
 /// Quotes a word for a shell, if it needs that.
-fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,+@%".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         word.into()

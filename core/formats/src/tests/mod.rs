@@ -1,5 +1,6 @@
 mod jobs;
 mod network;
+mod options;
 mod routing;
 mod short;
 

@@ -57,7 +57,7 @@ fn a_short_app_is_its_long_form() {
             "intervalSeconds": 3, "timeoutSeconds": 5, "maxConsecutiveFailures": 10,
         }],
         "container": {
-            "type": "MESOS", "portMappings": [{ "containerPort": 5432 }],
+            "type": "MESOS", "portMappings": [{ "containerPort": 5432, "internal": true }],
             "docker": { "image": "postgres:17", "pullConfig": { "secret": "hub" } },
             "volumes": [
                 { "containerPath": "data", "mode": "RW", "persistent": { "size": 1024 } },

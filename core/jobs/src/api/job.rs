@@ -14,7 +14,10 @@ use serde::{Deserialize, Serialize, Serializer};
 use tepui_core::resources::Scalar;
 use tepui_core::wire;
 use tepui_network::{JOIN_NAME, Join, Zone};
-use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Network, Operator, Secrets};
+use tepui_workload::{
+    Constraint, Container, ContainerKind, Fetch, Network, Operator, OptionProblem, Secrets,
+    Surroundings,
+};
 
 /// The maximum length of a job's name, in bytes. The name is part of each task's id, so it must
 /// leave space for the id's other parts.
@@ -339,6 +342,7 @@ impl Job {
             .or_else(|| self.command_problem())
             .or_else(|| self.launch_problem())
             .or_else(|| self.network_problem())
+            .or_else(|| self.option_problem())
             .or_else(|| {
                 let mut problems = self.secrets.problems(self.container.as_ref()).into_iter();
                 problems.next().map(|(_, why)| ("secret", why))
@@ -492,6 +496,21 @@ impl Job {
     #[must_use]
     pub fn network_zone(&self) -> Option<Zone> {
         self.network_group.as_deref().map(Zone::of_group)
+    }
+
+    fn option_problem(&self) -> Option<Problem> {
+        let cluster = Network::cluster();
+        let around = Surroundings {
+            network: match self.network_group {
+                Some(_) => &cluster,
+                None => &self.network,
+            },
+            has_program: !self.command.trim().is_empty() || !self.executor.is_empty(),
+            has_arguments: !self.arguments.is_empty(),
+        };
+        let problems = self.container.as_ref()?.option_problems(around);
+        let OptionProblem { key, message } = problems.into_iter().next()?;
+        Some((key, format!("it {message}")))
     }
 
     fn container_problem(&self) -> Option<Problem> {

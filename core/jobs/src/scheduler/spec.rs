@@ -4,11 +4,12 @@
 use crate::{Job, JobName, Run};
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use tepui_core::ids::{ExecutorId, ID_BYTES_MAX, TaskId};
 use tepui_core::model::CommandInfo;
 use tepui_network::JOIN_NAME;
 use tepui_queue::{TaskKey, Template};
-use tepui_workload::{ContainerKind, Fetch, Needs, Network, TaskSpec};
+use tepui_workload::{ContainerKind, Defaults, Fetch, Needs, Network, TaskSpec};
 
 /// Builds the task id `ct:DUE:NUMBER:NAME:ARGUMENTS`. The arguments are reduced to the characters
 /// and length that an id allows.
@@ -109,8 +110,16 @@ fn bare(job: &Job) -> TaskSpec {
     }
 }
 
-pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> TaskSpec {
+pub(super) fn of(
+    job: &Job,
+    run: &Run,
+    task_id: &TaskId,
+    hostname: &str,
+    defaults: Defaults,
+) -> TaskSpec {
     let mut spec = bare(job);
+    spec.defaults = defaults;
+    spec.kill_grace = defaults.kill_grace(false, job.has_image());
     set_network(job, &mut spec);
     spec.command = if job.executor.is_empty() {
         own_command(job, &run.arguments, &mut spec)
@@ -125,14 +134,26 @@ pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Task
         CommandInfo::shell(&joined(&job.executor, &job.executor_flags))
     };
     spec.command.user.clone_from(&job.user);
-    let fixed = fixed_variables(job, run, task_id, hostname);
+    let mut fixed = Vec::from(fixed_variables(job, run, task_id, hostname));
+    if defaults.has_0_4() && job.has_image() {
+        // Images have their own meaning for `HOST`, so the job's value wins, and then the image's.
+        let is_set = job.environment.iter().any(|(name, _)| name == "HOST")
+            || job.secrets.variables.contains_key("HOST");
+        if is_set {
+            fixed.retain(|(name, _)| *name != "HOST");
+        } else {
+            spec.default_variables.push(String::from("HOST"));
+        }
+    }
     let is_free = |name: &str| fixed.iter().all(|(taken, _)| *taken != name);
     spec.secrets.variables.retain(|name, _| is_free(name));
     let own = job.environment.iter().filter(|(name, _)| is_free(name));
     spec.command.environment = own.cloned().collect();
-    spec.command
-        .environment
-        .extend(fixed.map(|(name, value)| (name.to_string(), value)));
+    spec.command.environment.extend(
+        fixed
+            .into_iter()
+            .map(|(name, value)| (name.to_string(), value)),
+    );
     spec
 }
 

@@ -19,11 +19,32 @@ message! {
         repeated default_variables: String = 12;
         // Whether the image's `HEALTHCHECK` is the task's health check.
         optional checks_as_image: bool = 13;
+        // Whether the program gets `HOSTNAME`, and receives the stop signal without its children.
+        optional follows_docker: bool = 14;
     }
 }
 
 /// Types nested in [`ContainerOptions`].
 pub mod container_options {
+    /// The capabilities that Docker gives to root in a container. Adding one of them back needs no
+    /// permission.
+    pub const DEFAULT_CAPABILITIES: [&str; 14] = [
+        "AUDIT_WRITE",
+        "CHOWN",
+        "DAC_OVERRIDE",
+        "FOWNER",
+        "FSETID",
+        "KILL",
+        "MKNOD",
+        "NET_BIND_SERVICE",
+        "NET_RAW",
+        "SETFCAP",
+        "SETGID",
+        "SETPCAP",
+        "SETUID",
+        "SYS_CHROOT",
+    ];
+
     message! {
         Words {
             repeated words: String = 1;

@@ -133,6 +133,13 @@ impl<'a> Draft<'a> {
         let role = app.group_role().unwrap_or(&self.config.role).clone();
         self.replace_foreign_roles(&mut app, &role);
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
+        // The short key `port` expands to an internal port before anyone knows the cluster's
+        // defaults. In an older cluster, it must keep its meaning.
+        if !self.config.defaults.has_0_4() && !before.is_some_and(App::has_internal_port) {
+            app.ports
+                .iter_mut()
+                .for_each(|port| port.is_internal = false);
+        }
         let is_revert = self.reclaimed.contains_key(&app.id);
         let mut trimmed = None;
         if is_revert && let Some(current) = before {

@@ -40,6 +40,7 @@ impl Draft<'_> {
             .into_iter()
             .chain(self.unknown_dependencies())
             .chain(self.wanted().flat_map(mounts_beside_volumes))
+            .chain(self.wanted().filter_map(files_beside_workdir))
             .map(Hint::from)
             .chain(self.shared_ports());
         hints.take(HINTS_MAX).collect()
@@ -159,4 +160,15 @@ fn mounts_beside_volumes(app: &App) -> Vec<String> {
         _ => None,
     });
     hints.collect()
+}
+
+/// Returns a warning if the app fetches files, but does not start in the sandbox that has them.
+fn files_beside_workdir(app: &App) -> Option<String> {
+    let workdir = app.container.as_ref()?.options.workdir.as_ref()?;
+    (!app.fetch.is_empty()).then(|| {
+        format!(
+            "{}: it starts in {workdir}, but its fetched files are in $MESOS_SANDBOX.",
+            app.id
+        )
+    })
 }

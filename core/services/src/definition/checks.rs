@@ -73,6 +73,9 @@ pub struct HealthCheck {
     /// The program of a `Command` check and its arguments, in place of `command`.
     #[serde(default)]
     pub arguments: Vec<String>,
+    /// Whether a `Command` check runs the image's own `HEALTHCHECK`, in place of `command`.
+    #[serde(default)]
+    pub is_of_image: bool,
 }
 
 impl Default for HealthCheck {
@@ -92,6 +95,7 @@ impl Default for HealthCheck {
             ignore_http_1xx: false,
             ipv6: false,
             arguments: Vec::new(),
+            is_of_image: false,
         }
     }
 }
@@ -119,6 +123,7 @@ impl HealthCheck {
         }
         self.command = None;
         self.arguments.clear();
+        self.is_of_image = false;
         if self.port.is_none() && ports > 0 {
             self.port_index.get_or_insert(0);
         }

@@ -8,6 +8,7 @@ mod path;
 mod pod;
 mod policies;
 mod ratio;
+mod releases;
 mod routing;
 mod validate;
 mod version;

@@ -9,8 +9,8 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::Scalar;
 use tepui_workload::{
-    Container, ContainerKind, Fetch, LinuxInfo, ResourceLimits, SharedDirectory, TaskAmounts,
-    Volume, VolumeSource,
+    Container, ContainerKind, ContainerOptions, Fetch, LinuxInfo, ResourceLimits, SharedDirectory,
+    TaskAmounts, Volume, VolumeSource,
 };
 
 /// The settings that a pod has in addition to those of its [`App`].
@@ -65,6 +65,8 @@ pub struct PodContainer {
     pub kill_grace: Option<Duration>,
     pub linux: LinuxInfo,
     pub tty: bool,
+    #[serde(default)]
+    pub options: ContainerOptions,
 }
 
 /// A volume of a pod.
@@ -309,6 +311,7 @@ impl App {
                 image: own.image.clone(),
                 force_pull: own.force_pull,
                 volumes,
+                options: own.options.clone(),
                 ..Container::default()
             }),
             network: self.network.clone(),

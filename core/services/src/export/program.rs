@@ -45,7 +45,7 @@ impl Program {
     fn take_of_check(&mut self, check: &mut HealthCheck) {
         self.take(&mut check.arguments);
         self.take(&mut check.command);
-        if check.protocol == crate::HealthProtocol::Command {
+        if check.protocol == crate::HealthProtocol::Command && !check.is_of_image {
             check.command = Some("check".into());
         }
         self.replace(&mut check.path, "/");
@@ -132,7 +132,9 @@ impl Program {
                 kill_grace: _,
                 linux: _,
                 tty: _,
+                options,
             } = container;
+            self.take(options);
             self.take(cmd);
             self.take(args);
             self.take(overrides_entry_point);

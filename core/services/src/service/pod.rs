@@ -83,6 +83,7 @@ pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
         let mut spec = spec::bare(&member, config);
         spec.name = format!("{}.{}", own.name, spec.name);
         spec.command.environment = variables.into_iter().collect();
+        spec.default_variables = spec::default_variables(&member, task, config);
         if own.overrides_entry_point
             && let Some(program) = own.args.first()
         {

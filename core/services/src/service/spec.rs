@@ -126,6 +126,7 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     let mut spec = bare(app, config);
     let variables = environment(app, &task.host_ports, task, config);
     spec.command.environment = variables.into_iter().collect();
+    spec.default_variables = default_variables(app, task, config);
     let executor = app.custom_executor();
     spec.executor = executor.and_then(|_| ExecutorId::new(&format!("marathon-{}", task.id)).ok());
     config.user.apply(&mut spec);
@@ -201,6 +202,27 @@ fn executor_command(path: &str, app: &App) -> CommandInfo {
     ))
 }
 
+/// Whether the `PORT` variables have the ports inside the container, on which many servers listen.
+/// Marathon sets them to the host's ports, so its kinds of port mappings keep that meaning.
+fn sees_own_ports(app: &App, task: &Task) -> bool {
+    let is_pod = task.definition.app.pod.is_some();
+    app.network != Network::Host && (is_pod || app.network.is_cluster() || app.has_internal_port())
+}
+
+/// The variables of [`environment`] that an image overrides with values of its own.
+pub(super) fn default_variables(app: &App, task: &Task, config: &Config) -> Vec<String> {
+    if !config.defaults.has_0_4() || app.image().is_none() {
+        return Vec::new();
+    }
+    let mut names = alloc::vec![String::from("HOST")];
+    // Otherwise `PORT` is where the program must listen, whatever its image says.
+    if app.network != Network::Host && !sees_own_ports(app, task) {
+        names.push(String::from("PORT"));
+    }
+    names.retain(|name| !app.env.contains_key(name) && !app.secrets.variables.contains_key(name));
+    names
+}
+
 /// Builds the environment variables of a task, as Marathon does. For a pod, `app` and `host_ports`
 /// describe one container.
 pub(super) fn environment(
@@ -217,11 +239,12 @@ pub(super) fn environment(
     let own = own_ports
         .iter()
         .map(|port| (format!("PORT_{port}"), port.to_string()));
-    let host = [("HOST".into(), task.agent.hostname.clone())];
-    // Many servers listen on `$PORT`, so it must be the port inside the container. Marathon sets it
-    // to the host port for apps, which therefore keep that meaning on its kinds of networks.
-    let is_pod = task.definition.app.pod.is_some();
-    let ports = if !is_host && (is_pod || app.network.is_cluster()) {
+    // Many servers listen on `$HOST`, which they cannot do on an address of the agent's host. An
+    // app needs that address only to announce a port that clients reach there.
+    let has_no_use_for_host =
+        app.has_internal_port() || (app.network.is_cluster() && config.defaults.has_0_4());
+    let host = (!has_no_use_for_host).then(|| ("HOST".into(), task.agent.hostname.clone()));
+    let ports = if sees_own_ports(app, task) {
         port_variables(&Port::seen_from_inside(&app.ports, host_ports), &[])
     } else {
         port_variables(&app.ports, host_ports)
@@ -268,6 +291,7 @@ fn agent_check(check: &HealthCheck) -> Option<workload::HealthCheck> {
     let path = check.path.as_deref().unwrap_or_default();
     let probe = match check.protocol {
         HealthProtocol::Http | HealthProtocol::Https | HealthProtocol::Tcp => return None,
+        HealthProtocol::Command if check.is_of_image => Probe::OfImage,
         HealthProtocol::Command => match &check.command {
             Some(line) => Probe::Command(line.clone()),
             None => Probe::Program(check.arguments.clone()),

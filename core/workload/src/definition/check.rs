@@ -42,6 +42,8 @@ pub enum Probe {
     Tcp(CheckPort),
     /// A program and its arguments, which must exit with 0. It needs no shell.
     Program(Vec<String>),
+    /// The image's own `HEALTHCHECK`. The agent also takes its times, where the image has them.
+    OfImage,
 }
 
 /// The port of a health check.

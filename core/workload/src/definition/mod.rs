@@ -21,7 +21,9 @@ pub use defaults::{Defaults, UnknownDefaults};
 pub use fetch::Fetch;
 pub use group::{GroupMember, GroupSpec, SharedDirectory, TaskAmounts};
 pub use limits::{Limit, ResourceLimits};
-pub use options::{ConfigFile, ContainerOptions, ExtraHost, Tmpfs, Ulimit};
+pub use options::{
+    ConfigFile, ContainerOptions, ExtraHost, OptionProblem, Surroundings, Tmpfs, Ulimit,
+};
 pub use ports::{Port, Protocol, SERVICE_PORT_LABEL, port_variables, variable_name};
 pub use secrets::{FileAccess, SecretVersions, Secrets};
 pub use task::{ARGUMENT_BYTES_MAX, Discovery, TaskSpec, command};

@@ -1,5 +1,9 @@
 //! The everyday options of `docker run`, for containers in the built-in runtime.
 
+mod rules;
+
+pub use rules::{OptionProblem, Surroundings};
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -39,6 +43,14 @@ pub struct ContainerOptions {
     pub enforces_volume_size: bool,
 }
 
+impl ContainerOptions {
+    /// Whether no option is set.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == ContainerOptions::default()
+    }
+}
+
 /// A directory in memory. Its contents count towards the task's memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tmpfs {
@@ -64,8 +76,13 @@ pub struct Ulimit {
 pub struct ExtraHost {
     /// The host name.
     pub name: String,
-    /// An IPv4 or IPv6 address.
+    /// An IPv4 or IPv6 address, or [`ExtraHost::OWN_ADDRESS`].
     pub address: String,
+}
+
+impl ExtraHost {
+    /// Stands for the container's own address, which is known only when it starts.
+    pub const OWN_ADDRESS: &str = "self";
 }
 
 /// A configuration file. It is not a secret: whoever may view the definition can read it.

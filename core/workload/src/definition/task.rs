@@ -64,6 +64,9 @@ pub struct TaskSpec {
     /// The cluster's defaults, which decide what the fields above leave open.
     #[serde(default)]
     pub defaults: Defaults,
+    /// The names of the command's variables that yield to an image's variable of the same name.
+    #[serde(default)]
+    pub default_variables: Vec<String>,
 }
 
 /// A task's information for service discovery.

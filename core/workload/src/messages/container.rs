@@ -1,6 +1,6 @@
 //! Builds the description of a task's container, including its networks.
 
-use super::{labels, pairs, secrets, text, volume};
+use super::{labels, options, pairs, secrets, text, volume};
 use crate::{Container, ContainerKind, LinuxInfo, Network, Port, Protocol, TaskSpec, VolumeSource};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -19,12 +19,23 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         None if spec.network == Network::Host && !spec.tty && linux.is_none() => return None,
         None => &plain,
     };
+    // No `..` here, so that a new field does not compile until it reaches the agent.
+    let Container {
+        kind,
+        volumes,
+        // Read by `docker`, `image` and `options::add`.
+        image: _,
+        force_pull: _,
+        privileged: _,
+        parameters: _,
+        options: _,
+    } = container;
     let mapped = |index: usize| match spec.network {
         Network::Bridge | Network::Named(_) => mappings(spec, host_ports, index),
         Network::Host | Network::None => Vec::new(),
     };
     let mut out = Box::<v1::ContainerInfo>::default();
-    if container.kind == ContainerKind::Docker {
+    if *kind == ContainerKind::Docker {
         out.r#type = Some(Type::Docker);
         out.docker = Some(docker(container, &spec.network, mapped(0)));
     } else {
@@ -32,6 +43,7 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         out.mesos = image(container);
         out.linux_info = linux;
         out.tty_info = spec.tty.then(v1::TtyInfo::default);
+        options::add(spec, container, &mut out);
     }
     let mut join = |name: &str, own| {
         let index = out.network_infos.len();
@@ -55,13 +67,14 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         }
         Network::Host | Network::Bridge | Network::None => {}
     }
-    for own in &container.volumes {
-        // Persistent volumes are left out, because they are among the task's resources.
-        if let VolumeSource::Host(path) = &own.source {
-            out.volumes.push(v1::Volume {
+    for own in volumes {
+        match &own.source {
+            VolumeSource::Host(path) => out.volumes.push(v1::Volume {
                 host_path: text(path),
                 ..volume(&own.container_path, own.read_only)
-            });
+            }),
+            // Persistent volumes are among the task's resources.
+            VolumeSource::Persistent(_) => {}
         }
     }
     secrets::add_files_and_login(&spec.secrets, &mut out);
@@ -101,20 +114,26 @@ fn linux(own: &LinuxInfo) -> Option<Box<v1::LinuxInfo>> {
     if *own == LinuxInfo::default() {
         return None;
     }
+    let LinuxInfo {
+        seccomp_profile,
+        unconfined,
+        shares_ipc,
+        shm_mib,
+    } = own;
     let seccomp = v1::SeccompInfo {
-        profile_name: own.seccomp_profile.clone(),
-        unconfined: own.unconfined.then_some(true),
+        profile_name: seccomp_profile.clone(),
+        unconfined: unconfined.then_some(true),
     };
     Some(Box::new(v1::LinuxInfo {
-        seccomp: (own.unconfined || own.seccomp_profile.is_some()).then_some(seccomp),
-        ipc_mode: own.shares_ipc.map(|shares| {
+        seccomp: (*unconfined || seccomp_profile.is_some()).then_some(seccomp),
+        ipc_mode: shares_ipc.map(|shares| {
             if shares {
                 v1::linux_info::IpcMode::ShareParent
             } else {
                 v1::linux_info::IpcMode::Private
             }
         }),
-        shm_size: own.shm_mib,
+        shm_size: *shm_mib,
         ..Default::default()
     }))
 }

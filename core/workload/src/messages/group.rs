@@ -39,6 +39,13 @@ pub(crate) fn nest(task: &mut v1::TaskInfo, directories: &[SharedDirectory], sha
     // Clear the member's networks, so that it joins the networks of the executor.
     container.network_infos.clear();
     container.linux_info.get_or_insert_default().share_cgroups = Some(shares_limits);
+    let is_in_sandbox = |directory: &SharedDirectory| !directory.container_path.starts_with('/');
+    if let Some(options) = &mut container.options
+        && directories.iter().any(is_in_sandbox)
+    {
+        // The command may refer to such a mount by its relative path.
+        options.default_working_dir = None;
+    }
     let mounted = directories.iter().map(|directory| {
         let path = source::SandboxPath {
             r#type: Some(source::sandbox_path::Type::Parent),

@@ -5,11 +5,13 @@
 
 mod container;
 mod group;
+mod options;
 mod resources;
 mod secrets;
 mod task;
 
 pub(crate) use group::{group_executor, nest};
+pub(crate) use options::rlimit_type;
 pub(crate) use task::task;
 
 use crate::CheckResult;

@@ -143,6 +143,9 @@ fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box
     let protocol = check.ipv6.then_some(v1::network_info::Protocol::Ipv6);
     let run = |mut probe: CommandInfo| {
         probe.environment.clone_from(&spec.command.environment);
+        // The check inherits these from its container, where the image's values have won.
+        let yields = |name: &String| spec.default_variables.contains(name);
+        probe.environment.retain(|(name, _)| !yields(name));
         command(&probe, &[])
     };
     out.r#type = Some(match &check.probe {
@@ -152,6 +155,11 @@ fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box
         }
         Probe::Program(arguments) => {
             out.command = Some(run(crate::command(None, arguments, false)));
+            health_check::Type::Command
+        }
+        Probe::OfImage => {
+            // The agent replaces this command. One that cannot do so must not report success.
+            out.command = Some(run(CommandInfo::shell("exit 1")));
             health_check::Type::Command
         }
         Probe::Http { https, port, path } => {
@@ -178,7 +186,7 @@ fn reported_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> B
     let same = *health_check(check, spec, host_ports);
     Box::new(v1::CheckInfo {
         r#type: Some(match check.probe {
-            Probe::Command(_) | Probe::Program(_) => check_info::Type::Command,
+            Probe::Command(_) | Probe::Program(_) | Probe::OfImage => check_info::Type::Command,
             Probe::Http { .. } => check_info::Type::Http,
             Probe::Tcp(_) => check_info::Type::Tcp,
         }),

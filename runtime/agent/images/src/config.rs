@@ -19,30 +19,57 @@ pub struct Config {
     pub user: Option<String>,
     /// The name or number of the signal that stops the program. See [`Config::stop_signal`].
     pub stop_signal: Option<String>,
+    /// The paths of the image's `VOLUME` instructions.
+    #[serde(default)]
+    pub volumes: Vec<String>,
+    /// The image's `HEALTHCHECK`.
+    #[serde(default)]
+    pub health_check: Option<HealthCheck>,
+    /// Whether the two fields above were read. Releases before 0.4.0 did not store them.
+    #[serde(default)]
+    pub is_complete: bool,
+}
+
+/// The health check of an image. A time of zero means that the image does not set it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthCheck {
+    /// The program and its arguments. There is at least one word.
+    pub arguments: Vec<String>,
+    /// The time between two checks, in milliseconds.
+    pub interval_ms: u64,
+    /// How long a check may take, in milliseconds.
+    pub timeout_ms: u64,
+    /// For how many milliseconds after the start failures do not count.
+    pub start_period_ms: u64,
 }
 
 impl Config {
     /// The number of the image's stop signal. `None` if it is missing or unknown.
     pub fn stop_signal(&self) -> Option<i32> {
-        /// The first real-time signal that the C library does not use itself.
-        const REAL_TIME_MIN: i32 = 34;
-        const SIGNAL_MAX: i32 = 64;
-        let text = self.stop_signal.as_deref()?.trim().to_ascii_uppercase();
-        let name = text.strip_prefix("SIG").unwrap_or(&text);
-        let number = if let Some(offset) = name.strip_prefix("RTMIN") {
-            let offset = if offset.is_empty() { "0" } else { offset };
-            offset
-                .parse::<u8>()
-                .ok()
-                .map(|offset| REAL_TIME_MIN + i32::from(offset))
-        } else if let Ok(number) = name.parse() {
-            Some(number)
-        } else {
-            let signal = nix::sys::signal::Signal::from_str(&format!("SIG{name}"));
-            signal.ok().map(|signal| signal as i32)
-        };
-        number.filter(|number| matches!(*number, 1..=31 | REAL_TIME_MIN..=SIGNAL_MAX))
+        signal_number(self.stop_signal.as_deref()?)
     }
+}
+
+/// The number of a signal, which is given by its name or number. `None` if it is unknown.
+pub fn signal_number(text: &str) -> Option<i32> {
+    /// The first real-time signal that the C library does not use itself.
+    const REAL_TIME_MIN: i32 = 34;
+    const SIGNAL_MAX: i32 = 64;
+    let text = text.trim().to_ascii_uppercase();
+    let name = text.strip_prefix("SIG").unwrap_or(&text);
+    let number = if let Some(offset) = name.strip_prefix("RTMIN") {
+        let offset = if offset.is_empty() { "0" } else { offset };
+        offset
+            .parse::<u8>()
+            .ok()
+            .map(|offset| REAL_TIME_MIN + i32::from(offset))
+    } else if let Ok(number) = name.parse() {
+        Some(number)
+    } else {
+        let signal = nix::sys::signal::Signal::from_str(&format!("SIG{name}"));
+        signal.ok().map(|signal| signal as i32)
+    };
+    number.filter(|number| matches!(*number, 1..=31 | REAL_TIME_MIN..=SIGNAL_MAX))
 }
 
 /// A program to execute.

@@ -36,7 +36,7 @@ mod reference;
 mod registry;
 mod store;
 
-pub use config::{Command, Config, command};
+pub use config::{Command, Config, HealthCheck, command, signal_number};
 pub use credentials::{Credentials, Login};
 pub use digest::{Digest, InvalidDigest};
 pub use error::Error;

@@ -1,16 +1,19 @@
 //! Parses the documents that describe an image: index, manifest and configuration.
 
-use crate::config::Config;
+use crate::config::{Config, HealthCheck};
 use crate::digest::Digest;
 use crate::error::{Error, excerpt};
 use crate::registry::DOCUMENT_MAX;
 use serde::Deserialize;
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The maximum number of layers in an image. overlayfs mounts at most 500, and the store may add
 /// one of its own.
 const LAYERS_MAX: usize = 499;
 const PLATFORMS_MAX: usize = 10_000;
+/// The most `VOLUME` paths of an image that are kept. They are used only for warnings.
+const VOLUMES_MAX: usize = 32;
 
 /// A reference to a blob or manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -182,6 +185,9 @@ pub(crate) fn parse_config(
         working_dir: Option<String>,
         user: Option<String>,
         stop_signal: Option<String>,
+        // These two are read loosely, so that an odd value cannot make an image unusable.
+        volumes: Value,
+        healthcheck: Value,
     }
     #[derive(Deserialize)]
     struct RootFs {
@@ -213,8 +219,37 @@ pub(crate) fn parse_config(
         working_dir: set(settings.working_dir),
         user: set(settings.user),
         stop_signal: set(settings.stop_signal),
+        volumes: volumes(&settings.volumes),
+        health_check: health_check(&settings.healthcheck),
+        is_complete: true,
     };
     Ok((config, diff_ids))
+}
+
+fn volumes(given: &Value) -> Vec<String> {
+    let paths = given
+        .as_object()
+        .into_iter()
+        .flat_map(serde_json::Map::keys);
+    paths.take(VOLUMES_MAX).cloned().collect()
+}
+
+/// Reads Docker's `Healthcheck`. `None` if the image has none, or switches it off with `NONE`.
+fn health_check(given: &Value) -> Option<HealthCheck> {
+    let words = given["Test"].as_array()?.iter().map(Value::as_str);
+    let words: Vec<&str> = words.collect::<Option<_>>()?;
+    let arguments = match words[..] {
+        ["CMD-SHELL", line] => vec!["/bin/sh", "-c", line],
+        ["CMD", _, ..] => words[1..].to_vec(),
+        _ => return None,
+    };
+    let millis = |key: &str| given[key].as_u64().unwrap_or(0) / 1_000_000;
+    Some(HealthCheck {
+        arguments: arguments.into_iter().map(String::from).collect(),
+        interval_ms: millis("Interval"),
+        timeout_ms: millis("Timeout"),
+        start_period_ms: millis("StartPeriod"),
+    })
 }
 
 /// Removes invalid variables, and all but the last value of each name.

@@ -54,6 +54,8 @@ const ISOLATORS: [Isolator; 13] = [
             "command.environment.variables.secret.type",
             "command.environment.variables.secret.value",
             "container.tty_info",
+            // They are checked when the container is described.
+            "container.options",
         ],
         refuses: |_, _| None,
     },

@@ -35,17 +35,34 @@ pub struct Common {
     pub network: Option<PathBuf>,
     /// Whether the first program has a terminal.
     pub has_terminal: bool,
+    /// The `HEALTHCHECK` of the container's image.
+    #[serde(default)]
+    pub image_check: Option<tepui_images::HealthCheck>,
+    /// See [`ContainerSpec::completes_user`].
+    #[serde(default)]
+    pub completes_user: bool,
 }
 
 /// Extracts the privileges and limits from a container's description.
 pub(super) fn restrictions(info: &v1::ContainerInfo) -> Option<String> {
+    let options = match info.options.as_deref() {
+        Some(own) if !own.cap_add.is_empty() || !own.cap_drop.is_empty() => {
+            Some(Box::new(v1::ContainerOptions {
+                cap_add: own.cap_add.clone(),
+                cap_drop: own.cap_drop.clone(),
+                ..v1::ContainerOptions::default()
+            }))
+        }
+        _ => None,
+    };
     let part = v1::ContainerInfo {
+        options,
         r#type: info.r#type,
         linux_info: info.linux_info.clone(),
         rlimit_info: info.rlimit_info.clone(),
         ..v1::ContainerInfo::default()
     };
-    let is_set = part.linux_info.is_some() || part.rlimit_info.is_some();
+    let is_set = part.linux_info.is_some() || part.rlimit_info.is_some() || part.options.is_some();
     is_set.then(|| String::from_utf8_lossy(&json::encode(&part)).into_owned())
 }
 
@@ -72,6 +89,7 @@ impl Containers {
             Some(name) if common.has_root => user_of_image(name),
             Some(name) => isolation.user(Some(name))?.of_program(),
         };
+        spec.completes_user = common.completes_user;
         if common.has_root {
             isolation.confine_image(&mut spec);
             // The container that the program joins already has its device files.

@@ -8,8 +8,7 @@ use super::mounts::Place;
 use super::pid_file::Fields;
 use super::roots::RootFs;
 use super::start::{Order, Parts};
-use super::user::User;
-use super::{gang, gpus, name_servers, recipe, volumes};
+use super::{gang, gpus, name_servers, options, recipe, volumes};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -20,7 +19,7 @@ use tepui_isolation::cgroup::Group;
 use tepui_isolation::spec::{
     self, Bind, ContainerSpec, Mount, Namespace, PidFile, Program, TerminalSize,
 };
-use tepui_mesos::v1::tty_info::WindowSize;
+use tepui_mesos::v1::{self, tty_info::WindowSize};
 
 /// The path by which the helper process refers to the sandbox, which is its working directory. No
 /// absolute path is safe, because tasks can replace the parent directories of a nested container's
@@ -96,15 +95,7 @@ impl Containers {
             spec.namespaces.network = Namespace::At(namespace.to_owned());
         }
         let image = parts.root.as_ref().map(|root| &root.image);
-        let variables = order.variables.clone();
-        self.set_program(
-            &mut spec,
-            order.command,
-            order.user,
-            order.as_docker,
-            variables,
-            image,
-        )?;
+        self.set_program(&mut spec, order, image)?;
         let fixed = order
             .fixed
             .iter()
@@ -133,6 +124,10 @@ impl Containers {
                 spec.mounts.push(place.mount(volume)?);
             }
         }
+        let config = image.map(|image| &image.config);
+        if let Some(options) = options::of(order.container) {
+            options::apply(&mut spec, options, config)?;
+        }
         spec.is_process_1 = is_process_1(&spec);
         gang::add_member(&mut spec, &self.place(order, has_root), order.share)?;
         isolation.shorten_filter(&mut spec);
@@ -140,6 +135,7 @@ impl Containers {
             has_root,
             is_docker: false,
             user: spec.user.clone(),
+            completes_user: spec.completes_user,
             environment: spec.program.environment.clone(),
             working_dir: match has_root {
                 true => spec.program.working_dir.clone(),
@@ -148,6 +144,7 @@ impl Containers {
             restrictions: order.container.and_then(restrictions),
             network: namespace.map(Path::to_owned),
             has_terminal: false,
+            image_check: config.and_then(|config| config.health_check.clone()),
         };
         Ok((spec, common))
     }
@@ -170,39 +167,51 @@ impl Containers {
         }
     }
 
-    /// Sets the program, its user and its restrictions. The image's variables override `variables`,
-    /// and the command's variables override both.
+    /// Sets the program, its user and its restrictions. The image's variables override those of
+    /// the agent. The command's variables override both, except for its default ones.
     fn set_program(
         &self,
         spec: &mut ContainerSpec,
-        info: &CommandInfo,
-        user: &User,
-        as_docker: bool,
-        variables: Vec<(String, String)>,
+        order: &Order<'_>,
         image: Option<&Image>,
     ) -> Result<(), String> {
-        let mut environment = variables;
+        let info = order.command;
+        let mut environment = order.variables.clone();
         let Some(config) = image.map(|image| &image.config) else {
             environment.extend(info.environment.iter().cloned());
             spec.program = program(info, environment);
-            spec.user = user.of_program();
+            spec.user = order.user.of_program();
             return Ok(());
         };
         let of_image = config
             .env
             .iter()
             .filter_map(|variable| variable.split_once('='));
+        let without_options = v1::ContainerOptions::default();
+        let options = options::of(order.container).unwrap_or(&without_options);
+        let own = info.environment.iter().cloned();
+        let (yielding, overriding): (Vec<_>, Vec<_>) =
+            own.partition(|(name, _)| options.default_variables.contains(name));
+        environment.extend(yielding);
         environment.extend(of_image.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        environment.extend(info.environment.iter().cloned());
+        environment.extend(overriding);
         let value = Some(info.value.as_str()).filter(|value| !value.is_empty());
-        let run = match as_docker && !info.shell {
-            true => as_docker_runs(config, value, &info.arguments)?,
-            false => command(config, info.shell, value, &info.arguments)?,
+        let run = match options::command(options, info, config)? {
+            Some(chosen) => chosen,
+            None if order.as_docker && !info.shell => {
+                as_docker_runs(config, value, &info.arguments)?
+            }
+            None => command(config, info.shell, value, &info.arguments)?,
         };
-        let directory = config
-            .working_dir
-            .as_deref()
-            .filter(|path| !path.is_empty());
+        let directories = [
+            &options.working_dir,
+            &config.working_dir,
+            &options.default_working_dir,
+        ];
+        let directory = directories
+            .into_iter()
+            .flatten()
+            .find(|path| !path.is_empty());
         let directory = match directory {
             // A relative working directory starts at the image's root, not on the host.
             Some(path) => Path::new("/").join(path),
@@ -305,22 +314,19 @@ impl Containers {
             ),
             (own, _) => (order.id, own.clone()),
         };
-        let Some(network) = network else {
-            let Some(root) = &parts.root else {
-                return Ok(());
-            };
-            // Use copies, as Docker does, because programs in images modify these files.
-            for path in OF_NETWORK.into_iter().filter(|path| is_on_host(path)) {
-                let text =
-                    std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))?;
-                add_file(spec, root, path, &text)?;
-            }
-            return Ok(());
-        };
+        let options = options::of(order.container);
         let given = order
             .container
             .and_then(|info| info.hostname.clone())
             .filter(|name| !name.is_empty());
+        let Some(network) = network else {
+            let extra_hosts = options::hosts(options, None)?;
+            return match &parts.root {
+                Some(root) => add_files_of_host(spec, root, given.as_deref(), &extra_hosts),
+                None if extra_hosts.is_empty() => Ok(()),
+                None => Err(String::from("extraHosts: it needs an image or a network")),
+            };
+        };
         let name = given.unwrap_or_else(|| owner.chars().take(HOSTNAME_BYTES_MAX).collect());
         let servers = &self.settings().name_servers;
         let mut files = network
@@ -329,6 +335,10 @@ impl Containers {
         if !files.resolves_names() {
             name_servers::warn_of_none();
         }
+        let mut addresses = network.interfaces.iter().flat_map(|one| &one.addresses);
+        let own = addresses.next().copied();
+        files.hosts += &options::hosts_of_docker(options, &name, own);
+        files.hosts += &options::hosts(options, own)?;
         if parts.root.is_none() {
             // A container without an image runs the host's programs, which may need the entries in
             // the host's `/etc/hosts`. Append those after the container's own entries.
@@ -367,6 +377,42 @@ fn is_process_1(spec: &ContainerSpec) -> bool {
     spec.root.is_some()
         && spec.namespaces.pid == Namespace::New
         && tepui_docker::is_process_1(&command, variables)
+}
+
+/// Gives an image on the host's network the host's files in `/etc`, with the container's own
+/// `hostname` and further lines of `/etc/hosts`. They are copies, as in Docker, because programs in
+/// images modify these files.
+fn add_files_of_host(
+    spec: &mut ContainerSpec,
+    root: &RootFs,
+    hostname: Option<&str>,
+    extra_hosts: &str,
+) -> Result<(), String> {
+    let mut further_hosts = extra_hosts.to_owned();
+    if let Some(name) = hostname {
+        further_hosts.push_str(&format!("127.0.1.1 {name}\n"));
+    }
+    for path in OF_NETWORK {
+        let mut text = match std::fs::read(path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+            read => Some(read.map_err(|error| format!("cannot read {path}: {error}"))?),
+        };
+        match (path, hostname) {
+            ("/etc/hostname", Some(name)) => text = Some(format!("{name}\n").into_bytes()),
+            ("/etc/hosts", _) if !further_hosts.is_empty() => {
+                let text = text.get_or_insert_default();
+                if !text.is_empty() && !text.ends_with(b"\n") {
+                    text.push(b'\n');
+                }
+                text.extend_from_slice(further_hosts.as_bytes());
+            }
+            _ => {}
+        }
+        if let Some(text) = text {
+            add_file(spec, root, path, &text)?;
+        }
+    }
+    Ok(())
 }
 
 /// Mounts a private, per-container file at `path` in the container's image.

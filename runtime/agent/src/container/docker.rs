@@ -449,6 +449,7 @@ fn check(info: &v1::ContainerInfo) -> Result<(), String> {
         ("linux_info", info.linux_info.is_some()),
         ("rlimit_info", info.rlimit_info.is_some()),
         ("tty_info", info.tty_info.is_some()),
+        ("options", info.options.is_some()),
     ];
     if let Some((field, _)) = unsupported.iter().find(|(_, is_set)| *is_set) {
         return Err(format!(

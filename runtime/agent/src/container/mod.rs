@@ -40,6 +40,7 @@ mod mounts;
 pub mod name_servers;
 pub mod nested;
 pub mod networks;
+mod options;
 pub mod output;
 pub mod oversubscription;
 pub mod own;

@@ -31,6 +31,11 @@ const EFFECTIVE_IN_IMAGES: [&str; 13] = [
     "SYS_PTRACE",
 ];
 
+/// Whether the capability `name` has an effect in an image whose root is not the host's.
+pub(super) fn works_in_images(name: &str) -> bool {
+    EFFECTIVE_IN_IMAGES.contains(&name)
+}
+
 /// Checks that the requested capabilities have an effect in a new container.
 ///
 /// # Errors
@@ -51,8 +56,7 @@ pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Re
     // In a container with its own network, every user can already listen on all ports, so
     // `NET_BIND_SERVICE` is accepted there.
     let has_network = spec.namespaces.network != Namespace::Shared;
-    let works =
-        |name: &str| EFFECTIVE_IN_IMAGES.contains(&name) || has_network && name == LOW_PORTS;
+    let works = |name: &str| works_in_images(name) || has_network && name == LOW_PORTS;
     names.retain(|name| requested.has(name) && !works(name));
     let advice = match names[..] {
         [] => return Ok(()),
@@ -89,6 +93,9 @@ pub(super) fn restrict(
             Rlimit::named(name, limit.soft, limit.hard).map_err(|error| error.to_string())
         });
     spec.rlimits = limits.collect::<Result<_, _>>()?;
+    if let Some(options) = &info.options {
+        super::options::restrict(spec, options, isolation)?;
+    }
     let Some(linux) = &info.linux_info else {
         return Ok(());
     };

@@ -3,6 +3,7 @@
 use super::{Api, Call, Connection, Rows, Stop, Wanted, pods};
 use serde_json::{Value, json};
 use tepui_documents::REDUNDANT_APP_KEYS;
+use tepui_formats::options;
 
 /// Settings that the scheduler encodes as JSON in a label, unless the request has `embed=tepui`.
 const IN_LABELS: [(&str, &str); 6] = [
@@ -59,6 +60,23 @@ pub(super) fn lift_labels(app: &mut Value) {
             if app[key].is_null() {
                 app[key] = settings;
             }
+        }
+    }
+    lift_options(app);
+}
+
+/// Like [`lift_labels`], for the label that has all options of the container.
+fn lift_options(app: &mut Value) {
+    let text = app["labels"][options::LABEL].as_str();
+    let Some(Value::Object(keys)) = text.and_then(|text| serde_json::from_str(text).ok()) else {
+        return;
+    };
+    if let Some(labels) = app["labels"].as_object_mut() {
+        labels.remove(options::LABEL);
+    }
+    for (key, value) in keys {
+        if app[&key].is_null() {
+            app[key] = value;
         }
     }
 }

@@ -40,6 +40,7 @@ impl Difference<'_> {
         // A pod's `containers` are included because they contain environment variables.
         self.path.starts_with("env")
             || self.path == "containers"
+            || self.path.starts_with("files")
             || has(".parameters")
             || has(".environment")
     }

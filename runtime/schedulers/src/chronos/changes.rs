@@ -126,14 +126,20 @@ fn newest_setting(job: &Job) -> Option<&'static str> {
     }
 }
 
-/// Refuses the settings that release 0.2.0 would ignore, while a master or scheduler instance runs
-/// that release or an earlier one.
+/// Refuses the settings that an earlier release would ignore, while a master or scheduler instance
+/// runs that release.
 fn check_newest_settings(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
-    if !has_nodes_before_0_3(api) {
+    if !api.instance.status().has_nodes_before(wire::OF_0_4) {
         return Ok(());
     }
     for Post { job, .. } in posts {
-        let Some(setting) = newest_setting(job) else {
+        let setting = if job.container.iter().any(|own| !own.options.is_empty()) {
+            "options of its container, such as workdir"
+        } else if let Some(setting) = newest_setting(job)
+            && has_nodes_before_0_3(api)
+        {
+            setting
+        } else {
             continue;
         };
         return Err(Refusal::from(format!(
@@ -218,7 +224,7 @@ async fn one(api: &Api, body: Bytes, hints: &Hints) -> Result<Post, Refusal> {
     aside(effort(&body), move || {
         let job = parse(&body)?;
         let post = read::post(&job, &settings.defaults, now())?;
-        hints.collect(|hints| read::add_hints(&job, &post.job, hints));
+        hints.collect(|hints| read::add_hints(&job, &post.job, &settings.defaults, hints));
         Ok(post)
     })
     .await
@@ -249,7 +255,7 @@ async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refu
         let read = |(index, job)| {
             let post = read::post(job, &settings.defaults, now)
                 .map_err(|why| format!("entry {index} of the list: {why}"))?;
-            hints.collect(|hints| read::add_hints(job, &post.job, hints));
+            hints.collect(|hints| read::add_hints(job, &post.job, &settings.defaults, hints));
             Ok(post)
         };
         let posts: Result<_, String> = list.iter().enumerate().map(read).collect();

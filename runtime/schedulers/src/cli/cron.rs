@@ -113,6 +113,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             mem: flags.task_mem,
             disk: flags.task_disk,
             epsilon: Duration::from_secs(flags.task_epsilon.into()),
+            release: flags.instance.defaults,
         },
         default_user: config.user.clone(),
         history_limit: flags.job_history_limit,

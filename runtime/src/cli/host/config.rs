@@ -30,6 +30,9 @@ pub(in crate::cli) const AUTOMATIC: [&str; 7] = [
     "join_token",
 ];
 
+/// The flag of both schedulers that the file can set once, above all tables.
+const DEFAULTS: &str = "defaults";
+
 /// The environment variable that passes the file's path to a component, for [`located`].
 pub(super) const VARIABLE: &str = "TEPUI_NODE_FILE";
 
@@ -83,6 +86,7 @@ pub(super) type Table = BTreeMap<Spanned<String>, Value>;
 #[serde(deny_unknown_fields)]
 struct ConfigFile {
     ip: IpAddr,
+    defaults: Option<Spanned<Value>>,
     master: Option<Table>,
     agent: Option<Table>,
     service: Option<Table>,
@@ -117,8 +121,19 @@ impl NodeConfig {
 
     /// Parses the file. The caller puts the file's name before an error.
     fn parse(text: &str) -> Result<NodeConfig, String> {
-        let written: ConfigFile = from_toml(text)?;
+        let mut written: ConfigFile = from_toml(text)?;
         let ip = written.ip;
+        if let Some(defaults) = written.defaults.take() {
+            let key = Spanned::new(defaults.span(), String::from(DEFAULTS));
+            for table in [&mut written.service, &mut written.cron]
+                .into_iter()
+                .flatten()
+            {
+                table
+                    .entry(key.clone())
+                    .or_insert_with(|| defaults.get_ref().clone());
+            }
+        }
         let mut components = BTreeMap::new();
         for (role, table) in written.tables() {
             let Some(table) = table else { continue };
@@ -132,11 +147,29 @@ impl NodeConfig {
         Ok(NodeConfig { ip, components })
     }
 
+    /// The value of [`DEFAULTS`], if all of the host's schedulers have the same one.
+    fn common_defaults(&self) -> Option<&String> {
+        let schedulers = [Role::Service, Role::Cron];
+        let tables = schedulers
+            .iter()
+            .filter_map(|role| self.components.get(role));
+        let mut values = tables.map(|settings| settings.get(DEFAULTS));
+        let first = values.next()??;
+        values.all(|other| other == Some(first)).then_some(first)
+    }
+
     fn text(&self) -> String {
         let mut text = format!("{HEAD}ip = \"{}\"\n", self.ip);
+        let defaults = self.common_defaults();
+        if let Some(value) = defaults {
+            let _ = writeln!(text, "{DEFAULTS} = {}", Value::from(value.as_str()));
+        }
         for (role, settings) in &self.components {
             let _ = write!(text, "\n[{}]\n", role.name());
             for (key, value) in settings {
+                if key == DEFAULTS && defaults.is_some() {
+                    continue;
+                }
                 let number = value.parse::<i64>().ok();
                 let number = number.filter(|number| number.to_string() == *value);
                 let value = number.map_or_else(|| Value::from(value.as_str()), Value::from);
@@ -358,6 +391,24 @@ http_port = 4400
             "cpus:4;mem:1024"
         );
         assert_eq!(config.text(), format!("{HEAD}{STORED}"));
+    }
+
+    #[test]
+    fn one_line_gives_both_schedulers_their_defaults() {
+        let text = STORED.replacen('\n', "\ndefaults = \"0.4\"\n", 1);
+        for written in [text.clone(), text.replace("\"0.4\"", "0.4")] {
+            let config = NodeConfig::parse(&written).unwrap();
+            for role in Role::ALL {
+                let is_scheduler = matches!(role, Role::Service | Role::Cron);
+                let value = config.components[&role].get(DEFAULTS);
+                assert_eq!(value.map(String::as_str), is_scheduler.then_some("0.4"));
+            }
+            assert_eq!(config.text(), format!("{HEAD}{text}"));
+        }
+        let error = NodeConfig::parse(&text.replace("0.4", "0.9"))
+            .err()
+            .unwrap();
+        assert!(error.starts_with(":2: defaults: invalid value"), "{error}");
     }
 
     #[test]

@@ -44,6 +44,16 @@ The address at which other hosts reach this one. It is required, and stands abov
 ```toml
 ip = "10.0.0.1"
 ```
+
+## defaults
+
+The release whose defaults the schedulers of this host use: 0.3 or 0.4. It stands above all tables,
+and sets `service.defaults` and `cron.defaults`. `tepui init` writes the newest one. For an existing
+cluster, see [new defaults](../cluster/upgrades.md#get-the-defaults-of-a-new-cluster).
+
+```toml
+defaults = "0.4"
+```
 "#;
 
 fn example(flag: &Arg, key: &str) -> Option<String> {

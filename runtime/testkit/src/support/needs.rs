@@ -68,7 +68,8 @@ pub fn again(module: &str, test: &str, outer: &[&str]) -> bool {
     command.args(&outer[1..]).env(AGAIN, "1");
     command.arg(std::env::current_exe().unwrap());
     // Inherit stderr, so that skips reported by the child process are visible.
-    command.args(["--exact", name]).stderr(Stdio::inherit());
+    command.args(["--exact", name, "--include-ignored"]);
+    command.stderr(Stdio::inherit());
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     // Check that one test really ran, because a name that matches no test also exits with success.

@@ -47,6 +47,9 @@ fn settings(work_dir: &Path) -> Vec<String> {
     let text = fs::read_to_string(work_dir.join("node.toml")).unwrap();
     let mut found = Vec::new();
     for (part, table) in text.parse::<Table>().unwrap() {
+        if let ("defaults", Some(value)) = (part.as_str(), table.as_str()) {
+            found.extend(["cron", "service"].map(|part| format!("{part}.defaults={value}")));
+        }
         for (flag, value) in table.as_table().into_iter().flatten() {
             if !["port", "http_port", "mesos_user"].contains(&flag.as_str()) {
                 let value = value.as_str().map_or_else(|| value.to_string(), Into::into);
@@ -54,6 +57,7 @@ fn settings(work_dir: &Path) -> Vec<String> {
             }
         }
     }
+    found.sort();
     found
 }
 

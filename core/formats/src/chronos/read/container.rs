@@ -5,7 +5,9 @@ use crate::chronos::write::{KINDS, MODES};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Volume, VolumeSource};
+use tepui_workload::{
+    Container, ContainerKind, ContainerOptions, NamedNetwork, Network, Volume, VolumeSource,
+};
 
 /// Reads the field `container` of `job`.
 pub(super) fn read(
@@ -23,7 +25,8 @@ pub(super) fn read(
         privileged: fields.flag("privileged", false)?,
         parameters: fields.pairs("parameters", "key")?,
         volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
-        options: Default::default(),
+        // The caller reads these, because their keys are beside `container`.
+        options: ContainerOptions::default(),
     };
     // Secret files need a container. Without an image, Docker cannot provide one, so use the
     // agent's own containerizer.

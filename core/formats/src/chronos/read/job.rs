@@ -1,10 +1,10 @@
 //! Reads the definition of a job.
 
 use super::fields::{Fields, text_of};
-use super::{container, secrets};
+use super::{container, options, secrets};
 use crate::chronos::Error;
 use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, ON_PREEMPTED, iso};
-use crate::short;
+use crate::{Hints, short};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -31,6 +31,8 @@ pub struct Defaults {
     pub disk: f64,
     /// How long after its scheduled time a run may still start.
     pub epsilon: Duration,
+    /// The release whose defaults the cluster has, which decides the keys that take effect.
+    pub release: tepui_workload::Defaults,
 }
 
 impl Default for Defaults {
@@ -40,6 +42,7 @@ impl Default for Defaults {
             mem: 128.0,
             disk: 256.0,
             epsilon: Duration::from_secs(60),
+            release: tepui_workload::Defaults::NEWEST,
         }
     }
 }
@@ -71,7 +74,10 @@ impl Defaults {
 /// # Errors
 /// The first invalid field.
 pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error> {
-    let long = short::expand(short::Kind::Job, value);
+    let mut long = short::expand(short::Kind::Job, value);
+    if defaults.release.has_0_4() {
+        options::move_command(&mut long.definition);
+    }
     let fields = Fields::of(&long.definition, "a job").map_err(Error::Unnamed)?;
     let name = fields.required_text("name").map_err(Error::Unnamed)?;
     let name = JobName::new(&name).map_err(|error| Error::Unnamed(error.to_string()))?;
@@ -88,8 +94,11 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
     plain.gpus = gpus(fields, &plain).unwrap_or(0);
     // Invalid secret references are not an error. `add_hints` reports them.
     let with_secrets = secrets::add(fields, &plain).ok().flatten();
+    let mut job = with_secrets.unwrap_or(plain);
+    let read = options::read(&long.definition, defaults.release, &mut Hints::default());
+    options::add(&mut job, read.map_err(in_job)?);
     Ok(Post {
-        job: Arc::new(with_secrets.unwrap_or(plain)),
+        job: Arc::new(job),
         counters: counters(fields).map_err(in_job)?,
     })
 }

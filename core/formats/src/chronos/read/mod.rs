@@ -4,10 +4,12 @@ mod container;
 mod fields;
 mod hints;
 mod job;
+mod options;
 mod secrets;
 
 pub use hints::add_hints;
 pub use job::{Defaults, post};
+pub(crate) use options::move_command;
 pub(crate) use secrets::problem as secrets_problem;
 
 use super::{BodyError, Error};
@@ -23,9 +25,10 @@ use tepui_jobs::Job;
 /// # Errors
 /// The first invalid field.
 pub fn definition(json: &Value, now: Wall) -> Result<(Job, Hints), Error> {
-    let post = post(json, &Defaults::default(), now)?;
+    let defaults = Defaults::default();
+    let post = post(json, &defaults, now)?;
     let mut hints = Hints::default();
-    add_hints(json, &post.job, &mut hints);
+    add_hints(json, &post.job, &defaults, &mut hints);
     Ok((Arc::unwrap_or_clone(post.job), hints))
 }
 

@@ -24,7 +24,7 @@ pub struct ReadContext<'a> {
 
 /// Overwrites each field of `app` for which the JSON object `json` has a value.
 pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
-    let long = crate::short::expand_onto(json.value(), app);
+    let long = crate::short::expand_onto(json.value(), app, json.defaults());
     // An invalid amount is reported below, with the code that Marathon's clients expect.
     for problem in &long.invalid {
         json.at(&problem.path[1..]).invalid(&problem.message);
@@ -37,6 +37,7 @@ pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
 
 fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     let was_resident = app.is_resident();
+    let options = app.container.as_ref().map(|own| own.options.clone());
     command(json, app);
     resources(json, app);
     files(json, app, context.current);
@@ -68,6 +69,7 @@ fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
         dependency(item, &id, context.listed)
     });
     labels(&json.at("labels"), app);
+    super::options::apply(json, app, options.unwrap_or_default());
     routing::apply(json, app);
     super::backup::apply(json, app);
     network::complete_cluster_ports(json, app);

@@ -11,6 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use serde_json::Value;
 use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, PathId, Version};
+use tepui_workload::Defaults;
 
 /// Reads an app, a pod or a group as the change that creates or replaces it.
 ///
@@ -19,20 +20,21 @@ use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, PathId, Version}
 pub fn definition(json: &Value) -> Result<(Change, Hints), Error> {
     let mut hints = Hints::default();
     let mode = Mode::Put;
+    let defaults = Defaults::NEWEST;
     if ["apps", "groups", "pods"]
         .iter()
         .any(|key| json.get(key).is_some())
     {
-        let change = group_change(json, &PathId::root(), mode, &mut hints)?;
+        let change = group_change(json, &PathId::root(), mode, defaults, &mut hints)?;
         return Ok((change, hints));
     }
     let app = if json.get("containers").is_some() {
-        new_pod(json, None, &mut hints)?
+        new_pod(json, None, defaults, &mut hints)?
     } else if json["tepui"]["pod"] == true {
         // `GET /v2/apps?embed=tepui` lists a pod as an app, with its real definition inside.
-        new_pod(&json["tepui"]["spec"], None, &mut hints)?
+        new_pod(&json["tepui"]["spec"], None, defaults, &mut hints)?
     } else {
-        new_app(json, &mut hints)?
+        new_app(json, defaults, &mut hints)?
     };
     let apps = vec![app];
     Ok((Change::Apps { apps, mode }, hints))
@@ -42,8 +44,12 @@ pub fn definition(json: &Value) -> Result<(Change, Hints), Error> {
 ///
 /// # Errors
 /// If any field is invalid. The error lists all such fields.
-pub fn new_app(body: &Value, hints: &mut Hints) -> Result<(PathId, AppChange), Error> {
-    let problems = Problems::default();
+pub fn new_app(
+    body: &Value,
+    defaults: Defaults,
+    hints: &mut Hints,
+) -> Result<(PathId, AppChange), Error> {
+    let problems = Problems::with(defaults);
     let json = problems.root(body).required();
     let mut app = App::new(PathId::root());
     if json.object().is_some() {
@@ -61,9 +67,10 @@ pub fn new_app(body: &Value, hints: &mut Hints) -> Result<(PathId, AppChange), E
 pub fn new_pod(
     body: &Value,
     path: Option<PathId>,
+    defaults: Defaults,
     hints: &mut Hints,
 ) -> Result<(PathId, AppChange), Error> {
-    let problems = Problems::default();
+    let problems = Problems::with(defaults);
     let json = problems.root(body).required();
     json.object();
     let is_named = path.is_none() || !json.at("id").is_missing();
@@ -84,9 +91,10 @@ pub fn group_change(
     body: &Value,
     path: &PathId,
     mode: Mode,
+    defaults: Defaults,
     hints: &mut Hints,
 ) -> Result<Change, Error> {
-    let problems = Problems::default();
+    let problems = Problems::with(defaults);
     let json = problems.root(body).required();
     json.object();
     // Use the id in the body for a `POST`, whose URL names the parent group. Also use it for `PUT

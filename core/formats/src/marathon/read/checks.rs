@@ -1,6 +1,7 @@
 //! Reads health checks and readiness checks.
 
 use super::Field;
+use crate::short::quoted;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_services::{HealthCheck, HealthProtocol, ReadinessCheck};
@@ -15,6 +16,16 @@ pub const HEALTH_PROTOCOLS: [(&str, HealthProtocol); 7] = [
     ("MESOS_TCP", HealthProtocol::MesosTcp),
 ];
 
+/// The command line of a health check that stands for the image's own `HEALTHCHECK`. It is not a
+/// key, because Marathon's clients require a command line, and drop keys that they do not know.
+pub const IMAGE_CHECK: &str = "@image";
+
+/// The line for a shell that runs the program `arguments`.
+pub fn shell_line(arguments: &[String]) -> String {
+    let words: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
+    words.join(" ")
+}
+
 pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
     json.object()?;
     let default = HealthCheck::default();
@@ -22,7 +33,7 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
     let command = json.at("command");
     let failures = json.at("maxConsecutiveFailures");
     let versions = [("IPv4", false), ("IPv6", true)];
-    Some(HealthCheck {
+    let mut check = HealthCheck {
         protocol: json
             .at("protocol")
             .choice(&HEALTH_PROTOCOLS)
@@ -41,7 +52,29 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
         ignore_http_1xx: json.at("ignoreHttp1xx").flag().unwrap_or(false),
         ipv6: json.at("ipProtocol").choice(&versions).unwrap_or(false),
         arguments: Vec::new(),
-    })
+        is_of_image: false,
+    };
+    if check.protocol != HealthProtocol::Command {
+        return Some(check);
+    }
+    let is_of_image = check.command.as_deref() == Some(IMAGE_CHECK);
+    let has_only_arguments = check.command.is_none() && !command.at("argv").is_missing();
+    if (is_of_image || has_only_arguments) && !json.defaults().has_0_4() {
+        // Release 0.3.0 ignored the short forms that stand for these.
+        json.hint_at_defaults();
+        return None;
+    }
+    let arguments = command.added_in_0_4("argv").strings();
+    // Responses have both forms. If they differ, the client has edited the one that it knows.
+    let is_same = |line: &String| *line == shell_line(&arguments);
+    if is_of_image {
+        check.command = None;
+        check.is_of_image = true;
+    } else if !arguments.is_empty() && check.command.as_ref().is_none_or(is_same) {
+        check.command = None;
+        check.arguments = arguments;
+    }
+    Some(check)
 }
 
 /// A function that reads the port from the `http` or `tcp` object into the check.
@@ -82,6 +115,9 @@ pub fn by_agent(json: &Field<'_>, has_verdict: bool, port: PortReader<'_>) -> Op
         (None, None, Some(run)) => {
             check.protocol = HealthProtocol::Command;
             (check.command, check.arguments) = exec(run);
+            if has_verdict && json.defaults().has_0_4() {
+                check.is_of_image = check.command.take_if(|line| line == IMAGE_CHECK).is_some();
+            }
         }
         _ => json.invalid("must have exactly one of http, tcp and exec"),
     }

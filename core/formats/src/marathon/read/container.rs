@@ -6,8 +6,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_workload::{
-    Constraint, Container, ContainerKind, DiskKind, FileAccess, LinuxInfo, PersistentVolume,
-    Secrets, Volume, VolumeSource,
+    Constraint, Container, ContainerKind, ContainerOptions, DiskKind, FileAccess, LinuxInfo,
+    PersistentVolume, Secrets, Volume, VolumeSource,
 };
 
 pub const DISK_KINDS: [(&str, DiskKind); 3] = [
@@ -52,7 +52,8 @@ pub fn read(json: &Field<'_>) -> Container {
             .filter(|item| item.at("secret").is_missing())
             .filter_map(|item| volume(&item))
             .collect(),
-        options: Default::default(),
+        // These have keys of their own, beside `container`.
+        options: ContainerOptions::default(),
     }
 }
 

@@ -79,14 +79,14 @@ impl Problems {
     }
 
     /// All problems, with messages for people.
-    pub(super) fn into_described(self) -> Vec<Problem> {
+    pub(crate) fn into_described(self) -> Vec<Problem> {
         let describe = |one: WrongType| Problem::new(one.path, one.mismatch.to_string());
         let wrong_types = self.wrong_types.into_inner().into_iter().map(describe);
         wrong_types.chain(self.invalid.into_inner()).collect()
     }
 
     /// Moves the hints that reading has found to `hints`.
-    pub(super) fn move_hints(&self, hints: &mut Hints) {
+    pub(crate) fn move_hints(&self, hints: &mut Hints) {
         hints.append(self.hints.take());
     }
 
@@ -174,11 +174,16 @@ impl<'a> Field<'a> {
         if self.problems.defaults.has_0_4() || field.is_missing() {
             return field;
         }
-        let name = crate::short::key_name(&field.path);
-        let hint = format!("{name} is ignored: {}.", Defaults::HOW_TO_ENABLE);
-        self.problems.hints.borrow_mut().add(&hint);
+        field.hint_at_defaults();
         field.value = &Value::Null;
         field
+    }
+
+    /// Records that this field is ignored, because the cluster lacks the defaults of 0.4.0.
+    pub(super) fn hint_at_defaults(&self) {
+        let name = crate::short::key_name(&self.path);
+        let hint = format!("{name} is ignored: {}.", Defaults::HOW_TO_ENABLE);
+        self.problems.hints.borrow_mut().add(&hint);
     }
 
     /// The defaults of the cluster for which the document is read.
@@ -243,7 +248,7 @@ impl<'a> Field<'a> {
         self.string().filter(|text| !text.is_empty())
     }
 
-    pub(super) fn flag(&self) -> Option<bool> {
+    pub(crate) fn flag(&self) -> Option<bool> {
         self.expect(Mismatch::NotBoolean, Value::as_bool)
     }
 

@@ -12,6 +12,7 @@ mod field;
 mod foreign;
 mod ignored;
 mod network;
+mod options;
 mod pod;
 mod routing;
 mod update;
@@ -20,10 +21,11 @@ pub(crate) use adaptive::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
 pub(crate) use app::EVERY_AGENT_LABEL;
 pub(crate) use backup::{BACKUP_LABEL, NAMED_PERIODS, PERIOD_UNITS};
 pub use change::{definition, group_change, new_app, new_pod};
-pub(crate) use checks::HEALTH_PROTOCOLS;
+pub(crate) use checks::{HEALTH_PROTOCOLS, IMAGE_CHECK, shell_line};
 pub(crate) use container::DISK_KINDS;
 pub use field::{Field, Problems};
 pub use foreign::{Lenient, Shown, lenient, shown};
+pub(crate) use network::INTERNAL_LABEL;
 pub(crate) use routing::{
     ALL_GROUPS, ALLOW_FROM_LABEL, PUBLISH_LABEL, TIMEOUTS_LABEL, apply as apply_routing,
 };
@@ -87,7 +89,7 @@ fn from_label<T>(
             return None;
         }
     };
-    let problems = Problems::default();
+    let problems = Problems::with(json.defaults());
     let result = read(&problems.root(&value));
     for problem in problems.into_list() {
         labels.invalid(format!(

@@ -26,6 +26,9 @@ enum Mode {
 /// Marathon's name for the port of an app that lists none.
 const DEFAULT_PORT_NAME: &str = "default";
 
+/// The label of a port mapping that stands for `internal`, for clients that fail on unknown keys.
+pub const INTERNAL_LABEL: &str = "TEPUI_INTERNAL";
+
 /// Updates the network and the ports of `app` from the fields that `json` contains. Call this after
 /// the health checks and readiness checks have been read.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
@@ -297,11 +300,17 @@ pub fn network_names(port: &Field<'_>, network: &Network) -> Vec<String> {
 }
 
 fn mapping(json: &Field<'_>) -> Port {
+    let mut shared = port(json);
+    let label = shared.labels.remove(INTERNAL_LABEL);
+    // Other values are ignored, as this key was in 0.3.0. So is the key itself in a cluster with
+    // those defaults, where the scheduler clears it.
+    let is_internal = json.value()["internal"].as_bool();
     Port {
+        is_internal: is_internal.unwrap_or(label.is_some_and(|value| value == "true")),
         container_port: json.at("containerPort").port().unwrap_or(0),
         host_port: json.at("hostPort").port(),
         service_port: json.at("servicePort").port().unwrap_or(0),
-        ..port(json)
+        ..shared
     }
 }
 

@@ -37,6 +37,10 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     let mut pod = Pod::new(list.objects().map(|item| member(&item, &mut app)).collect());
     let list = json.at("volumes");
     pod.volumes = list.objects().map(|item| volume(&item, &mut app)).collect();
+    let enforces = json.added_in_0_4("enforceVolumeSize").flag();
+    if let Some(container) = &mut app.container {
+        container.options.enforces_volume_size = enforces.unwrap_or(false);
+    }
     app.disk_constraints = container::disk_constraints(json, "name");
     pod.executor = TaskAmounts {
         gpus: 0,
@@ -119,6 +123,11 @@ fn member(json: &Field<'_>, app: &mut App) -> PodContainer {
         .collect();
     own.kill_grace = json.at("lifecycle").at("killGracePeriodSeconds").seconds();
     own.linux = container::linux(&json.at("linuxInfo").if_set());
+    crate::options::apply(json, &mut own.options);
+    if core::mem::take(&mut own.options.enforces_volume_size) {
+        let message = "belongs to the whole pod: move it beside containers";
+        json.at("enforceVolumeSize").invalid(message);
+    }
     own.tty = json.at("tty").if_set().flag().unwrap_or(false);
     own
 }

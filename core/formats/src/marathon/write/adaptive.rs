@@ -2,8 +2,9 @@
 
 use super::{Number, Object, backup, object, routing};
 use crate::marathon::read::{AUTOSCALE_LABEL, BACKUP_LABEL, EVERY_AGENT_LABEL, ROLLOUT_LABEL};
+use crate::options;
 use alloc::borrow::Cow;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use tepui_services::{App, Autoscale, Ratio, Rollout, Routing};
 
@@ -18,6 +19,19 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
         labels
             .to_mut()
             .insert(EVERY_AGENT_LABEL.into(), "true".into());
+    }
+    let options = app
+        .container
+        .as_ref()
+        .map(|own| options::keys(&own.options));
+    let options = options.unwrap_or_default();
+    if with_tepui || app.pod.is_some() {
+        for (key, value) in &options {
+            json.put(key, value);
+        }
+    } else if !options.is_empty() {
+        let text = serde_json::json!(options).to_string();
+        labels.to_mut().insert(options::LABEL.into(), text);
     }
     let has_settings = guards.is_some()
         || app.autoscale.is_some()

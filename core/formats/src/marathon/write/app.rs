@@ -1,7 +1,7 @@
 //! Writes the definition of an app as JSON in Marathon's format.
 
 use super::{Number, Object, Timestamp, adaptive, container};
-use crate::marathon::read::HEALTH_PROTOCOLS;
+use crate::marathon::read::{HEALTH_PROTOCOLS, IMAGE_CHECK, shell_line};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use serde_json::{Value, json};
@@ -104,7 +104,7 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
     json.put_some("tty", tty.then_some(true));
     json.values("constraints", constraints.iter().map(Constraint::parts));
     files(json, fetch);
-    container::container_and_ports(json, app);
+    container::container_and_ports(json, app, with_tepui);
     checks(json, app);
     json.values("dependencies", dependencies.iter().map(PathId::as_str));
     adaptive::labels_and_settings(json, app, instances, with_tepui);
@@ -198,7 +198,12 @@ pub(super) fn command(json: &mut Object<'_>, line: Option<&String>, arguments: &
 pub(super) fn by_agent(json: &mut Object<'_>, check: &HealthCheck, port: &dyn Fn(&mut Object<'_>)) {
     match (check.protocol, &check.path) {
         (HealthProtocol::Command, _) => json.object("exec", |json| {
-            command(json, check.command.as_ref(), &check.arguments);
+            let of_image = check.is_of_image.then(|| String::from(IMAGE_CHECK));
+            command(
+                json,
+                of_image.as_ref().or(check.command.as_ref()),
+                &check.arguments,
+            );
         }),
         (_, None) => json.object("tcp", port),
         (protocol, Some(path)) => json.object("http", |json| {
@@ -291,6 +296,14 @@ pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
     json.put_some("path", check.path.as_ref());
     if let Some(command) = &check.command {
         json.object("command", |json| json.put("value", command));
+    } else if check.is_of_image {
+        json.object("command", |json| json.put("value", IMAGE_CHECK));
+    } else if !check.arguments.is_empty() {
+        json.object("command", |json| {
+            // marathon-python fails without this key.
+            json.put("value", shell_line(&check.arguments));
+            json.put("argv", &check.arguments);
+        });
     }
     json.put_some("portIndex", check.port_index);
     json.put_some("port", check.port);

@@ -2,7 +2,7 @@
 //! and its newer format.
 
 use super::Object;
-use crate::marathon::read::DISK_KINDS;
+use crate::marathon::read::{DISK_KINDS, INTERNAL_LABEL};
 use alloc::format;
 use alloc::string::String;
 use tepui_services::App;
@@ -10,9 +10,9 @@ use tepui_workload::{
     Container, ContainerKind, LinuxInfo, Network, PersistentVolume, Port, Volume, VolumeSource,
 };
 
-pub fn container_and_ports(json: &mut Object<'_>, app: &App) {
+pub fn container_and_ports(json: &mut Object<'_>, app: &App, with_tepui: bool) {
     match &app.container {
-        Some(own) => json.object("container", |json| container(json, own, app)),
+        Some(own) => json.object("container", |json| container(json, own, app, with_tepui)),
         None => json.null("container"),
     }
     networks(json, app);
@@ -66,12 +66,24 @@ enum Mounted<'a> {
     Secret(&'a (String, String)),
 }
 
-fn container(json: &mut Object<'_>, container: &Container, app: &App) {
-    let is_docker = container.kind == ContainerKind::Docker;
+fn container(json: &mut Object<'_>, container: &Container, app: &App, with_tepui: bool) {
+    // No `..` here, so that a new field does not compile until it is written.
+    let Container {
+        kind,
+        image,
+        force_pull,
+        privileged,
+        parameters,
+        volumes,
+        // Written by `labels_and_settings`.
+        options: _,
+    } = container;
+    let mapping = |json: &mut Object<'_>, port: &Port| mapping(json, port, with_tepui);
+    let is_docker = *kind == ContainerKind::Docker;
     let has_mappings = app.network != Network::Host;
     json.put("type", if is_docker { "DOCKER" } else { "MESOS" });
     let files = app.secrets.files.iter().map(Mounted::Secret);
-    let volumes = container.volumes.iter().map(Mounted::Volume).chain(files);
+    let volumes = volumes.iter().map(Mounted::Volume).chain(files);
     json.objects("volumes", volumes, |json, mounted| match mounted {
         Mounted::Volume(own) => volume(json, own, app),
         Mounted::Secret((path, alias)) => {
@@ -89,7 +101,7 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App) {
     if app.linux != LinuxInfo::default() {
         json.object("linuxInfo", |json| linux(json, &app.linux));
     }
-    let Some(image) = &container.image else {
+    let Some(image) = image else {
         return;
     };
     json.object("docker", |json| {
@@ -104,12 +116,12 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App) {
         if is_docker && has_mappings {
             json.objects("portMappings", &app.ports, mapping);
         }
-        json.put("privileged", container.privileged);
-        json.objects("parameters", &container.parameters, |json, (key, value)| {
+        json.put("privileged", privileged);
+        json.objects("parameters", parameters, |json, (key, value)| {
             json.put("key", key);
             json.put("value", value);
         });
-        json.put("forcePullImage", container.force_pull);
+        json.put("forcePullImage", force_pull);
         if let Some(alias) = &app.secrets.pull_config {
             json.object("pullConfig", |json| json.put("secret", alias));
         }
@@ -131,7 +143,7 @@ pub fn linux(json: &mut Object<'_>, linux: &LinuxInfo) {
     }
 }
 
-fn mapping(json: &mut Object<'_>, port: &Port) {
+fn mapping(json: &mut Object<'_>, port: &Port, with_tepui: bool) {
     json.put("containerPort", port.container_port);
     json.put_some("hostPort", port.host_port);
     json.put("servicePort", port.service_port);
@@ -139,7 +151,14 @@ fn mapping(json: &mut Object<'_>, port: &Port) {
         "networkNames",
         Some(&port.networks).filter(|names| !names.is_empty()),
     );
-    shared(json, port);
+    if port.is_internal && !with_tepui {
+        let mut labelled = port.clone();
+        labelled.labels.insert(INTERNAL_LABEL.into(), "true".into());
+        shared(json, &labelled);
+    } else {
+        json.put_some("internal", port.is_internal.then_some(true));
+        shared(json, port);
+    }
 }
 
 fn shared(json: &mut Object<'_>, port: &Port) {

@@ -186,6 +186,9 @@ fn member(json: &mut Object<'_>, own: &PodContainer) {
     }
     json.put_some("tty", own.tty.then_some(true));
     linux(json, &own.linux);
+    for (key, value) in crate::options::keys(&own.options) {
+        json.put(key, value);
+    }
 }
 
 fn endpoint(json: &mut Object<'_>, port: &Port, assigned_ports: &[u16]) {

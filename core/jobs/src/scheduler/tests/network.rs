@@ -28,7 +28,13 @@ fn launched(job: &Job) -> TaskSpec {
     bench.post(manual("a"));
     bench.run_now("a");
     let run = &bench.status("a").runs()[0];
-    spec::of(job, run, &id(0, 0, "a"), "host")
+    spec::of(
+        job,
+        run,
+        &id(0, 0, "a"),
+        "host",
+        tepui_workload::Defaults::V0_3,
+    )
 }
 
 #[test]

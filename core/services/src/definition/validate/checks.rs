@@ -61,8 +61,12 @@ impl Rules<'_> {
         if check.protocol == HealthProtocol::Command {
             let command = check.command.as_deref().unwrap_or_default();
             let message = "A COMMAND health check must have a command.";
-            // Exactly one of a shell command and a list of arguments must be given.
-            let has_one = command.trim().is_empty() != check.arguments.is_empty();
+            let forms = [
+                !command.trim().is_empty(),
+                !check.arguments.is_empty(),
+                check.is_of_image,
+            ];
+            let has_one = forms.into_iter().filter(|is_given| *is_given).count() == 1;
             self.require(has_one, &path("command"), message);
             return;
         }

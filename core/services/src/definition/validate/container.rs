@@ -7,7 +7,8 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use tepui_core::resources::{Role, Scalar};
 use tepui_workload::{
-    ContainerKind, DiskKind, LinuxInfo, Network, PersistentVolume, Port, Volume, VolumeSource,
+    Container, ContainerKind, DiskKind, LinuxInfo, Network, OptionProblem, PersistentVolume, Port,
+    Surroundings, Volume, VolumeSource,
 };
 
 const VOLUMES_MAX: usize = 100;
@@ -49,6 +50,7 @@ impl Rules<'_> {
                 message,
             );
         }
+        self.options(container);
         for (index, (key, _)) in container.parameters.iter().enumerate() {
             let path = format!("/container/docker/parameters({index})/key");
             self.require(!key.is_empty(), &path, "must not be empty");
@@ -74,6 +76,33 @@ impl Rules<'_> {
                 }
                 VolumeSource::Persistent(space) => self.persistent(volume, space, &place),
             }
+        }
+    }
+
+    /// Checks the container's options, and the other settings that need the built-in runtime.
+    fn options(&mut self, container: &Container) {
+        let app = self.app;
+        let around = Surroundings {
+            network: &app.network,
+            has_program: app.cmd.is_some() || app.custom_executor().is_some(),
+            has_arguments: !app.args.is_empty(),
+        };
+        for OptionProblem { key, message } in container.option_problems(around) {
+            self.problems.push(Problem::new(format!("/{key}"), message));
+        }
+        let is_engine = container.kind == ContainerKind::Docker && !app.network.is_cluster();
+        self.require(
+            !is_engine || !app.has_internal_port(),
+            "/container/portMappings",
+            "can be internal only in the built-in runtime: set container.type to MESOS",
+        );
+        // A pod's checks are validated with their containers.
+        if app.pod.is_none() && app.health_checks.iter().any(|check| check.is_of_image) {
+            self.require(
+                container.image.is_some() && !is_engine,
+                "/healthChecks",
+                "can use the image's own check only with an image in the built-in runtime",
+            );
         }
     }
 

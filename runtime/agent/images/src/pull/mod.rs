@@ -112,7 +112,8 @@ impl Job {
         if client.current_digest(&self.reference.target()).await? != Some(known) {
             return Ok(None);
         }
-        let image = store.image(&known);
+        // The record of an earlier release lacks parts of the configuration, so read that again.
+        let image = store.image(&known).filter(|image| image.config.is_complete);
         if image.is_some() {
             store.name(name, known, self.authorized(client))?;
         }

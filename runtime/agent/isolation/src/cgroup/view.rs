@@ -82,6 +82,7 @@ fn empty(target: &Path) -> Mount {
         target: target.to_owned(),
         bytes: 4096,
         mode: 0o755,
+        ..Tmpfs::default()
     })
 }
 

@@ -76,7 +76,7 @@ impl Signals {
             }
         });
         if is_stopping {
-            self.stop_orphans(program.pid, stop, relay);
+            self.stop_orphans(program.signalled_group(), stop, relay);
         }
         status
     }
@@ -85,8 +85,8 @@ impl Signals {
     /// except the group `signalled`, which has already received it. Processes that still have
     /// another parent are not signalled: a database, for example, stops its own workers in a
     /// specific order.
-    fn stop_orphans(&self, signalled: Pid, stop: Signal, relay: &mut Relay) {
-        let mut signalled = BTreeSet::from([signalled.as_raw_nonzero()]);
+    fn stop_orphans(&self, signalled: Option<Pid>, stop: Signal, relay: &mut Relay) {
+        let mut signalled = BTreeSet::from_iter(signalled.map(Pid::as_raw_nonzero));
         while reap() {
             for child in children() {
                 if let Some(group) = group_of(child)

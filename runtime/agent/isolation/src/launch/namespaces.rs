@@ -55,8 +55,9 @@ fn enter_at(path: &Path, kind: CloneFlags) -> Result<(), String> {
     setns(namespace, kind).cannot(what)
 }
 
-/// Lets all users in this network namespace listen on ports below 1024 and use `ping`. Root in an
-/// ID-mapped container has no privileges over the network, but images expect both to work.
+/// Lets all users in this network namespace listen on ports below 1024 and open ICMP sockets,
+/// as the `ping` of iputils does. Root in an ID-mapped container has no privileges over the network,
+/// so raw sockets stay closed.
 fn open_ports() {
     let settings = [
         ("ip_unprivileged_port_start", "0"),

@@ -29,7 +29,8 @@ pub(super) struct Program {
 /// A program that was started.
 pub(super) struct Running {
     pub(super) pid: Pid,
-    is_process_1: bool,
+    /// Whether signals go to the program without its process group.
+    is_signalled_alone: bool,
     /// While this socket is open, the starter can tell that this process is alive.
     _line: Option<UnixStream>,
     _terminal: Option<OwnedFd>,
@@ -52,7 +53,7 @@ impl Running {
         drop(made.tree);
         Ok(Running {
             pid: starter::start_sharing_memory(stage, account.as_ref())?,
-            is_process_1: false,
+            is_signalled_alone: stage.spec.signals_only_program,
             _line: None,
             _terminal: None,
         })
@@ -61,13 +62,16 @@ impl Running {
     /// Forwards a signal to the program's whole process group, because a shell, for example, does
     /// not pass signals on to its children.
     pub(super) fn signal(&self, signal: Signal) {
-        // If the program is process 1, signal it alone, so that it can stop its children in its own
-        // order.
-        if self.is_process_1 || kill_process_group(self.pid, signal).is_err() {
-            // Signal only the program itself: it is process 1, or signalling its group failed
-            // because it has no process group yet or has already exited.
+        // A program that is signalled alone stops its children in its own order. Signalling a group
+        // fails if the program has none yet, or has already exited.
+        if self.is_signalled_alone || kill_process_group(self.pid, signal).is_err() {
             let _ = kill_process(self.pid, signal);
         }
+    }
+
+    /// The process group that [`Self::signal`] reaches, if any.
+    pub(super) fn signalled_group(&self) -> Option<Pid> {
+        (!self.is_signalled_alone).then_some(self.pid)
     }
 }
 
@@ -152,8 +156,9 @@ impl Program {
             mounts::make_console(tree, &terminal.program_end)?;
         }
         // Set the limits from this process, because the starter may no longer have permission to
-        // raise them.
-        set_limits(Some(self.pid), spec)?;
+        // raise them. Without `CAP_SYS_RESOURCE`, this fails even for lower limits if the starter
+        // has another user. So the starter sets them again, and reports what is impossible.
+        let _ = set_limits(Some(self.pid), spec);
         if let (Some(terminal), Some(to)) = (&terminal, stage.report()) {
             report::terminal(to, &terminal.master);
         }
@@ -181,7 +186,7 @@ impl Program {
         };
         Ok(Running {
             pid: self.pid,
-            is_process_1: spec.is_process_1,
+            is_signalled_alone: spec.is_process_1 || spec.signals_only_program,
             _line: Some(self.line),
             _terminal: terminal.map(|terminal| terminal.master),
         })

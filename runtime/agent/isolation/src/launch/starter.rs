@@ -52,6 +52,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     send(stage.line()?, &[0], &files).map_err(parent_is_gone)?;
     drop(proc);
     let (order, terminal) = wait(stage)?;
+    set_limits(None, spec)?;
     become_program(stage, order.account.as_ref(), terminal)
 }
 

@@ -16,6 +16,15 @@ pub(super) struct Account {
 }
 
 impl Account {
+    /// The account as [`ContainerSpec::completes_user`] describes it.
+    fn completed(mut self) -> Account {
+        if !self.ids.groups.contains(&self.ids.gid) {
+            self.ids.groups.push(self.ids.gid);
+        }
+        self.home.get_or_insert_with(|| String::from("/"));
+        self
+    }
+
     /// The user's uid and gid, translated to host ids.
     pub(super) fn on_host(&self, map: Option<IdMap>) -> Result<(u32, u32), String> {
         let Ids { uid, gid, .. } = self.ids;
@@ -40,6 +49,7 @@ pub(super) fn find(spec: &ContainerSpec, tree: &Tree) -> Result<Option<Account>,
             ids: ids.clone(),
             home: None,
         }),
+        User::OfImage(text) if spec.completes_user => Some(of_image(text, tree)?.completed()),
         User::OfImage(text) => Some(of_image(text, tree)?),
     })
 }

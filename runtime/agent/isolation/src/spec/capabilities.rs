@@ -86,6 +86,24 @@ impl Capabilities {
         }
     }
 
+    /// These capabilities without `dropped`, and then with `added`, as Docker computes them.
+    /// `dropped` may contain `ALL`.
+    ///
+    /// # Errors
+    /// If a name is unknown.
+    pub fn changed(self, dropped: &[&str], added: &[&str]) -> Result<Capabilities, Error> {
+        let dropped = match dropped.contains(&"ALL") {
+            true => u64::MAX,
+            false => mask(dropped.iter().copied())?,
+        };
+        let added = mask(added.iter().copied())?;
+        Ok(Capabilities {
+            effective: self.effective & !dropped | added,
+            bounding: self.bounding & !dropped | added,
+            ..self
+        })
+    }
+
     /// Whether the capability `name` is in the effective set of a program that runs as root.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {

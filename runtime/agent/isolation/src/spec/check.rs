@@ -69,7 +69,9 @@ impl ContainerSpec {
 }
 
 impl Mount {
-    pub(crate) fn target(&self) -> &Path {
+    /// The absolute path in the container.
+    #[must_use]
+    pub fn target(&self) -> &Path {
         match self {
             Mount::Bind(Bind { target, .. })
             | Mount::Tmpfs(Tmpfs { target, .. })

@@ -64,6 +64,9 @@ pub struct ContainerSpec {
     pub id_map: Option<IdMap>,
     /// The program's user.
     pub user: User,
+    /// Whether an image's user has its own group among its supplementary groups, and `/` as its home
+    /// directory if the image names none. Docker does both.
+    pub completes_user: bool,
     /// The program's capabilities. `None` keeps all capabilities of the user.
     pub capabilities: Option<Capabilities>,
     /// Prevents the program from gaining privileges through setuid files such as `sudo`.
@@ -83,6 +86,9 @@ pub struct ContainerSpec {
     /// program must then reap orphans, and receives only the signals that it handles. Requires the
     /// field `root` to be set, and [`Namespace::New`] for `pid`.
     pub is_process_1: bool,
+    /// Sends signals only to the program, instead of its process group. Other processes get the
+    /// stop signal when their parents have exited.
+    pub signals_only_program: bool,
     /// Gives the program a terminal of this size instead of the files for its input and output.
     pub terminal: Option<TerminalSize>,
     /// Restricts writes to the working directory, if the kernel supports [Landlock](crate::fence).

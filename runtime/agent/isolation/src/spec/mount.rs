@@ -96,14 +96,20 @@ pub struct Bind {
 }
 
 /// An empty directory in memory.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Tmpfs {
     /// The absolute path in the container.
     pub target: PathBuf,
-    /// The maximum size of the tmpfs, in bytes.
+    /// The maximum size of the tmpfs, in bytes. Zero is unlimited.
     pub bytes: u64,
     /// The permissions of the directory.
     pub mode: u32,
+    /// Whether the permissions are those of the directory that the mount hides, if there is one.
+    pub inherits_mode: bool,
+    /// The host id of the directory's user and group.
+    pub owner: u32,
+    /// Whether to prevent the execution of files in it.
+    pub refuses_exec: bool,
 }
 
 /// A file that exists only in memory. By default, only the program's user can read it.

@@ -179,6 +179,7 @@ fn directories_in_memory_have_a_size() {
         target: "/cache".into(),
         bytes: 64 << 10,
         mode: 0o1777,
+        ..Tmpfs::default()
     };
     let script = "stat -c %a /cache; stat -fc '%b %S' /cache /dev/shm";
     let image = Image::new();

@@ -99,7 +99,8 @@ impl Checks {
         container: &TaskContainer,
     ) -> Option<Watch> {
         let check = info.check.as_deref();
-        let health = info.health_check.as_deref();
+        let of_image = self.containers.check_of_image(info, container);
+        let health = of_image.as_ref().or(info.health_check.as_deref());
         let watched = Watched {
             task_id: task_id.clone(),
             container: container.clone(),

@@ -94,9 +94,15 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         return Err(Refusal::Invalid(text).into());
     }
     let call = with(if is_locked { "true" } else { "false" }, "");
-    let change = &comparable(change, current.as_ref());
-    let mut plan = describe(change, &id, current.as_ref(), call);
     let additions = forced.parse::<Value>()?["tepui"].take();
+    let mut change = comparable(change, current.as_ref());
+    if let Change::PutApp { definition } = &mut change
+        && additions["defaults"].is_null()
+    {
+        drop_keys_of_0_4(definition);
+    }
+    let change = &change;
+    let mut plan = describe(change, &id, current.as_ref(), call);
     plan.warn(&additions["hints"]);
     plan.is_paused = additions["paused"] == true;
     say_outcome(&mut plan, change, additions["unchanged"] == true);
@@ -210,6 +216,7 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
     };
     lift_labels(new);
     tepui_formats::normalize_routing(new);
+    tepui_formats::normalize_options(new);
     if let Some(backup) = new.get_mut("backup")
         && let Some(stored) = stored_backup(backup)
     {
@@ -234,6 +241,20 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
         set_instances(new, &json!(count));
     }
     change
+}
+
+/// Removes the keys that a scheduler with the defaults of 0.3.0 ignores, so that they do not appear
+/// as changes.
+fn drop_keys_of_0_4(app: &mut Value) {
+    let mappings = app.pointer_mut("/container/portMappings");
+    for mapping in mappings.and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(keys) = mapping.as_object_mut() {
+            keys.remove("internal");
+        }
+    }
+    if let Some(keys) = app.as_object_mut() {
+        keys.retain(|key, _| !tepui_formats::options::KEYS.contains(&key.as_str()));
+    }
 }
 
 /// An app with this `backup` setting, or `None` if the setting is invalid.

@@ -112,7 +112,9 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     let mut plan = Plan::new(words, &format!("job {name}"), put(definition));
     if let Some(current) = &current {
         plan.say(REPLACES);
-        plan.say_differences(current, definition);
+        let mut comparable = definition.clone();
+        tepui_formats::normalize_options(&mut comparable);
+        plan.say_differences(current, &comparable);
     }
     if let Some(checked) = replies.get(1) {
         plan.warn(&checked.parse::<Value>().unwrap_or_default()["hints"]);

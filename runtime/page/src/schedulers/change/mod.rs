@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tepui_documents::{Kind, unknown_keys};
+use tepui_formats::options;
 use tepui_formats::short::{self, Expanded};
 
 /// The maximum number of apps or keys listed individually.
@@ -437,6 +438,10 @@ impl Plan {
             // The scheduler stores `uris` under the key `fetch`. So if the new definition has
             // `uris`, its missing `fetch` does not count as a change.
             (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
+            (before, Value::Null) if options::KEYS.contains(&key.as_str()) => {
+                !crate::schedulers::editor::is_empty(before)
+            }
+            _ if options::KEYS.contains(&key.as_str()) => true,
             (before, Value::Null) => WITHOUT_DEFAULT.contains(&key.as_str()) && !before.is_null(),
             (Value::Object(_) | Value::Array(_), _) if COMPLETE.contains(&key.as_str()) => true,
             (before, after) => *key != "id" && !is_within(after, before),

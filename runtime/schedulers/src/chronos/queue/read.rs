@@ -62,7 +62,7 @@ pub fn posted(body: Value, defaults: &Defaults, hints: &Hints) -> Result<Posted,
     let job = read::post(&definition, defaults, now())?.job;
     job.validate()?;
     refuse_settings_of_jobs(&job)?;
-    hints.collect(|hints| read::add_hints(&definition, &job, hints));
+    hints.collect(|hints| read::add_hints(&definition, &job, defaults, hints));
     // For Chronos' clients, the reader drops invalid secrets, and gives only a hint.
     if job.secrets.is_empty() && refers_to_secrets(&definition) {
         let why = hints.list().join(" ");

@@ -22,6 +22,7 @@ use tepui_core::wire;
 use tepui_formats::marathon;
 use tepui_node::access::Caller;
 use tepui_services::{App, Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
+use tepui_workload::Defaults;
 
 pub type Answer = Result<Response, Error>;
 
@@ -133,6 +134,11 @@ impl Call {
         }
     }
 
+    /// The cluster's defaults, which decide the keys that take effect in a definition.
+    pub fn defaults(&self) -> Defaults {
+        self.api.settings.config.defaults
+    }
+
     /// Makes a change with the request's parameters `force` and `dryRun`.
     pub async fn change(&self, change: impl Into<PendingChange>) -> Result<Changed, Error> {
         let change = change.into();
@@ -142,7 +148,7 @@ impl Call {
         let force = self.query.flag("force", deletes_app)?;
         let dry_run = self.is_dry_run()?;
         self.check(&change).await?;
-        if self.api.instance.status().has_nodes_before(wire::OF_0_3) {
+        if self.api.instance.status().has_nodes_before(wire::OF_0_4) {
             self.refuse_newest_settings(change.clone(), force).await?;
         }
         let request = PendingRequest {
@@ -231,15 +237,19 @@ impl Call {
             guard: None,
         };
         let changed = self.submit(preview).await?;
-        let is_before_0_2 = self.api.instance.status().has_nodes_before(wire::OF_0_2);
+        let status = self.api.instance.status();
         let apps = changed.deployment.apps.iter();
         let mut added = apps.filter_map(|app| {
             let before = app.before.as_ref().map(|one| &*one.app);
             let after = &app.after.as_ref()?.app;
-            let name = match is_before_0_2 {
-                true => added_setting(before, after).or(setting_added_in_0_3(before, after)),
-                false => setting_added_in_0_3(before, after),
-            };
+            let mut name = None;
+            if status.has_nodes_before(wire::OF_0_2) {
+                name = added_setting(before, after);
+            }
+            if status.has_nodes_before(wire::OF_0_3) {
+                name = name.or(setting_added_in_0_3(before, after));
+            }
+            let name = name.or(setting_added_in_0_4(before, after));
             Some((&app.id, name?))
         });
         let Some((id, name)) = added.next() else {
@@ -297,6 +307,9 @@ impl Call {
             if self.embeds("tepui") {
                 json.object("tepui", |json| {
                     json.put("hints", self.hints.list());
+                    if is_dry_run && self.defaults().has_0_4() {
+                        json.put("defaults", self.defaults().to_string());
+                    }
                     if changed.is_paused {
                         json.put("paused", true);
                     }
@@ -369,6 +382,13 @@ pub async fn aside<T: Send + 'static>(
             "This instance is shutting down.",
         )
     })
+}
+
+/// Returns a setting that the change adds and that release 0.3.0 does not support.
+fn setting_added_in_0_4(before: Option<&App>, after: &App) -> Option<&'static str> {
+    let present = before.map(App::settings_of_0_4).unwrap_or_default();
+    let mut wanted = after.settings_of_0_4().into_iter();
+    wanted.find(|name| !present.contains(name))
 }
 
 /// Returns a setting that the change adds and that release 0.2.0 does not support.

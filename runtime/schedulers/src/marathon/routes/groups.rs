@@ -44,8 +44,11 @@ pub async fn show(call: &Call, id: &str) -> Answer {
 pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
     let path = valid(id)?;
     let hints = call.hints.clone();
+    let defaults = call.defaults();
     let change = call
-        .body(move |body| hints.collect(|hints| read::group_change(body, &path, mode, hints)))
+        .body(move |body| {
+            hints.collect(|hints| read::group_change(body, &path, mode, defaults, hints))
+        })
         .await?;
     if let Change::Group { group, .. } = &change
         && call.api.instance.status().has_nodes_before(wire::OF_0_2)

@@ -4,7 +4,7 @@ use super::super::Explain;
 use super::tree::Tree;
 use super::{cover, filesystem, read_only, root};
 use crate::spec::{Bind, Mount, Secret, Tmpfs};
-use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat};
+use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, chmodat, fstat, open, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
 use std::fs::File;
@@ -38,6 +38,8 @@ enum Access {
     Write,
     /// Writable, but symlinks in the volume are not followed.
     WriteWithoutLinks,
+    /// Writable, with the permissions of the directory that the mount hides.
+    WriteAsHidden,
     Read,
     /// Read-only, including all submounts.
     ReadAll,
@@ -71,9 +73,12 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
 pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Owned>, String> {
     let mut owned = Vec::new();
     for volume in volumes {
+        if matches!(volume.access, Access::WriteAsHidden) {
+            inherit_mode(&volume, tree)?;
+        }
         tree.attach(&volume.mount, volume.target)?;
         match volume.access {
-            Access::Write => {}
+            Access::Write | Access::WriteAsHidden => {}
             Access::WriteWithoutLinks => read_only::disable_links(&volume.mount)?,
             Access::Read => read_only::protect(&volume.mount)?,
             Access::ReadAll => read_only::protect_all(&volume.mount)?,
@@ -84,6 +89,16 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
         owned.extend(volume.owned);
     }
     Ok(owned)
+}
+
+/// Gives a volume the permissions of the directory at its mount point, if that exists.
+fn inherit_mode(volume: &Volume<'_>, tree: &Tree) -> Result<(), String> {
+    let Ok(hidden) = tree.open(volume.target, OFlags::PATH | OFlags::DIRECTORY) else {
+        return Ok(());
+    };
+    let what = format!("set the permissions of {}", volume.target.display());
+    let mode = Mode::from_raw_mode(fstat(&hidden).cannot(&what)?.st_mode & 0o7777);
+    chmodat(&volume.mount, ".", mode, AtFlags::empty()).cannot(&what)
 }
 
 fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
@@ -137,11 +152,22 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
 fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
     let mode = format!("{:o}", directory.mode);
     let size = directory.bytes.to_string();
-    let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
+    let owner = directory.owner.to_string();
+    let options = [
+        ("mode", &*mode),
+        ("size", &size),
+        ("uid", &owner),
+        ("gid", &owner),
+    ];
+    let mut attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
+    attributes.set(MountAttrFlags::MOUNT_ATTR_NOEXEC, directory.refuses_exec);
     Ok(Volume {
-        mount: filesystem("tmpfs", &[("mode", &mode), ("size", &size)], attributes)?,
+        mount: filesystem("tmpfs", &options, attributes)?,
         target: &directory.target,
-        access: Access::Write,
+        access: match directory.inherits_mode {
+            true => Access::WriteAsHidden,
+            false => Access::Write,
+        },
         owned: None,
         is_own: true,
     })
@@ -158,9 +184,8 @@ fn in_memory<'a>(
         None => ("file", 0o444),
     };
     let what = format!("create the {name} {}", target.display());
-    let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID
-        | MountAttrFlags::MOUNT_ATTR_NODEV
-        | MountAttrFlags::MOUNT_ATTR_NOEXEC;
+    let mut attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
+    attributes.set(MountAttrFlags::MOUNT_ATTR_NOEXEC, mode & 0o111 == 0);
     let memory = filesystem("tmpfs", &[("mode", "700")], attributes)?;
     let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
     let file = openat(&memory, name, flags, Mode::from_raw_mode(mode)).cannot(&what)?;

@@ -88,6 +88,12 @@ fn of_app(name: &str, app: App) -> Value {
     job.environment = app.env.into_iter().collect();
     job.secrets = app.secrets;
     job.container = app.container;
+    if let Some(container) = &mut job.container {
+        // The command takes the place of the app's program, and gets none of its volumes.
+        container.options.entrypoint = None;
+        container.options.command.clear();
+        container.options.enforces_volume_size = false;
+    }
     job.user = app.user;
     job.fetch = app.fetch;
     job.constraints = app.constraints;

@@ -1,0 +1,250 @@
+//! Reads the options of a container. The schedulers check the rules that span several keys.
+
+use super::words;
+use crate::marathon::read::Field;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+use serde_json::Value;
+use tepui_workload::{ConfigFile, ContainerOptions, ExtraHost, FileAccess, Tmpfs, Ulimit};
+
+/// Overwrites each option whose key the object `json` has. `null` restores an option's default.
+pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
+    let ContainerOptions {
+        entrypoint,
+        command,
+        workdir,
+        tmpfs,
+        read_only,
+        ulimits,
+        cap_add,
+        cap_drop,
+        stop_signal,
+        hostname,
+        extra_hosts,
+        files,
+        enforces_volume_size,
+    } = options;
+    set(json, "entrypoint", entrypoint, self::entrypoint);
+    set(json, "command", command, self::words);
+    set(json, "workdir", workdir, |field| Some(path(&field.name()?)));
+    set(json, "tmpfs", tmpfs, |field| {
+        one_or_many(field).iter().filter_map(directory).collect()
+    });
+    set(json, "readOnly", read_only, flag);
+    set(json, "ulimits", ulimits, |field| {
+        let limit = |(name, value): (&str, Field<'_>)| (name.to_ascii_lowercase(), ulimit(&value));
+        field.entries().map(limit).collect()
+    });
+    set(json, "capAdd", cap_add, capabilities);
+    set(json, "capDrop", cap_drop, capabilities);
+    set(json, "stopSignal", stop_signal, signal);
+    set(json, "hostname", hostname, |field| field.name());
+    set(json, "extraHosts", extra_hosts, self::extra_hosts);
+    set(json, "files", files, self::files);
+    set(json, "enforceVolumeSize", enforces_volume_size, flag);
+}
+
+fn set<T: Default>(json: &Field<'_>, key: &str, option: &mut T, read: fn(&Field<'_>) -> T) {
+    let field = json.added_in_0_4(key);
+    if !field.is_missing() {
+        *option = read(&field);
+    } else if json.value().get(key).is_some_and(Value::is_null) {
+        *option = T::default();
+    }
+}
+
+fn flag(field: &Field<'_>) -> bool {
+    field.flag().unwrap_or(false)
+}
+
+/// The items of a list. Any other value counts as a list with one item.
+fn one_or_many<'a>(field: &Field<'a>) -> Vec<Field<'a>> {
+    match field.value() {
+        _ if field.is_empty() => Vec::new(),
+        Value::Array(_) => field.items().collect(),
+        _ => vec![field.clone()],
+    }
+}
+
+/// A string or a whole number as text.
+fn word(field: &Field<'_>) -> Option<String> {
+    match field.value() {
+        Value::Number(number) if !number.is_f64() => Some(number.to_string()),
+        _ => field.string(),
+    }
+}
+
+fn words(field: &Field<'_>) -> Vec<String> {
+    match field.value().as_str() {
+        Some(line) => words::split(line).unwrap_or_else(|why| {
+            field.invalid(why);
+            Vec::new()
+        }),
+        None => field.items().filter_map(|item| word(&item)).collect(),
+    }
+}
+
+fn entrypoint(field: &Field<'_>) -> Option<Vec<String>> {
+    let mut words = words(field);
+    // As in Docker, one empty word means no entry point.
+    if words == [""] {
+        words.clear();
+    }
+    Some(words)
+}
+
+/// `text` without a final slash, so that two spellings of a path compare as equal.
+fn path(text: &str) -> String {
+    match text.trim_end_matches('/') {
+        "" => text.into(),
+        trimmed => trimmed.into(),
+    }
+}
+
+/// Reads `PATH` or `PATH:OPTIONS`.
+fn directory(field: &Field<'_>) -> Option<(String, Tmpfs)> {
+    let text = field.text()?;
+    let (target, options) = text.split_once(':').unwrap_or((text, ""));
+    let mut tmpfs = Tmpfs::default();
+    for option in options.split(',').map(str::trim) {
+        let is_valid = match option.split_once('=') {
+            Some(("size", size)) => {
+                tmpfs.size_mib = size_mib(size);
+                tmpfs.size_mib.is_some()
+            }
+            Some(("mode", mode)) => {
+                tmpfs.mode = u32::from_str_radix(mode, 8).ok();
+                tmpfs.mode.is_some_and(|mode| mode <= 0o7777)
+            }
+            None if matches!(option, "exec" | "noexec") => {
+                tmpfs.allows_exec = option == "exec";
+                true
+            }
+            // These are always set.
+            None => matches!(option, "" | "rw" | "nosuid" | "nodev"),
+            Some(_) => false,
+        };
+        if !is_valid {
+            field.invalid(
+                "has an option that is invalid or not supported: write it as in \
+                 /tmp:size=64m,mode=1777,exec",
+            );
+        }
+    }
+    Some((path(target), tmpfs))
+}
+
+/// A size of `mount`, such as `64m` or a number of bytes, rounded up to MiB.
+fn size_mib(text: &str) -> Option<u64> {
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    let (number, unit) = text.split_at(digits);
+    let shift = match unit.to_ascii_lowercase().trim_end_matches('b') {
+        "" => 0,
+        "k" | "ki" => 10,
+        "m" | "mi" => 20,
+        "g" | "gi" => 30,
+        _ => return None,
+    };
+    let bytes = number.parse::<u64>().ok()?.checked_mul(1 << shift)?;
+    (bytes > 0).then(|| bytes.div_ceil(1 << 20))
+}
+
+fn ulimit(field: &Field<'_>) -> Ulimit {
+    if !field.value().is_object() {
+        let both = limit(field);
+        return Ulimit {
+            soft: both,
+            hard: both,
+        };
+    }
+    Ulimit {
+        soft: limit(&field.at("soft")),
+        hard: limit(&field.at("hard")),
+    }
+}
+
+/// Reads one value of a limit. `None` is unlimited.
+fn limit(field: &Field<'_>) -> Option<u64> {
+    let text = match field.value() {
+        Value::String(text) => text.trim().into(),
+        other => other.to_string(),
+    };
+    if text == "-1" || text == "unlimited" {
+        return None;
+    }
+    let number = text.parse().ok();
+    if number.is_none() {
+        field.invalid("must be a whole number, or -1 for unlimited");
+    }
+    number
+}
+
+fn capabilities(field: &Field<'_>) -> BTreeSet<String> {
+    let name = |item: &Field<'_>| {
+        let name = item.text()?.to_ascii_uppercase();
+        Some(String::from(name.strip_prefix("CAP_").unwrap_or(&name)))
+    };
+    one_or_many(field).iter().filter_map(name).collect()
+}
+
+fn signal(field: &Field<'_>) -> Option<String> {
+    let name = word(field)?.to_ascii_uppercase();
+    if name.is_empty() {
+        None
+    } else if name.starts_with("SIG") || name.starts_with(|c: char| c.is_ascii_digit()) {
+        Some(name)
+    } else {
+        Some(format!("SIG{name}"))
+    }
+}
+
+/// Reads a list of `NAME=ADDRESS` or `NAME:ADDRESS`, or a map.
+fn extra_hosts(field: &Field<'_>) -> Vec<ExtraHost> {
+    let host = |name: &str, address: &str| ExtraHost {
+        name: name.trim().into(),
+        address: address.trim().trim_matches(['[', ']']).into(),
+    };
+    if field.value().is_object() {
+        let entry =
+            |(name, address): (&str, Field<'_>)| Some(host(name, address.required().text()?));
+        return field.entries().filter_map(entry).collect();
+    }
+    let item = |item: &Field<'_>| {
+        let Some((name, address)) = item.text()?.split_once(['=', ':']) else {
+            item.invalid("must be NAME=ADDRESS, such as db=10.0.0.5");
+            return None;
+        };
+        Some(host(name, address))
+    };
+    one_or_many(field).iter().filter_map(item).collect()
+}
+
+fn files(field: &Field<'_>) -> BTreeMap<String, ConfigFile> {
+    let mut files = BTreeMap::new();
+    for item in one_or_many(field) {
+        if item.object().is_none() {
+            continue;
+        }
+        let given_mode = item.at("mode");
+        let mode = given_mode.value().as_str().and_then(FileAccess::parse_mode);
+        if mode.is_none() && !given_mode.is_empty() {
+            given_mode.invalid(format!("is invalid: {}", crate::FILE_MODE_FORM));
+        }
+        let file = ConfigFile {
+            content: item.at("content").required().string().unwrap_or_default(),
+            owner: word(&item.at("owner")).filter(|owner| !owner.is_empty()),
+            mode,
+        };
+        let Some(path) = item.at("path").required().string() else {
+            continue;
+        };
+        if files.insert(path, file).is_some() {
+            item.at("path")
+                .invalid("must differ from those of the other files");
+        }
+    }
+    files
+}

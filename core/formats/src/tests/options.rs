@@ -1,0 +1,182 @@
+use super::{read, shown, updated};
+use crate::marathon::read::new_app;
+use crate::{Hints, apps, job, normalize_options, write_app, write_job};
+use alloc::format;
+use alloc::string::{String, ToString};
+use serde_json::{Value, json};
+use tepui_core::time::Wall;
+use tepui_services::AppChange;
+use tepui_workload::Defaults;
+
+/// Every option but `command`, in spellings that differ from the canonical ones.
+fn options() -> Value {
+    json!({
+        "entrypoint": "tini --", "workdir": "/srv/", "readOnly": true,
+        "tmpfs": ["/tmp:rw,size=65536k,mode=1770,exec", "/run"],
+        "ulimits": { "nofile": { "soft": "1024", "hard": -1 }, "core": 0 },
+        "capAdd": "cap_chown", "capDrop": ["all"], "stopSignal": "int", "hostname": "broker",
+        "extraHosts": { "old": "10.0.0.5", "six": "[::1]" },
+        "files": [{ "path": "/etc/a.conf", "content": "a\n", "owner": 7, "mode": "0640" }],
+    })
+}
+
+fn with(mut base: Value, more: &Value) -> Value {
+    let more = more.as_object().unwrap().clone();
+    base.as_object_mut().unwrap().extend(more);
+    base
+}
+
+#[test]
+fn options_survive_every_form_of_a_response() {
+    let keys = json!({
+        "image": "i", "command": "serve 'a b'", "enforceVolumeSize": true, "port": 80,
+        "health": { "args": ["/check", "a b"] },
+    });
+    let mut definition = with(options(), &keys);
+    let app = read(&definition).unwrap();
+    assert_eq!(app.clone().own_problems(), []);
+    assert!(app.ports[0].is_internal);
+    let written = write_app(&app);
+    assert_eq!(
+        written["tmpfs"],
+        json!(["/run", "/tmp:size=64m,mode=1770,exec"])
+    );
+    assert_eq!(written["command"], json!(["serve", "a b"]));
+    assert_eq!(apps(&written).unwrap()[0], app);
+
+    // marathon-python fails on unknown keys, so it gets labels.
+    let plain = shown(&app);
+    assert!(plain["workdir"].is_null() && !plain.to_string().contains("\"internal\""));
+    assert_eq!(plain["healthChecks"][0]["command"]["value"], "/check 'a b'");
+    assert_eq!(updated(&app, &plain, false), app);
+
+    normalize_options(&mut definition);
+    for key in crate::options::KEYS {
+        assert_eq!(definition[key], written[key], "{key}");
+        assert!(!written[key].is_null(), "{key}");
+    }
+}
+
+#[test]
+fn pods_and_jobs_keep_their_options() {
+    let member = json!({
+        "name": "a", "image": { "kind": "DOCKER", "id": "i" }, "command": ["serve"],
+        "healthCheck": { "exec": { "command": { "shell": "@image" } } },
+    });
+    let pod = json!({
+        "id": "/pod", "containers": [with(options(), &member)], "enforceVolumeSize": true,
+        "volumes": [{ "name": "data", "persistent": { "size": 10 } }],
+    });
+    let pod = apps(&pod).unwrap().remove(0);
+    assert!(pod.health_checks[0].is_of_image);
+    assert!(pod.pod.as_ref().unwrap().containers[0].options.read_only);
+    assert_eq!(apps(&write_app(&pod)).unwrap()[0], pod);
+
+    let keys = json!({ "name": "a", "manual": true, "image": "i", "command": ["report", 1] });
+    let (read, _) = job(&with(options(), &keys), Wall(0)).unwrap();
+    read.validate().unwrap();
+    assert_eq!(
+        read.container.as_ref().unwrap().options.command,
+        ["report", "1"]
+    );
+    let written = write_job(&read);
+    assert_eq!(written["command"], "");
+    assert_eq!(job(&written, Wall(0)).unwrap().0, read);
+}
+
+#[test]
+fn a_partial_update_changes_only_the_options_that_it_names() {
+    let app = read(&json!({ "image": "i", "workdir": "/srv", "entrypoint": [] })).unwrap();
+    let body = json!({ "image": "j", "hostname": "h", "workdir": null });
+    let options = updated(&app, &body, true).container.unwrap().options;
+    assert_eq!(options.entrypoint, Some(alloc::vec![]));
+    assert_eq!(options.hostname.as_deref(), Some("h"));
+    assert_eq!(options.workdir, None);
+}
+
+#[test]
+fn older_defaults_ignore_the_keys_whatever_their_values() {
+    for key in crate::options::KEYS {
+        let mut hints = Hints::default();
+        let definition = json!({ "id": "/a", "cmd": "x", key: { "of": ["another program"] } });
+        let (_, AppChange::Replace(app)) =
+            new_app(&definition, Defaults::V0_3, &mut hints).unwrap()
+        else {
+            panic!("{key}");
+        };
+        assert_eq!(app.container, None, "{key}");
+        let hint = hints.into_list().concat();
+        assert!(hint.starts_with(&format!("{key} is ignored")), "{hint}");
+    }
+}
+
+#[test]
+fn an_invalid_option_is_refused_by_its_key() {
+    let engine = json!({ "type": "DOCKER" });
+    for (keys, expected) in [
+        (
+            json!({ "command": "a && b" }),
+            "/command: is not run by a shell",
+        ),
+        (
+            json!({ "command": "a", "cmd": "b" }),
+            "/command: cannot be combined",
+        ),
+        (
+            json!({ "command": "a", "image": null, "args": ["b"] }),
+            "/command: needs an image",
+        ),
+        (
+            json!({ "workdir": "srv" }),
+            "/workdir: must be an absolute path",
+        ),
+        (
+            json!({ "workdir": "/a", "container": engine }),
+            "/workdir: needs the built-in",
+        ),
+        (json!({ "tmpfs": "/a:uid=7" }), "/tmpfs: has an option"),
+        (
+            json!({ "tmpfs": "/a/../proc" }),
+            "/tmpfs: must have absolute paths",
+        ),
+        (
+            json!({ "tmpfs": "/a", "volumes": ["/srv:/a"] }),
+            "/tmpfs: must not use the path",
+        ),
+        (
+            json!({ "ulimits": { "files": 1 } }),
+            "/ulimits: must have the names",
+        ),
+        (
+            json!({ "ulimits": { "core": { "soft": 2, "hard": 1 } } }),
+            "/ulimits: must not",
+        ),
+        (
+            json!({ "ulimits": { "core": { "soft": 2 } } }),
+            "/ulimits/core/hard: must be",
+        ),
+        (json!({ "capAdd": "ALL" }), "/capAdd: has 'ALL'"),
+        (
+            json!({ "stopSignal": "SIGSTOPP" }),
+            "/stopSignal: must be a signal",
+        ),
+        (json!({ "hostname": "a b" }), "/hostname: must have 1 to 64"),
+        (
+            json!({ "extraHosts": "a:host-gateway" }),
+            "/extraHosts: must give each name",
+        ),
+        (
+            json!({ "files": [{ "path": "/a" }] }),
+            "/files(0)/content: is missing",
+        ),
+    ] {
+        let problems = match read(&with(json!({ "image": "i" }), &keys)) {
+            Err(error) => error.to_string(),
+            Ok(app) => {
+                let problems = app.own_problems().into_iter();
+                String::from_iter(problems.map(|one| format!("{}: {}", one.path, one.message)))
+            }
+        };
+        assert!(problems.starts_with(expected), "{keys}: {problems}");
+    }
+}

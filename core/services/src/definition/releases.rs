@@ -1,0 +1,37 @@
+//! The settings of an app that an earlier release cannot store.
+
+use super::{App, HealthCheck};
+use alloc::vec::Vec;
+
+impl App {
+    /// The names of the settings that this app uses, and that release 0.3.0 would drop.
+    #[must_use]
+    pub fn settings_of_0_4(&self) -> Vec<&'static str> {
+        let members = self.pod.iter().flat_map(|pod| &pod.containers);
+        let own = self.container.iter().map(|container| &container.options);
+        let mut options = own.chain(members.map(|member| &member.options));
+        let has_arguments = |check: &HealthCheck| !check.arguments.is_empty();
+        let settings = [
+            (
+                "options of its container, such as command or workdir",
+                options.any(|options| !options.is_empty()),
+            ),
+            (
+                "the image's own health check",
+                self.health_checks.iter().any(|check| check.is_of_image),
+            ),
+            (
+                "a health check without a shell",
+                self.pod.is_none() && self.health_checks.iter().any(has_arguments),
+            ),
+            ("an internal port", self.has_internal_port()),
+        ];
+        let used = settings.into_iter().filter(|(_, is_used)| *is_used);
+        used.map(|(name, _)| name).collect()
+    }
+
+    /// Whether any of the app's mapped ports admits only the cluster's hosts.
+    pub(crate) fn has_internal_port(&self) -> bool {
+        self.ports.iter().any(|port| port.is_internal)
+    }
+}
