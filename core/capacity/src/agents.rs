@@ -52,6 +52,8 @@ pub struct Agents<'a> {
     /// The ids of the apps with a volume that their scheduler has not found yet.
     pub with_unknown_volumes: BTreeSet<PathId>,
     known_volumes: BTreeSet<Arc<str>>,
+    /// The volumes on each agent, for each scheduler that spreads new ones.
+    pub volume_counts: BTreeMap<FrameworkId, tepui_workload::VolumeCounts>,
     /// The remaining computation budget. See [`STEPS_DEFAULT`].
     pub steps: Cell<u64>,
     /// The random number generator that chooses ports.
@@ -121,6 +123,7 @@ impl<'a> Agents<'a> {
             missing_volumes: BTreeSet::new(),
             with_unknown_volumes: BTreeSet::new(),
             known_volumes: BTreeSet::new(),
+            volume_counts: BTreeMap::new(),
             steps: Cell::new(STEPS_DEFAULT),
             rng: Rng::from_seed(0, "capacity"),
             used: BTreeMap::new(),

@@ -20,7 +20,9 @@ use tepui_core::scheduler::Event;
 use tepui_core::time::Now;
 use tepui_export::plain;
 use tepui_services::placement::Reservation;
-use tepui_workload::{Agent, Demand, Fit, GROUP_BY_TIMEOUT, Needs, Placement, Pool, Waiting};
+use tepui_workload::{
+    Agent, Demand, Fit, GROUP_BY_TIMEOUT, Needs, Placement, Pool, VolumeCounts, Waiting,
+};
 
 /// How many steps of the computation budget it costs to build one offer.
 const OFFER_STEPS: u64 = 50;
@@ -57,6 +59,8 @@ pub struct Available<'a> {
     /// The minimum sizes of an offer. An offer is sent only if it reaches at least one of these
     /// sizes.
     least: Vec<Quantities>,
+    /// The instances with new volumes that this order has placed on each agent.
+    new_volumes: VolumeCounts,
 }
 
 impl<'a> Available<'a> {
@@ -70,6 +74,7 @@ impl<'a> Available<'a> {
             preempted: BTreeSet::new(),
             is_without_yielding: false,
             least: Options::default().min_allocatable,
+            new_volumes: VolumeCounts::new(),
         }
     }
 
@@ -286,6 +291,12 @@ impl<'a> Available<'a> {
                     left.sub(&taken);
                 }
                 self.take(&placement);
+                if !work.needs.volumes.is_empty() {
+                    *self
+                        .new_volumes
+                        .entry(placement.agent.id.clone())
+                        .or_default() += 1;
+                }
                 work.census.borrow_mut().add(&placement.agent);
                 placed.push(placement.agent);
             }
@@ -309,7 +320,11 @@ impl<'a> Available<'a> {
         demand: &Demand<'_>,
     ) -> Vec<Placement> {
         let now = self.agents.now();
+        let counts = self.volume_counts(&offers, work);
         let mut pool = self.pool(offers);
+        if let Some(counts) = counts {
+            pool.spread_volumes(counts);
+        }
         let mut waiting = Waiting::new(now);
         let census = &mut *work.census.borrow_mut();
         let mut placed = pool.place(now, demand, census, &mut waiting);
@@ -326,6 +341,21 @@ impl<'a> Available<'a> {
         }
         self.agents.spend(OFFER_STEPS * placed.len() as u64);
         placed
+    }
+
+    /// The volumes on the agents of `offers`, if the scheduler spreads the volumes of `work`.
+    fn volume_counts(&self, offers: &[Arc<Offer>], work: &Work) -> Option<VolumeCounts> {
+        if work.needs.volumes.is_empty() {
+            return None;
+        }
+        let existing = self.agents.volume_counts.get(&work.framework_id)?;
+        let mut counts = VolumeCounts::new();
+        for offer in offers {
+            let both = [existing, &self.new_volumes].into_iter();
+            let count = both.filter_map(|one| one.get(&offer.agent_id)).sum();
+            counts.insert(offer.agent_id.clone(), count);
+        }
+        Some(counts)
     }
 
     /// Resizes the free part of a reservation to `needs`. Returns whether the agent has the

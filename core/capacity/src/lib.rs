@@ -114,6 +114,9 @@ impl<'a> Capacity<'a> {
             }
             agents.networks.add(&services);
             agents.add_known_volumes(&services);
+            if let Some(counts) = services.volume_counts() {
+                agents.volume_counts.insert(id.clone(), counts.clone());
+            }
             agents.missing_volumes.extend(apps.missing_volumes()?);
             schedulers.insert(id.clone(), services);
         }

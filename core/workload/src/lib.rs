@@ -56,10 +56,12 @@ pub use definition::{
 };
 pub use entries::{entries_below, put_entry};
 pub use kills::Kills;
-pub use messages::{check_result, ip_addresses, with_other_regions, with_roles};
+pub use messages::{
+    check_result, ip_addresses, needed_sigkill, uncovered_volumes, with_other_regions, with_roles,
+};
 pub use pool::{
     CLAIM_AFTER, ClaimRank, ClaimTerms, Demand, Fit, GROUP_BY_TIMEOUT, Needs, OfferedReservation,
-    OfferedVolume, Placement, Pool, is_maintenance_due, reservation_key,
+    OfferedVolume, Placement, Pool, VolumeCounts, is_maintenance_due, reservation_key,
 };
 pub use preemption::was_preempted;
 pub use status::{command_exit, is_undelivered, short_message};

@@ -211,13 +211,12 @@ pub fn without_query(path: &str, key: Key) -> Vec<u8> {
     start.bytes().chain(hidden).collect()
 }
 
-/// Strips an encoded task status down to the parts that schedulers read: the IP addresses and the
-/// result of the task's check. Returns the stripped status, encoded again.
+/// Strips an encoded task status down to the parts that schedulers read: the IP addresses, the
+/// agent's notices and the result of the task's check. Returns the stripped status, encoded again.
 pub fn addresses_only(status: &[u8]) -> Vec<u8> {
     let status = protobuf::decode::<v1::TaskStatus>(status).unwrap_or_default();
-    let networks = status
-        .container_status
-        .unwrap_or_default()
+    let reported = *status.container_status.unwrap_or_default();
+    let networks = reported
         .network_infos
         .into_iter()
         .map(|network| v1::NetworkInfo {
@@ -226,6 +225,8 @@ pub fn addresses_only(status: &[u8]) -> Vec<u8> {
         });
     let container = v1::ContainerStatus {
         network_infos: networks.collect(),
+        needed_sigkill: reported.needed_sigkill,
+        uncovered_volumes: reported.uncovered_volumes,
         ..v1::ContainerStatus::default()
     };
     protobuf::encode(&v1::TaskStatus {

@@ -161,7 +161,9 @@ impl Copy {
                 command: has_command.then(|| CommandInfo::shell("program")),
                 data: Arc::default(),
                 labels: Vec::from_iter(task.group.map(label_of)),
-                kill_grace: app.and_then(|app| app.kill_grace),
+                kill_grace: services
+                    .zip(app)
+                    .and_then(|(all, app)| all.config().kill_grace(app)),
                 verbatim: Arc::default(),
             });
             let on_agent = containers.entry(task.agent_id.clone()).or_default();

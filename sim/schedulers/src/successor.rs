@@ -93,6 +93,7 @@ fn stored(view: &AppView) -> AppView {
         // Ignore the warning's text. It depends on the masters' list of secrets, which is not part
         // of the scheduler's stored state.
         secret_warning: view.secret_warning.as_ref().map(|_| String::new()),
+        notices: None,
         ..view.clone()
     }
 }

@@ -59,6 +59,10 @@ message! {
         repeated network_infos: NetworkInfo = 1;
         optional cgroup_info: CgroupInfo = 2;
         optional executor_pid: u32 = 3;
+        // Tepui's addition: whether the task ignored its stop signal until the grace period ended.
+        optional needed_sigkill: bool = 1001;
+        // Tepui's addition: the image's `VOLUME` paths whose files end with the task.
+        repeated uncovered_volumes: String = 1002;
     }
 
     CgroupInfo {

@@ -36,7 +36,9 @@ pub use routing::{
     RoutingAlert, RoutingAlertKind, RoutingRequest, ServedCertificate, Validity,
 };
 pub use task::{Health, KillCause, Task, Tasks};
-pub use views::{AppHistory, AppView, Counts, Failure, QueueEntry, Statistics};
+pub use views::{
+    AppHistory, AppView, Counts, Failure, ForcedStop, Notices, QueueEntry, Statistics,
+};
 pub use volume::{
     Absence, AbsenceKind, DataWarning, Deletion, DeletionCause, Retention, StrayView, VolumeState,
     VolumeView,

@@ -3,6 +3,7 @@
 
 use super::{DeploymentId, FailedDeployment, Tasks};
 use crate::definition::{Definition, Version};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -33,6 +34,47 @@ pub struct AppView {
     /// A warning that is set after a restart for a changed secret has failed, until that secret is
     /// corrected.
     pub secret_warning: Option<String>,
+    /// What agents have reported about the app's tasks since this scheduler became the leader.
+    pub notices: Option<Arc<Notices>>,
+}
+
+impl AppView {
+    /// The last stop of one of the app's tasks that needed SIGKILL.
+    #[must_use]
+    pub fn forced_stop(&self) -> Option<&ForcedStop> {
+        self.notices.as_ref()?.forced_stop.as_ref()
+    }
+
+    /// The paths that the app's current images declare as `VOLUME`, and that no volume covers.
+    /// `None` if there are none, or no task has reported them.
+    #[must_use]
+    pub fn uncovered_volumes(&self) -> Option<&BTreeSet<String>> {
+        let notices = self.notices.as_ref()?;
+        let is_current = notices.config == self.definition.last_config_change_at;
+        is_current.then_some(&notices.uncovered_volumes)
+    }
+}
+
+/// Reports about an app's tasks that may mean a loss of data. [`AppView`] has methods to read them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notices {
+    pub(crate) forced_stop: Option<ForcedStop>,
+    pub(crate) uncovered_volumes: BTreeSet<String>,
+    /// The configuration whose tasks have reported `uncovered_volumes`.
+    pub(crate) config: Version,
+}
+
+/// A task that got SIGKILL, because it did not exit within its grace period.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForcedStop {
+    /// The task, or the container of a pod.
+    pub task_id: TaskId,
+    /// The host name of the task's agent.
+    pub host: String,
+    /// When the scheduler received the task's last status.
+    pub at: Wall,
+    /// The deployment that was changing the app at that time.
+    pub deployment: Option<DeploymentId>,
 }
 
 /// Which of the newest versions of an app have worked.

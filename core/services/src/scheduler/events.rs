@@ -135,6 +135,7 @@ impl Services {
         let task_id = &status.task_id;
         let instance = Task::instance_of(task_id);
         if let Some(task) = self.task(&instance).cloned() {
+            self.take_notice(&task, status, turn.now.wall);
             self.touch_service(task.app_id(), turn, |service, cx| {
                 if instance == *task_id {
                     service.on_status(status, cx);

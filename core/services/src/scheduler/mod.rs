@@ -13,6 +13,7 @@ mod indices;
 mod invariants;
 mod lasting;
 mod load;
+mod notices;
 mod placement;
 mod pods;
 mod read;
@@ -26,7 +27,7 @@ mod secrets;
 #[cfg(test)]
 pub use data::{trace, trace_backups, trace_records};
 
-use crate::api::{ActionKind, Answer, Change, Output, Request};
+use crate::api::{ActionKind, Answer, Change, Notices, Output, Request};
 use crate::catalog::Catalog;
 use crate::definition::PathId;
 use crate::deployments::{Deployments, Running};
@@ -83,6 +84,9 @@ pub struct Services {
     /// How many changes of the cluster network the driver has been told about.
     #[serde(default)]
     announced_changes: u64,
+    /// What agents have reported about the tasks of each app. It is not stored.
+    #[serde(default)]
+    notices: BTreeMap<PathId, Arc<Notices>>,
 }
 
 /// The current step: its time, and the writes, calls and outputs that it has produced.
@@ -162,7 +166,8 @@ impl Services {
         for call in &mut calls[first_kill..] {
             if let Call::Kill { task_id, grace, .. } = call {
                 let service = PathId::of_task(task_id).and_then(|id| self.services.get(&id));
-                *grace = service.and_then(|service| service.active()?.app.kill_grace);
+                let active = service.and_then(Service::active);
+                *grace = active.and_then(|active| shared.config.kill_grace(&active.app));
             }
         }
         self.kill_containers(first_kill, calls);
@@ -229,6 +234,7 @@ impl Services {
         self.delete_attached_volumes(id, turn);
         // Drop the stored permissions of the callers who changed the app.
         self.forget_authors(id, turn);
+        self.notices.remove(id);
         if let Some(service) = self.services.remove(id) {
             service.terminate(&mut Context {
                 now: turn.now,
@@ -346,6 +352,7 @@ impl Replicated for Services {
             data,
             ingress,
             announced_changes: 0,
+            notices: BTreeMap::new(),
         };
         restored.restore_network_view();
         Ok(restored)

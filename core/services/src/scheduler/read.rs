@@ -62,7 +62,14 @@ impl Services {
                 .locking(id)
                 .map(|running| running.plan.id.clone()),
             last_failure: service.last_failure().cloned(),
+            notices: self.notices.get(id).cloned(),
         })
+    }
+
+    /// The counts by which new volumes are spread over agents. `None` if they are not spread.
+    #[must_use]
+    pub fn volume_counts(&self) -> Option<&tepui_workload::VolumeCounts> {
+        self.shared.pool.volume_counts()
     }
 
     /// The stored versions of an app, newest first. `None` if the app is unknown.

@@ -7,6 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::time::Duration;
 use tepui_core::access::SECRET_VERSION_LABEL;
 use tepui_core::ids::ExecutorId;
 use tepui_core::model::{CommandInfo, Label};
@@ -120,10 +121,22 @@ pub fn spare_needs(definition: &Definition, config: &Config) -> Needs {
     }
 }
 
+impl Config {
+    /// The time between the stop signal and SIGKILL for a task of `app`. `None` leaves it to the
+    /// agent. The containers of a pod have their own.
+    #[must_use]
+    pub fn kill_grace(&self, app: &App) -> Option<Duration> {
+        let has_image = app.image().is_some();
+        let default = self.defaults.kill_grace(app.is_resident(), has_image);
+        app.kill_grace.or(default)
+    }
+}
+
 /// Builds the full spec for launching a task of an ordinary app.
 pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     let app = &task.definition.app;
     let mut spec = bare(app, config);
+    spec.kill_grace = config.kill_grace(app);
     let variables = environment(app, &task.host_ports, task, config);
     spec.command.environment = variables.into_iter().collect();
     let executor = app.custom_executor();
@@ -160,9 +173,6 @@ pub(super) fn bare(app: &App, config: &Config) -> TaskSpec {
         .labels
         .iter()
         .filter(|(key, _)| !key.starts_with(SECRET_VERSION_LABEL));
-    let default_grace = config
-        .defaults
-        .kill_grace(app.is_resident(), app.image().is_some());
     TaskSpec {
         name: app.id.reversed(),
         command: CommandInfo {
@@ -183,7 +193,7 @@ pub(super) fn bare(app: &App, config: &Config) -> TaskSpec {
             name: app.id.reversed(),
         }),
         labels: labels.map(label).collect(),
-        kill_grace: app.kill_grace.or(default_grace),
+        kill_grace: app.kill_grace,
         defaults: config.defaults,
         ..TaskSpec::default()
     }

@@ -142,6 +142,9 @@ impl Service {
         if self.reservations.all.is_empty() {
             return;
         }
+        for reservation in self.reservations.all.values() {
+            shared.pool.count_volume(&reservation.agent.id);
+        }
         let tasks = self.tasks.all().values();
         for key in tasks.filter_map(|task| task.reservation.as_ref()) {
             self.reservations.occupy(key);
@@ -179,6 +182,9 @@ impl Service {
             "a task is launched on its own reservation"
         );
         let is_new = !self.reservations.all.contains_key(key);
+        if is_new {
+            cx.shared.pool.count_volume(&task.agent.id);
+        }
         // The constraints of an app with volumes count its reservations, not its tasks.
         if is_new && let Some(census) = self.tasks.census_mut() {
             census.add(&task.agent);
@@ -372,6 +378,7 @@ impl Service {
         // counting towards the constraints until that task has stopped.
         let is_idle = self.reservations.occupy(name);
         let reservation = self.reservations.all.remove(name)?;
+        cx.shared.pool.uncount_volume(&reservation.agent.id);
         if is_idle && let Some(census) = self.tasks.census_mut() {
             census.remove(&reservation.agent);
         }
@@ -436,6 +443,7 @@ impl Service {
             is_unverified: false,
             existing: None,
         };
+        cx.shared.pool.count_volume(&reservation.agent.id);
         self.reservations.restore(Arc::clone(key), reservation);
         if occupied.is_some() {
             self.reservations.occupy(key);
@@ -474,6 +482,8 @@ impl Service {
             census.remove(&before);
             census.add(agent);
         }
+        cx.shared.pool.uncount_volume(&before.id);
+        cx.shared.pool.count_volume(agent_id);
         self.store_reservation(key, cx);
         // Offers that were declined before may fit now.
         self.is_woken = true;

@@ -1,5 +1,7 @@
 //! Persistent volumes.
 
+mod defaults;
+
 use super::*;
 use alloc::collections::BTreeSet;
 use tepui_core::ids::AgentId;

@@ -92,10 +92,18 @@ impl GroupSpec {
             ports: all_ports.cloned().collect(),
             ..TaskSpec::default()
         };
+        let specs = self.members.iter().map(|member| &member.spec);
+        let volume_options = messages::volume_options(specs, placement);
+        let has_volumes = messages::has_volumes(placement);
         let mut resources = placement.resources.clone();
         let mut host_ports = placement.host_ports.iter().copied();
         let mut tasks = Vec::new();
-        for member in self.members {
+        for mut member in self.members {
+            // The volumes belong to the whole group, so every member gets their grace period.
+            let spec = &mut member.spec;
+            let has_image = spec.container.iter().any(|own| own.image.is_some());
+            let default_grace = spec.defaults.kill_grace(has_volumes, has_image);
+            spec.kill_grace = spec.kill_grace.or(default_grace);
             let mut room = Room::new(&resources.filter(|item| item.kind.disk.is_none()));
             let mut own = placement.clone();
             let taken = member.amounts.plain().and_then(|plain| room.take(&plain));
@@ -107,7 +115,13 @@ impl GroupSpec {
                 messages::nest(message, &member.directories, self.shares_limits);
             }));
         }
-        let message = messages::group_executor(&self.executor_id, &around, &resources, placement);
+        let message = messages::group_executor(
+            &self.executor_id,
+            &around,
+            &resources,
+            placement,
+            volume_options,
+        );
         let executor = ExecutorInfo {
             executor_id: self.executor_id,
             framework_id: placement.framework_id.clone(),

@@ -3,6 +3,7 @@
 
 use super::container::container;
 use super::resources::resource;
+use super::volumes::add_options;
 use super::{text, volume};
 use crate::{Placement, SharedDirectory, TaskSpec};
 use alloc::string::String;
@@ -17,7 +18,10 @@ pub(crate) fn group_executor(
     around: &TaskSpec,
     resources: &Resources,
     placement: &Placement,
+    volume_options: Option<v1::VolumeOptions>,
 ) -> v1::ExecutorInfo {
+    let mut container = container(around, &placement.host_ports);
+    add_options(&mut container, volume_options);
     v1::ExecutorInfo {
         r#type: Some(v1::executor_info::Type::Default),
         executor_id: Some(v1::ExecutorId {
@@ -27,7 +31,7 @@ pub(crate) fn group_executor(
             value: text(placement.framework_id.as_str()),
         }),
         resources: resources.iter().map(resource).collect(),
-        container: container(around, &placement.host_ports),
+        container,
         ..Default::default()
     }
 }

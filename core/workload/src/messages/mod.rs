@@ -8,9 +8,11 @@ mod group;
 mod resources;
 mod secrets;
 mod task;
+mod volumes;
 
 pub(crate) use group::{group_executor, nest};
 pub(crate) use task::task;
+pub(crate) use volumes::{has_volumes, volume_options};
 
 use crate::CheckResult;
 use alloc::string::String;
@@ -31,6 +33,25 @@ pub fn ip_addresses(status: &TaskStatus) -> Vec<String> {
     let networks = container.network_infos.into_iter();
     let addresses = networks.flat_map(|network| network.ip_addresses);
     addresses.filter_map(|one| one.ip_address).collect()
+}
+
+/// Whether the task has ended by SIGKILL, because it did not exit within its grace period. Agents
+/// before release 0.4.0 do not report that.
+#[must_use]
+pub fn needed_sigkill(status: &TaskStatus) -> bool {
+    container_status(status).is_some_and(|container| container.needed_sigkill == Some(true))
+}
+
+/// The paths that the task's image declares as `VOLUME`, and at which nothing is mounted. Only
+/// `TASK_RUNNING` contains them.
+#[must_use]
+pub fn uncovered_volumes(status: &TaskStatus) -> Vec<String> {
+    container_status(status).map_or_else(Vec::new, |container| container.uncovered_volumes)
+}
+
+fn container_status(status: &TaskStatus) -> Option<v1::ContainerStatus> {
+    let message = protobuf::decode::<v1::TaskStatus>(&status.verbatim).ok()?;
+    message.container_status.map(|container| *container)
 }
 
 /// The result of the task's check. The outer `None` stands for a status that is not about the

@@ -3,6 +3,7 @@
 
 use super::container::{container, protocols};
 use super::resources::resource;
+use super::volumes::{add_options, volume_options};
 use super::{label, labels, pairs, secrets, text};
 use crate::{
     CheckPort, Fetch, HealthCheck, Limit, Network, Placement, Port, Probe, SERVICE_PORT_LABEL,
@@ -29,6 +30,7 @@ impl TaskSpec {
 pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> v1::TaskInfo {
     let host_ports = &placement.host_ports;
     let (command, mut container) = spec.parts(host_ports);
+    add_options(&mut container, volume_options([spec], placement));
     let mut command = Some(command);
     let executor = spec.executor.as_ref().map(|id| v1::ExecutorInfo {
         executor_id: Some(v1::ExecutorId {

@@ -21,7 +21,7 @@ pub use claims::CLAIM_AFTER;
 pub use needs::{Demand, Needs, Placement};
 pub use resize::Fit;
 pub use supply::is_maintenance_due;
-pub use volumes::{OfferedReservation, OfferedVolume, key_of as reservation_key};
+pub use volumes::{OfferedReservation, OfferedVolume, VolumeCounts, key_of as reservation_key};
 
 use crate::{Agent, Census, Waiting};
 use agents::Agents;
@@ -72,6 +72,9 @@ pub struct Pool {
     /// Whether the scheduler has subscribed in this step.
     #[serde(default)]
     is_new_master: bool,
+    /// The number of instances with volumes on each agent. `None` if new volumes are not spread.
+    #[serde(default)]
+    volume_counts: Option<VolumeCounts>,
 }
 
 impl Pool {
@@ -88,6 +91,7 @@ impl Pool {
             interest: Interest::default(),
             claims: Claims::default(),
             is_new_master: false,
+            volume_counts: None,
         }
     }
 
@@ -206,6 +210,9 @@ impl Pool {
             .claim
             .is_some_and(|name| self.has_complete_hold(name));
         let mut search = Search::new(&mut self.lots, &mut self.rng, census, demand, now.wall);
+        if !demand.needs.volumes.is_empty() {
+            search.volume_counts = self.volume_counts.as_ref();
+        }
         search.start_cluster();
         if has_groups {
             let timeout_at = waiting.uneven_since.unwrap_or(now.mono) + GROUP_BY_TIMEOUT;
@@ -215,6 +222,8 @@ impl Pool {
                 waiting.uneven_since.get_or_insert(now.mono);
                 self.interest.wake_at(timeout_at);
             }
+        } else if search.volume_counts.is_some() {
+            search.spread_volumes();
         } else {
             search.pack();
         }

@@ -1,12 +1,13 @@
 //! Chooses the agents for the tasks of one demand.
 //!
 //! The first criterion is the smallest `GROUP_BY` group. The second spreads an app over at least
-//! [`AGENTS_MIN`] agents. The third is the order of the lots (each agent's merged offers), which
-//! packs agents tightly. During one search resources only shrink and counts only grow, so an agent
-//! that was rejected once is not tried again.
+//! [`AGENTS_MIN`] agents. The third, if new volumes are spread, is the fewest volumes of any app.
+//! The last is the order of the lots (each agent's merged offers), which packs agents tightly.
+//! During one search resources only shrink and counts only grow, so an agent that was rejected once
+//! is not tried again.
 
 use super::lots::{Key, Lots};
-use super::{Demand, Placement};
+use super::{Demand, Placement, VolumeCounts};
 use crate::constraint::Shares;
 use crate::{Agent, Census};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,10 @@ use tepui_core::time::Wall;
 /// Instances are spread over this many agents if they have capacity. Packing alone would put all of
 /// them on one agent, whose failure would stop the app.
 const AGENTS_MIN: usize = 3;
+
+/// How many more lots than tasks are compared when volumes are spread. It keeps the cost of a
+/// search independent of the cluster's size.
+const VOLUME_CHOICES: usize = 256;
 
 pub(super) struct Search<'a> {
     lots: &'a mut Lots,
@@ -33,6 +38,10 @@ pub(super) struct Search<'a> {
     /// capacity.
     per_agent: u32,
     placed: Vec<Placement>,
+    /// The volumes before this search, if the tasks have volumes that are to be spread.
+    pub(super) volume_counts: Option<&'a VolumeCounts>,
+    /// The volumes that this search has placed, if they are spread.
+    new_volumes: VolumeCounts,
 }
 
 /// The rank of a lot (the offers of one agent to one role) as a place for the next task, compared
@@ -42,6 +51,7 @@ struct Choice {
     /// The number of instances in the agent's groups, summed over the other `GROUP_BY` constraints.
     crowding: u32,
     excess: u32,
+    volumes: u32,
     key: Key,
 }
 
@@ -65,6 +75,8 @@ impl<'a> Search<'a> {
             least,
             per_agent: u32::try_from(total.div_ceil(AGENTS_MIN)).unwrap_or(u32::MAX),
             placed: Vec::new(),
+            volume_counts: None,
+            new_volumes: VolumeCounts::new(),
             lots,
             rng,
             census,
@@ -109,6 +121,12 @@ impl<'a> Search<'a> {
             return false;
         };
         self.census.add(&placement.agent);
+        if self.volume_counts.is_some() {
+            *self
+                .new_volumes
+                .entry(placement.agent.id.clone())
+                .or_default() += 1;
+        }
         self.placed.push(placement);
         true
     }
@@ -158,6 +176,23 @@ impl<'a> Search<'a> {
         self.level(&crowded, None, None);
     }
 
+    /// Places tasks that have volumes and no `GROUP_BY` constraint.
+    pub(super) fn spread_volumes(&mut self) {
+        let mut before = None;
+        // Constraints can rule out all compared lots after a few placements, so compare again.
+        while !self.is_done() && before != Some(self.placed.len()) {
+            before = Some(self.placed.len());
+            let most = self.demand.count.saturating_add(VOLUME_CHOICES);
+            let lots: Vec<usize> = self.fitting(None).take(most).map(|key| key.lot).collect();
+            self.level(&lots, None, None);
+        }
+    }
+
+    fn volumes_on(&self, agent: &Agent) -> u32 {
+        let all = self.volume_counts.into_iter().chain([&self.new_volumes]);
+        all.filter_map(|counts| counts.get(&agent.id)).sum()
+    }
+
     /// Places tasks with `GROUP_BY`. If `is_strict` is set, no group exceeds its share. Returns
     /// whether that limit left capacity unused.
     pub(super) fn spread<'b>(
@@ -185,6 +220,7 @@ impl<'a> Search<'a> {
         Choice {
             crowding: self.census.crowding(agent) - self.in_group(lot, grouping),
             excess: (self.census.on_agent(&agent.id) + 1).saturating_sub(self.per_agent),
+            volumes: self.volumes_on(agent),
             key: self.lots.key(lot),
         }
     }

@@ -7,6 +7,7 @@
 use super::supply::{disk_for, fill_ports, port_ranges};
 use super::{Needs, Placement, Pool};
 use crate::Agent;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -21,6 +22,9 @@ use tepui_core::resources::{
 
 const FRAMEWORK_LABEL: &str = "framework_id";
 const KEY_LABEL: &str = "instance";
+
+/// The number of instances with persistent volumes on each agent that has any.
+pub type VolumeCounts = BTreeMap<AgentId, u32>;
 
 /// The part of one reservation that is in the current offers.
 #[derive(Clone, Debug, PartialEq)]
@@ -98,6 +102,38 @@ pub(super) fn reserved_ports(resources: &Resources) -> impl Iterator<Item = u16>
 }
 
 impl Pool {
+    /// Makes tasks with new volumes prefer the agents with the fewest volumes, so that the failure
+    /// of one host takes little data offline. The caller keeps `counts` current with
+    /// [`Self::count_volume`] and [`Self::uncount_volume`].
+    pub fn spread_volumes(&mut self, counts: VolumeCounts) {
+        self.volume_counts = Some(counts);
+    }
+
+    /// The counts by which new volumes are spread. `None` without [`Self::spread_volumes`].
+    #[must_use]
+    pub fn volume_counts(&self) -> Option<&VolumeCounts> {
+        self.volume_counts.as_ref()
+    }
+
+    /// Records that one more instance has its volumes on this agent.
+    pub fn count_volume(&mut self, agent_id: &AgentId) {
+        if let Some(counts) = &mut self.volume_counts {
+            *counts.entry(agent_id.clone()).or_default() += 1;
+        }
+    }
+
+    /// The reverse of [`Self::count_volume`].
+    pub fn uncount_volume(&mut self, agent_id: &AgentId) {
+        if let Some(counts) = &mut self.volume_counts
+            && let Some(count) = counts.get_mut(agent_id)
+        {
+            *count -= 1;
+            if *count == 0 {
+                counts.remove(agent_id);
+            }
+        }
+    }
+
     pub(super) fn note_reservations(&mut self, offer: &Offer, lot: usize) {
         let items = offer.resources.iter();
         for key in items.filter_map(key_of) {

@@ -208,7 +208,8 @@ impl Deployers {
             && self.open.is_none()
             && let Some(view) = cx.leader().and_then(|leader| leader.app(task.app_id()))
             && view.deployment.is_none()
-            && grace != view.definition.app.kill_grace
+            && let Some(leader) = cx.leader()
+            && grace != leader.config().kill_grace(&view.definition.app)
         {
             let found = format!("{task_id} is killed with the grace period {grace:?}");
             cx.violate("services.tasks-are-drained", found);
