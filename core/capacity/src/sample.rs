@@ -23,8 +23,8 @@ use tepui_services::{
     UpgradeStrategy,
 };
 use tepui_workload::{
-    Constraint, Container, ContainerKind, DiskKind, PersistentVolume, SecretVersions, Volume,
-    VolumeSource,
+    Constraint, Container, ContainerKind, Defaults, DiskKind, PersistentVolume, SecretVersions,
+    Volume, VolumeSource,
 };
 
 /// A number of seconds that exceeds the longest time for which the scheduler waits for better
@@ -190,7 +190,14 @@ impl Cluster {
     /// Creates agents with these CPUs and racks. An empty name means no rack.
     #[must_use]
     pub fn with_racks(agents: &[(u32, &str)]) -> Cluster {
+        Cluster::with_defaults(agents, Defaults::default())
+    }
+
+    /// Like [`Self::with_racks`], with these defaults for the scheduler.
+    #[must_use]
+    pub fn with_defaults(agents: &[(u32, &str)], defaults: Defaults) -> Cluster {
         let config = Config {
+            defaults,
             role: role(),
             min_uptime: Duration::ZERO,
             ..Config::default()

@@ -96,7 +96,7 @@ groups:
           severity: warning
         annotations:
           summary: "Volume {{ $labels.path }} of {{ $labels.app }} will be full within a day"
-          description: A task that exceeds the size is killed. Raise the size, or delete files.
+          description: A task that exceeds the size may be killed. Raise the size, or delete files.
 
   - name: tepui-traffic
     rules:

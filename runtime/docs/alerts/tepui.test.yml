@@ -215,4 +215,4 @@ tests:
               severity: warning
             exp_annotations:
               summary: Volume data of /db will be full within a day
-              description: A task that exceeds the size is killed. Raise the size, or delete files.
+              description: A task that exceeds the size may be killed. Raise the size, or delete files.

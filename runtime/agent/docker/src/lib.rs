@@ -51,6 +51,7 @@ mod process;
 mod pull;
 mod recovery;
 mod running;
+mod seed;
 mod start;
 mod statistics;
 mod upgrade;

@@ -69,6 +69,7 @@ pub(crate) struct State {
     /// The record file that lets a restarted agent resume copying the output.
     record: PathBuf,
     written: Vec<PathBuf>,
+    anonymous_volumes: Vec<String>,
     /// Whether the container had to be signalled without the engine.
     is_bypassed: watch::Sender<bool>,
 }
@@ -139,6 +140,13 @@ impl Running {
     #[must_use]
     pub fn stop_signal(&self) -> Signal {
         signal_of(&self.state.stop_signal)
+    }
+
+    /// The paths of the volumes that are deleted with the container. The engine creates one for
+    /// each `VOLUME` of the image at which nothing is mounted.
+    #[must_use]
+    pub fn anonymous_volumes(&self) -> &[String] {
+        &self.state.anonymous_volumes
     }
 
     /// The container's own addresses. Empty with the host's network.
@@ -268,6 +276,12 @@ impl State {
         // engine's PID may refer to an unrelated process here.
         let pid = if process.is_some() { pid } else { None };
         let written = written::directories(&inspected, pid);
+        // The engine names an anonymous volume with 64 hexadecimal digits.
+        let is_random =
+            |name: &String| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit());
+        let mounts = inspected.mounts.unwrap_or_default().into_iter();
+        let anonymous = mounts.filter(|mount| mount.name.as_ref().is_some_and(is_random));
+        let anonymous_volumes = anonymous.filter_map(|mount| mount.destination).collect();
         let config = inspected.config.unwrap_or_default();
         let host = inspected.host_config.unwrap_or_default();
         let memory = host.memory.filter(|most| *most > 0);
@@ -302,6 +316,7 @@ impl State {
             memory_max_bytes: memory.and_then(|most| u64::try_from(most).ok()),
             record,
             written,
+            anonymous_volumes,
             is_bypassed: watch::Sender::new(false),
         }
     }

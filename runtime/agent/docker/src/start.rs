@@ -149,7 +149,11 @@ impl Engine {
         names.any(|own| own.is_ok_and(|own| own == name))
     }
 
-    async fn create(&self, name: &str, mut body: ContainerCreateBody) -> Result<(), Error> {
+    pub(crate) async fn create(
+        &self,
+        name: &str,
+        mut body: ContainerCreateBody,
+    ) -> Result<(), Error> {
         self.adapt_log_driver(&mut body).await;
         let options = CreateContainerOptions {
             name: Some(name.to_owned()),

@@ -38,7 +38,7 @@ struct Isolator {
     refuses: fn(&Missing, Read<'_>) -> Option<String>,
 }
 
-const ISOLATORS: [Isolator; 13] = [
+const ISOLATORS: [Isolator; 14] = [
     // What to run: the program, its user, its environment, and the files to download first
     // (`uris`).
     Isolator {
@@ -94,6 +94,14 @@ const ISOLATORS: [Isolator; 13] = [
             "container.volumes.source.file_mode",
         ],
         refuses: |missing, _| missing.get(&Ability::Volumes).cloned(),
+    },
+    // How persistent volumes are filled, and whether their size is enforced.
+    Isolator {
+        fields: &[
+            "container.volume_options.seed_from_image",
+            "container.volume_options.soft_size",
+        ],
+        refuses: |_, _| None,
     },
     // Networks are looked up by their names when the container is started. An entry without a name
     // stands for the host's network.

@@ -163,6 +163,7 @@ impl Containers {
             directories: &self.settings().volumes,
             volumes: order.volumes,
             outer_volumes: order.outer.volumes,
+            member: order.outer.member,
             has_root,
             user: order.user,
             host_paths: &self.settings().host_paths,
@@ -274,11 +275,15 @@ impl Containers {
             if let Some(reason) = settings.missing.get(&Ability::Volumes) {
                 return Err(format!("disk.volume.mode: {reason}"));
             }
+            let owned = has_root && !volume.read_only;
+            // The volumes of a task in a group are its own, so it needs no name.
+            let persistent = owned.then(|| volume.persistent(None));
             spec.mounts.push(Mount::Bind(Bind {
                 source: volume.directory,
                 target,
                 read_only: volume.read_only,
-                owned: has_root && !volume.read_only,
+                owned,
+                persistent,
                 ..Bind::default()
             }));
         }

@@ -5,6 +5,7 @@
 
 mod grace;
 mod removal;
+mod seed;
 mod substitute;
 mod visit;
 
@@ -29,6 +30,7 @@ use super::stop::Stop;
 use super::tombstone;
 use super::volumes;
 use parking_lot::Mutex;
+use seed::NewVolume;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -54,8 +56,9 @@ const RESUME_PAUSE: Duration = Duration::from_secs(1);
 /// was unresponsive.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The container to create, and the registry credentials that the task has fetched for its image.
-type Request = (Container, Option<Credentials>);
+/// The container to create, the registry credentials that the task has fetched for its image, and
+/// the volumes to fill from that image.
+type Request = (Container, Option<Credentials>, Vec<NewVolume>);
 
 /// The agent's connection to Docker Engine, and its containers there.
 #[derive(Debug)]
@@ -184,7 +187,8 @@ impl Containers {
         let own_task = Arc::clone(task);
         let starting = stop.clone();
         let describe = move || containers.describe_docker(&own, &own_task, &kind, &starting);
-        let ((container, fetched), directory, limits) = self.in_turn(true, stop, describe).await?;
+        let (request, directory, limits) = self.in_turn(true, stop, describe).await?;
+        let (container, fetched, new_volumes) = request;
         docker.requested.lock().insert(id.to_owned());
         let may_run = AtomicBool::new(is_resumed);
         let leave_tombstone = || {
@@ -213,6 +217,9 @@ impl Containers {
                     let received = progress.borrow().received();
                     format!("{error} ({} MB were received)", received >> 20)
                 })?;
+            }
+            for volume in new_volumes {
+                volume.fill(&docker.engine, &container).await?;
             }
             let sandbox = docker.sandbox(id, &directory);
             may_run.store(true, Ordering::Relaxed);
@@ -261,10 +268,12 @@ impl Containers {
         let prepared = self.make(launch, kind, stop)?;
         seclude(&prepared.sandbox)
             .map_err(|error| format!("cannot close the sandbox to other users: {error}"))?;
+        let mut new_volumes = Vec::new();
         for found in volumes::find(&settings.volumes, &task.resources, &prepared.user)? {
             lead_into(&found, &mut info);
             let volume = host_volume(&found.directory, found.path, found.read_only);
             info.volumes.push(volume);
+            new_volumes.extend(NewVolume::of(&found, &info));
             host_paths.push(found.directory);
         }
         let run = kind.run.as_ref();
@@ -308,7 +317,7 @@ impl Containers {
         let container = Container::new(&described, &rules).map_err(|error| error.to_string())?;
         let variables = kind.run.as_ref().map_or(&[][..], |run| &run.environment);
         let limits = self.output_limits(variables, &prepared.sandbox, &prepared.user);
-        let request = (container, logins_in(&prepared, kind)?);
+        let request = (container, logins_in(&prepared, kind)?, new_volumes);
         Ok((request, prepared.sandbox, limits))
     }
 
@@ -513,6 +522,7 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
         sandbox: file.fields.sandbox.clone(),
         docker: Some(running.clone()),
         ended,
+        uncovered_volumes: running.anonymous_volumes().to_vec(),
     };
     let id = id.to_owned();
     tokio::spawn(async move {

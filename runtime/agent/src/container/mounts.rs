@@ -13,7 +13,7 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tepui_core::resources::Resources;
-use tepui_isolation::spec::{Bind, Mount, Secret};
+use tepui_isolation::spec::{Bind, Mount, Persistent, Secret};
 use tepui_mesos::v1;
 use tepui_mesos::v1::volume::source::sandbox_path;
 use tepui_mesos::v1::volume::{Mode as VolumeMode, source};
@@ -33,6 +33,8 @@ pub(super) struct Place<'a> {
     pub(super) volumes: Option<&'a Resources>,
     /// The resources of the parent executor.
     pub(super) outer_volumes: Option<&'a Resources>,
+    /// The container's name among the tasks that share `outer_volumes`.
+    pub(super) member: Option<&'a str>,
     /// Whether the container has its own root file system.
     pub(super) has_root: bool,
     /// The user who owns the directories that are created for the container's volumes.
@@ -94,7 +96,8 @@ impl Place<'_> {
                         .ok_or("SANDBOX_PATH volume PARENT type only works for nested container")?,
                     _ => return self.of_own_sandbox(&from, path, volume),
                 };
-                if let Some(mount) = self.of_volume(self.outer_volumes, &from, path, volume)? {
+                let shared = self.outer_volumes;
+                if let Some(mount) = self.of_volume(shared, self.member, &from, path, volume)? {
                     return Ok(mount);
                 }
                 self.of_sandbox(around, around, &from, path)
@@ -140,6 +143,7 @@ impl Place<'_> {
     fn of_volume(
         &self,
         resources: Option<&Resources>,
+        member: Option<&str>,
         from: &str,
         path: &str,
         volume: &v1::Volume,
@@ -160,11 +164,13 @@ impl Place<'_> {
         if is_roots && !found.read_only {
             self.user.give(&found.directory)?;
         }
+        let owned = self.has_root && is_writable;
         let bind = Bind {
             source: found.directory.clone(),
             target: self.target(path, true)?,
             read_only: !is_writable,
-            owned: self.has_root && is_writable,
+            owned,
+            persistent: owned.then(|| found.persistent(member)),
             ..Bind::default()
         };
         if rest.as_os_str().is_empty() {
@@ -178,6 +184,11 @@ impl Place<'_> {
         Ok(Some(Mount::Bind(Bind {
             source: Path::new("/").join(rest),
             within: Some(found.directory.clone()),
+            // Only a whole volume is filled from the image.
+            persistent: owned.then(|| Persistent {
+                staging: None,
+                ..found.persistent(member)
+            }),
             ..bind
         })))
     }
@@ -188,7 +199,7 @@ impl Place<'_> {
                 "'container_path' is relative for SANDBOX_PATH volume SELF type",
             ));
         }
-        match self.of_volume(self.volumes, from, path, volume)? {
+        match self.of_volume(self.volumes, None, from, path, volume)? {
             Some(mount) => Ok(mount),
             None => self.of_sandbox(self.sandbox, Path::new(OWN_SANDBOX), from, path),
         }

@@ -44,6 +44,8 @@ pub struct TaskContainer {
     pub docker: Option<Running>,
     /// Receives the container's result once all its processes have exited.
     pub ended: watch::Receiver<Option<Ended>>,
+    /// The image's `VOLUME` paths at which nothing is mounted. Empty after the agent's restart.
+    pub uncovered_volumes: Vec<String>,
 }
 
 impl From<Entry> for TaskContainer {
@@ -54,6 +56,7 @@ impl From<Entry> for TaskContainer {
             sandbox: entry.sandbox,
             docker: None,
             ended: entry.ended,
+            uncovered_volumes: Vec::new(),
         }
     }
 }
@@ -196,7 +199,12 @@ impl Containers {
             share: Some(&share),
             ..self.order(launch, task, kind, &prepared, stop)?
         };
-        let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
+        let Begun {
+            child,
+            tree,
+            uncovered_volumes,
+            ..
+        } = self.start(&order, self.files(&prepared)?)?;
         // Store the pid directly. `store_pid` would check that the supervisor's pid has not been
         // reused, which is unnecessary right after its start.
         let pid = first_pid(tree.root).unwrap_or(tree.root);
@@ -211,7 +219,10 @@ impl Containers {
         let container_id = id.clone();
         let started = Report::Started { container_id, pid };
         tokio::spawn(async move { containers.report(started).await });
-        Ok(running)
+        Ok(TaskContainer {
+            uncovered_volumes,
+            ..running
+        })
     }
 
     fn start_inner(
@@ -224,6 +235,7 @@ impl Containers {
         let name = name_of(launch, &task.task_id, true);
         let nested = Nested::new(self.clone());
         nested.forget_ended(&name);
+        let mut uncovered_volumes = Vec::new();
         let entered = nested.enter(&name, stop, Arc::default(), || {
             let prepared = self.make_inner(launch, task, kind, stop)?;
             let (outer, network) = self.shared_group_and_network(launch, stop)?;
@@ -237,24 +249,31 @@ impl Containers {
                     network: network.as_deref(),
                     sandbox: Some(&around),
                     volumes: Some(&launch.executor.resources),
+                    // The name of a pod's task continues with the pod's ID, which differs after a
+                    // restore into another pod.
+                    member: task.name.split('.').next(),
                 },
                 share: share.as_ref(),
                 ..self.order(launch, task, kind, &prepared, stop)?
             };
-            let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
+            let begun = self.start(&order, self.files(&prepared)?)?;
+            uncovered_volumes = begun.uncovered_volumes;
             Ok(Started {
                 id: name[1].clone(),
                 sandbox: prepared.sandbox,
-                tree,
+                tree: begun.tree,
                 outer,
                 session: None,
                 share,
                 is_task: true,
-                watched: Watched::Child(child),
+                watched: Watched::Child(begun.child),
             })
         });
         entered
-            .map(TaskContainer::from)
+            .map(|entry| TaskContainer {
+                uncovered_volumes,
+                ..TaskContainer::from(entry)
+            })
             .map_err(|error| match error {
                 NestedError::Failed(message) => message,
                 _ => String::from("a container of this task runs already"),
@@ -423,6 +442,7 @@ impl Containers {
             sandbox,
             docker: None,
             ended,
+            uncovered_volumes: Vec::new(),
         }
     }
 

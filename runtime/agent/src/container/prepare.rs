@@ -84,6 +84,10 @@ impl Containers {
                 &launch.resources
             }
         };
+        let mut options = kind.container.iter().flat_map(|info| &info.volume_options);
+        if options.any(|options| options.seed_from_image == Some(true)) {
+            volumes::request_seeds(&settings.volumes, resources)?;
+        }
         if !has_image && !is_docker {
             volumes::link(&settings.volumes, &sandbox, resources, &user)?;
         }

@@ -93,6 +93,8 @@ pub(super) struct Outer<'a> {
     /// The parent's resources, if the parent is the executor of a task group. The group's tasks can
     /// mount the volumes among these resources.
     pub(super) volumes: Option<&'a Resources>,
+    /// The name by which those volumes recognise this task among the group's tasks.
+    pub(super) member: Option<&'a str>,
 }
 
 /// The cgroup, root file system and network of a container, where it has its own.
@@ -122,6 +124,8 @@ pub(super) struct Begun {
     pub(super) tree: Tree,
     /// The container's terminal, if a client requested one.
     pub(super) terminal: Option<OwnedFd>,
+    /// The image's `VOLUME` paths at which nothing is mounted.
+    pub(super) uncovered_volumes: Vec<String>,
 }
 
 /// A supervisor process that is waiting for its container's spec.
@@ -274,6 +278,7 @@ impl Containers {
                 child,
                 tree,
                 terminal,
+                uncovered_volumes: Vec::new(),
             }),
             Err(error) => {
                 tree.kill(&adopters(std::process::id()))?;

@@ -7,6 +7,7 @@ mod directories;
 pub mod dump;
 mod ledger;
 mod removal;
+mod seeds;
 pub mod transfer;
 
 pub use directories::Directories;
@@ -23,6 +24,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::slice;
 use tepui_core::resources::{Disk, DiskSourceKind, Resource, Resources, Volume};
+use tepui_isolation::spec::Persistent;
 
 /// The directory that contains a disk's persistent volumes, relative to that disk's root directory.
 const VOLUMES: &str = "volumes/roles";
@@ -124,6 +126,14 @@ pub struct VolumeMount<'a> {
 }
 
 impl VolumeMount<'_> {
+    /// How an image uses this volume. `member` is the container's name in its group, if it has one.
+    pub(super) fn persistent(&self, member: Option<&str>) -> Persistent {
+        Persistent {
+            member: member.map(str::to_owned),
+            staging: seeds::staging_of(&self.directory).ok(),
+        }
+    }
+
     /// If the sandbox path `path` is inside this volume, returns it relative to the volume.
     #[must_use]
     pub fn rest_of<'p>(&self, path: &'p str) -> Option<&'p Path> {
@@ -136,6 +146,22 @@ impl VolumeMount<'_> {
         }
         plain(path).strip_prefix(plain(self.path)).ok()
     }
+}
+
+/// Makes the volumes in `resources` that have never been used start with the files of an image.
+///
+/// # Errors
+/// As for [`find`].
+pub(super) fn request_seeds(
+    directories: &Directories,
+    resources: &Resources,
+) -> Result<(), String> {
+    for item in resources {
+        if let Some(volume) = item.kind.volume() {
+            directories.request_seed(&required_directory(directories.root(), item, volume)?)?;
+        }
+    }
+    Ok(())
 }
 
 /// The volumes in `resources`. Creates the directory of each volume on first use.

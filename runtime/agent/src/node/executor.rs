@@ -3,6 +3,7 @@
 //! restarted agent recreates the executors, which then resume monitoring their tasks.
 
 pub mod checks;
+mod notices;
 mod previous;
 
 use crate::container::Ended as ContainerEnd;
@@ -14,6 +15,7 @@ use crate::container::recover::RecoveredContainer;
 use crate::container::stop::Stop;
 use crate::http::executor::ExecutorApi;
 use checks::Checks;
+use notices::Notices;
 use parking_lot::Mutex;
 use previous::{Previous, Search};
 use std::collections::BTreeMap;
@@ -135,6 +137,8 @@ struct TaskEntry {
     container: Option<TaskContainer>,
     /// Whether the task's container was sent SIGKILL.
     is_forced: bool,
+    /// Whether the task's container was sent its stop signal.
+    is_asked: bool,
 }
 
 /// An executor in the agent's process. A queue replaces its connection to the agent.
@@ -147,6 +151,7 @@ struct OwnExecutor {
     node: Handle<CommandExecutor>,
     checks: Checks,
     tasks: Arc<Mutex<BTreeMap<TaskId, TaskEntry>>>,
+    notices: Notices,
     /// The cached result of [`OwnExecutor::prepare`], so that the preparation runs only once. Empty
     /// until it has finished.
     prepared: Arc<OnceCell<Result<(), String>>>,
@@ -168,6 +173,7 @@ impl OwnExecutor {
             agent,
             node,
             tasks: Arc::default(),
+            notices: Notices::default(),
             prepared: Arc::default(),
         }
     }
@@ -250,6 +256,7 @@ impl OwnExecutor {
             stop: stop.clone(),
             container: None,
             is_forced: false,
+            is_asked: false,
         };
         self.tasks.lock().insert(task_id.clone(), entry);
         stop
@@ -335,7 +342,11 @@ impl OwnExecutor {
             };
             self.node.input(limited).await;
         }
-        self.tasks.lock().remove(&task_id);
+        let entry = self.tasks.lock().remove(&task_id);
+        // A task without a grace period gets only SIGKILL, which says nothing about its program.
+        if entry.is_some_and(|entry| entry.is_asked && entry.is_forced) {
+            self.notices.set_needed_sigkill(&task_id);
+        }
         let exited = Input::ProcessExited {
             task_id,
             status,
@@ -362,6 +373,8 @@ impl OwnExecutor {
         if let Some(entry) = self.tasks.lock().get_mut(&task_id) {
             entry.container = Some(container.clone());
         }
+        let uncovered = std::mem::take(&mut container.uncovered_volumes);
+        self.notices.set_uncovered_volumes(&task_id, uncovered);
         let pid = container.tree.root;
         let started = Input::ProcessStarted {
             task_id: task_id.clone(),
@@ -382,6 +395,7 @@ impl OwnExecutor {
     fn signal(&self, task_id: &TaskId, force: bool) {
         let container = self.tasks.lock().get_mut(task_id).and_then(|entry| {
             entry.is_forced |= force;
+            entry.is_asked |= !force;
             entry.container.clone()
         });
         let Some(container) = container else {
@@ -438,6 +452,7 @@ impl Ports<CommandExecutor> for OwnPorts {
             Effect::ToAgent { peer, message } => {
                 if let Some(peer) = self.peers.get(&peer).copied() {
                     let message = self.own.agent.located(message);
+                    let message = self.own.notices.added_to(message);
                     self.say(AgentInput::FromExecutor { peer, message });
                 }
             }

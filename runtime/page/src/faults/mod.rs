@@ -53,7 +53,7 @@ pub const SCHEDULED: [(&str, &str); 11] = [
     ),
     (
         VOLUME_FULL,
-        "An app's volume is at least 90% full. A task that exceeds its size is killed.",
+        "An app's volume is at least 90% full, or has outgrown its size.",
     ),
     (
         APP_SHORT,

@@ -15,6 +15,7 @@ mod differences;
 pub(crate) mod editor;
 mod graph;
 mod jobs;
+mod notices;
 mod pods;
 pub mod queue;
 mod rollout;
@@ -32,6 +33,7 @@ pub use connection::{Api, Call, Calls, Reply, Scheduler};
 pub use deployments::{Deployment, StepApp};
 pub use graph::Graph;
 pub use jobs::{Attempt, Job, JobDetail, Run, instant};
+pub use notices::{ForcedStop, Notices};
 pub use pods::Container;
 pub use rollout::{Autoscale, FailedDeployment, Rollout};
 pub use routing::{
@@ -55,6 +57,7 @@ pub(crate) use definitions::definitions;
 pub(crate) use deployments::deployments;
 pub(crate) use graph::graph;
 pub(crate) use jobs::{job, jobs};
+pub(crate) use notices::notices;
 pub(crate) use survey::Survey;
 pub(crate) use versions::describe_versions;
 

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_http::secure::Expect;
-use tepui_services::{PathId, Request, Services, VolumeState, VolumeView};
+use tepui_services::{App, PathId, Request, Services, VolumeState, VolumeView};
+use tepui_workload::Defaults;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -67,6 +68,8 @@ pub struct Measurements {
     /// The keys of the volume sets in which some data is missing. Each set holds the volumes of one
     /// app instance.
     missing: BTreeSet<Arc<str>>,
+    /// The cluster's defaults, which decide what happens to a volume that outgrows its size.
+    defaults: Defaults,
 }
 
 impl Measurements {
@@ -99,7 +102,7 @@ impl Measurements {
             if view.state == VolumeState::Attached && !self.is_missing(&app.id) {
                 let host = view.agent.as_ref().map_or("", |agent| &agent.hostname);
                 let name = format!("'{path}' of {} on {host}", app.id);
-                let alert = alert(&name, status);
+                let alert = alert(&name, status, is_enforced(app, self.defaults));
                 self.alerts.extend(alert.map(|one| (app.id.clone(), one)));
             }
             if status.missing.is_some() && self.missing.len() < MISSING_MAX {
@@ -114,7 +117,13 @@ fn persistence_id(view: &VolumeView, index: usize) -> String {
     format!("{}.{index}", view.key)
 }
 
-fn alert(name: &str, status: &Status) -> Option<Alert> {
+/// Whether a task of `app` is killed as soon as a volume exceeds its size.
+fn is_enforced(app: &App, defaults: Defaults) -> bool {
+    let mut containers = app.container.iter();
+    !defaults.has_0_4() || containers.any(|container| container.options.enforces_volume_size)
+}
+
+fn alert(name: &str, status: &Status, is_enforced: bool) -> Option<Alert> {
     if let Some(problem) = &status.missing {
         return Some(Alert {
             is_missing: true,
@@ -131,11 +140,17 @@ fn alert(name: &str, status: &Status) -> Option<Alert> {
     }
     let used = status.used_mib()?;
     let size = status.size_bytes >> 20;
+    let consequence = if is_enforced {
+        "A task that exceeds the size is killed"
+    } else {
+        "Above its size, a volume cannot be moved or restored, and its task is killed if the \
+         host's disk runs short"
+    };
     Some(Alert {
         is_missing: false,
         text: format!(
-            "Volume {name} is {percent}% full ({used} of {size} MiB). A task that exceeds the \
-             size is killed: raise persistent.size, or delete files."
+            "Volume {name} is {percent}% full ({used} of {size} MiB). {consequence}: raise \
+             persistent.size, or delete files."
         ),
     })
 }
@@ -155,13 +170,16 @@ impl Monitor {
             let mut activity = instance.activity(INTERVAL);
             while instance.statuses().has_changed().is_ok() {
                 let before = Arc::clone(&publish.borrow());
-                let views = if instance.leads() {
-                    instance.read(|services, _| services.volumes()).await
+                let read = if instance.leads() {
+                    instance
+                        .read(|services, _| (services.volumes(), services.config().defaults))
+                        .await
                 } else {
-                    Ok(Vec::new())
+                    Ok(Default::default())
                 };
-                let mut is_idle = views.as_ref().is_ok_and(Vec::is_empty);
-                let now = Arc::new(measure(views.unwrap_or_default(), &before).await);
+                let mut is_idle = read.as_ref().is_ok_and(|(views, _)| views.is_empty());
+                let (views, defaults) = read.unwrap_or_default();
+                let now = Arc::new(measure(views, defaults, &before).await);
                 publish.send_replace(Arc::clone(&now));
                 for app in before.alerts.keys() {
                     if before.is_missing(app) && !now.is_missing(app) {
@@ -200,8 +218,15 @@ impl Monitor {
 /// The status of each volume on one agent, by the volume's persistence id.
 type Answer = BTreeMap<String, Status>;
 
-async fn measure(views: Vec<VolumeView>, before: &Measurements) -> Measurements {
-    let mut measurements = Measurements::default();
+async fn measure(
+    views: Vec<VolumeView>,
+    defaults: Defaults,
+    before: &Measurements,
+) -> Measurements {
+    let mut measurements = Measurements {
+        defaults,
+        ..Measurements::default()
+    };
     let mut agents: BTreeMap<String, Vec<VolumeView>> = BTreeMap::new();
     for view in views {
         if let Some(agent) = &view.agent {
@@ -249,7 +274,7 @@ mod tests {
                 used_bytes,
                 ..Status::default()
             };
-            alert("'data'", &status).map(|alert| alert.text)
+            alert("'data'", &status, true).map(|alert| alert.text)
         };
         let full = text(Some(18 << 20), 20 << 20).unwrap();
         assert!(full.starts_with("Volume 'data' is 90% full (18 of 20 MiB)"));

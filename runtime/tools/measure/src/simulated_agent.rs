@@ -165,7 +165,7 @@ fn written(
             ..v1::NetworkInfo::default()
         }],
         executor_pid: Some(4_711),
-        cgroup_info: None,
+        ..v1::ContainerStatus::default()
     };
     v1::TaskStatus {
         task_id: Some(ids::task_id_to_v1(task_id)),

@@ -42,7 +42,7 @@ pub use builder::{Helper, Launch, Waiting};
 pub use error::Error;
 pub use join::{first_pid, first_process};
 pub use launcher::Inherited;
-pub use mounts::uncover;
+pub use mounts::{Seed, uncover};
 pub use record::stat_line;
 pub use report::{Report, Started};
 pub use support::{ImagePlaces, Part, Support, host_support, nearest_directory};

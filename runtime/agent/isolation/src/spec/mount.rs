@@ -93,6 +93,22 @@ pub struct Bind {
     /// takes a minute or more for millions of files. If the user already owns the directory, its
     /// contents are not changed.
     pub owned: bool,
+    /// Set if the directory is a persistent volume, whose files then get a new owner only if the
+    /// user has changed. Requires `owned`, and a container with its own root file system.
+    #[serde(default)]
+    pub persistent: Option<Persistent>,
+}
+
+/// How a container uses a persistent volume.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Persistent {
+    /// The container's name among the containers that share the volume. It must be the same at each
+    /// start. `None` if the container has the volume to itself.
+    pub member: Option<String>,
+    /// A private directory on the volume's file system that exists only while the volume is new.
+    /// A new volume gets the owner, mode and files of the image's directory at the mount point. The
+    /// files are staged in this directory, which is then deleted.
+    pub staging: Option<PathBuf>,
 }
 
 /// An empty directory in memory.

@@ -1,12 +1,15 @@
 //! Kills containers that use more disk space than they requested.
 
+use super::oversize::{self, Kills, Oversized};
 use super::usage::UNCOUNTED;
 use crate::container::end::limitation;
 use crate::container::launch::Containers;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::path::PathBuf;
 use std::time::Duration;
 use tepui_core::agent::{AgentNode, Input};
+use tepui_core::ids::ContainerId;
 use tepui_core::model::{Reason, Termination};
 use tepui_mesos::v1::DiskStatistics;
 use tepui_node::driver::Handle;
@@ -16,12 +19,15 @@ use tepui_node::driver::Handle;
 pub async fn enforce(interval: Duration, containers: Containers, node: Handle<AgentNode>) {
     // The containers with a volume that appeared to exceed its quota and is being measured again.
     let mut suspects = BTreeSet::new();
+    let mut kills = Kills::default();
     loop {
         // Measurements run in the background, so poll for results more often than `interval`.
         tokio::time::sleep(interval / 3).await;
         let measuring = containers.clone();
         let measured = tokio::task::spawn_blocking(move || measuring.disk_statistics()).await;
         let previous = mem::take(&mut suspects);
+        let mut oversized = Vec::new();
+        let mut ends = Vec::new();
         for (container_id, disks) in measured.unwrap_or_default() {
             let is_suspect = previous.contains(&container_id);
             let mut volumes = disks.iter().filter(|disk| disk.persistence.is_some());
@@ -38,16 +44,54 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
                 let again = move || measuring.measure_volumes_again(&id);
                 let _ = tokio::task::spawn_blocking(again).await;
             }
+            let mut soft = BTreeMap::new();
+            if is_suspect {
+                let id = container_id.clone();
+                let root = containers.settings().work_dir.root().to_owned();
+                let find = move |agent: &AgentNode| oversize::soft_volumes(agent, &id, &root);
+                let Some(found) = node.inspect(find).await else {
+                    return;
+                };
+                soft = found;
+            }
+            let mut why = None;
             let is_current = |disk: &&DiskStatistics| is_suspect || disk.persistence.is_none();
-            let Some(why) = disks.iter().filter(is_current).find_map(exceeded) else {
-                continue;
-            };
+            for disk in disks.iter().filter(is_current) {
+                match as_oversized(disk, &container_id, &soft) {
+                    Some(volume) => oversized.push(volume),
+                    None => why = why.or_else(|| exceeded(disk)),
+                }
+            }
+            ends.extend(why.map(|why| (container_id, why)));
+        }
+        let policy = containers.settings().disk_policy;
+        let short = tokio::task::spawn_blocking(move || oversize::short_disks(&policy, oversized));
+        ends.extend(kills.choose(short.await.unwrap_or_default()));
+        for (container_id, why) in ends {
             tracing::info!(%container_id, "killing a container: {}", why.message);
             if !node.input(Input::End { container_id, why }).await {
                 return;
             }
         }
     }
+}
+
+/// Describes `disk` if it is larger than its size, and is one of the container's `soft` volumes.
+fn as_oversized(
+    disk: &DiskStatistics,
+    container_id: &ContainerId,
+    soft: &BTreeMap<String, PathBuf>,
+) -> Option<Oversized> {
+    let (id, directory) = soft.get_key_value(disk.persistence.as_ref()?.id.as_ref()?)?;
+    let used_bytes = disk.used_bytes?;
+    let size_bytes = disk.limit_bytes?;
+    (used_bytes > size_bytes).then(|| Oversized {
+        container_id: container_id.clone(),
+        id: id.clone(),
+        directory: directory.clone(),
+        used_bytes,
+        size_bytes,
+    })
 }
 
 /// If a container uses more disk space than its quota allows, returns the reason for killing it,

@@ -129,6 +129,7 @@ impl Nested {
                 network: network.as_deref(),
                 sandbox: wanted.around.as_deref(),
                 volumes: None,
+                member: None,
             },
             share: wanted.share.as_ref(),
             volumes: None,

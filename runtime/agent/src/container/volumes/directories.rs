@@ -5,7 +5,7 @@
 
 use super::ledger::{Change, Directory, Entry, Ledger, State, key};
 use super::removal::{delete, set_aside};
-use super::{directory_of, id_of};
+use super::{directory_of, id_of, seeds};
 use crate::container::record;
 use crate::container::sandbox::{create_passable, create_private};
 use crate::container::user::User;
@@ -157,6 +157,17 @@ impl Directories {
         Ok(())
     }
 
+    /// Makes the first container that mounts a volume fill it from its image, if the volume has
+    /// never had a directory.
+    pub(super) fn request_seed(&self, volume_dir: &Path) -> Result<(), String> {
+        let mut ledger = self.ledger.lock();
+        if self.examine(&mut ledger.current, volume_dir)?.is_none() {
+            let failed = |error| format!("cannot create {}: {error}", volume_dir.display());
+            seeds::mark(volume_dir).map_err(failed)?;
+        }
+        Ok(())
+    }
+
     /// Compares a volume's directory with its ledger entry, and updates the entry. Returns `None`
     /// if the volume has never had a directory.
     fn examine(&self, ledger: &mut Ledger, volume_dir: &Path) -> Result<Option<Directory>, String> {
@@ -225,6 +236,10 @@ impl Directories {
             .iter()
             .filter_map(|item| directory_of(&self.root, item))
         {
+            if let Err(error) = seeds::unmark(&volume_dir) {
+                let id = id_of(&volume_dir);
+                tracing::warn!("cannot delete the staged files of volume '{id}': {error}");
+            }
             if is_destroy {
                 self.destroy(&mut ledger.current, &volume_dir);
             } else {

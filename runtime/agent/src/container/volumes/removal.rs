@@ -21,7 +21,7 @@ const ORPHANED: &str = "volumes/orphaned";
 
 /// The root of the disk that holds a volume, given the volume's directory
 /// `<root>/volumes/roles/ROLE/ID`.
-fn disk_of(directory: &Path) -> io::Result<&Path> {
+pub(super) fn disk_of(directory: &Path) -> io::Result<&Path> {
     let disk = directory.ancestors().nth(4);
     disk.ok_or_else(|| io::ErrorKind::InvalidInput.into())
 }

@@ -1,7 +1,7 @@
 //! Saves the volumes of an app instance to an archive, and restores an archive into empty volumes.
 
 use super::removal::{DOOMED, create_numbered, delete_later};
-use super::{directory_of, disk_root};
+use super::{directory_of, disk_root, seeds};
 use crate::container::sandbox::create_passable;
 use rustix::fs::syncfs;
 use std::fs::{self, File};
@@ -159,6 +159,8 @@ impl Staged {
                 continue;
             }
             volume.directory.parent().map_or(Ok(()), create_passable)?;
+            // Restored data is never mixed with an image's files, even if there is none.
+            seeds::unmark(&volume.directory)?;
             // `rename` replaces a directory only if it is empty, so this cannot overwrite any data.
             fs::rename(staging_dir.join(DATA), &volume.directory)?;
             syncfs(File::open(staging_dir)?)?;

@@ -1,6 +1,7 @@
 //! Commands that change apps and jobs.
 
 mod file;
+pub mod notices;
 mod once;
 pub mod queue;
 pub mod run;

@@ -1,6 +1,6 @@
 //! Waits for a deployment or a run, and reports progress on standard error.
 
-use super::Waiting;
+use super::{Waiting, notices};
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
 use crate::text::command;
@@ -219,6 +219,7 @@ pub fn deployment(
             } else {
                 session.hint(format_args!("Done. {state}."));
             }
+            notices::warn(session, of, &app, id);
             continue;
         };
         let text = format!("{problem} ({state}): see `{}`", of.command("apps", name));

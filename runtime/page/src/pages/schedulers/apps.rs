@@ -316,6 +316,10 @@ fn app_with_usage(
 
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     served(context, Api::Marathon, selected(context), |to| {
+        if context.is_json && context.parameters.get("notices") == "true" {
+            let notices = schedulers::notices(to, context.name(0))?;
+            return Ok(crate::answer::json(200, &notices).into());
+        }
         let period = period(context);
         let (mut view, usage) = match context.is_json {
             true => (schedulers::app(to, context.name(0))?, None),

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
 use tepui_node::access::Caller;
-use tepui_services::{AppView, Failure, LoadView, PathId, RolloutView, Services, Task};
+use tepui_services::{
+    AppView, DeploymentId, Failure, LoadView, PathId, RolloutView, Services, Task,
+};
 
 /// How long a failure counts as recent. The masters use the same period.
 const LATELY_MILLIS: i64 = 10 * 60 * 1000;
@@ -259,6 +261,16 @@ impl Context {
         json.put_some("notReachable", self.not_reachable.as_ref());
         let unknown = silent::unknown(view).count();
         json.put_some("unknown", (unknown > 0).then_some(unknown));
+        if let Some(stop) = view.forced_stop() {
+            json.object("forcedStop", |json| {
+                json.put("taskId", stop.task_id.as_str());
+                json.put("host", &stop.host);
+                json.put("timestamp", Timestamp(stop.at));
+                let deployment = stop.deployment.as_ref();
+                json.put_some("deploymentId", deployment.map(DeploymentId::as_str));
+            });
+        }
+        json.put_some("uncoveredVolumes", view.uncovered_volumes());
         json.put("everyAgent", app.every_agent);
         let current = view.tasks.values().filter(|task| !task.is_outdated);
         json.put(

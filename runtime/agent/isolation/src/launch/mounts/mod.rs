@@ -5,8 +5,10 @@
 
 mod cover;
 mod owner;
+mod persistent;
 mod read_only;
 mod root;
+mod seed;
 mod system;
 mod tree;
 mod volumes;
@@ -14,6 +16,7 @@ mod volumes;
 pub use cover::uncover;
 pub(super) use owner::{give, give_output, set_owner};
 pub(super) use root::try_layer;
+pub use seed::Seed;
 pub(super) use system::proc;
 pub(super) use tree::Tree;
 pub(super) use volumes::Owned;
@@ -76,8 +79,12 @@ pub(super) fn make(spec: &ContainerSpec, program: Option<&mut Program>) -> Resul
         Some(root) => Tree::own(root::open(root, user_namespace.as_ref(), owner)?, owner)?,
         None => Tree::of_host()?,
     };
+    // Copy the image's files before any mount covers them.
+    let locks = seed::new_volumes(spec, &tree)?;
     system.attach(&mut tree)?;
     let owned = volumes::attach(volumes, &mut tree)?;
+    let owned = persistent::hand_over(owned, spec, &tree)?;
+    drop(locks);
     if let Some(own) = &spec.root {
         if let Some(directory) = &spec.program.working_dir {
             tree.make_directory(directory)?;

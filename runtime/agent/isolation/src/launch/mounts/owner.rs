@@ -2,12 +2,12 @@
 
 use super::super::Explain;
 use super::tree::is_directory;
-use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fstat, openat};
+use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, chownat, fstat, openat};
 use rustix::io::Errno;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 /// The maximum depth for changing owners. Each level holds file descriptors open.
-const DEPTH_MAX: usize = 256;
+pub(super) const DEPTH_MAX: usize = 256;
 
 /// Changes the owner of an open file, and its group unless that is `None`.
 pub(in super::super) fn set_owner(
@@ -29,15 +29,37 @@ pub(in super::super) fn give(file: &OwnedFd, owner: (u32, u32)) -> Result<(), St
     if fstat(file).cannot(what)?.st_uid == owner.0 {
         return Ok(());
     }
-    if is_directory(file).cannot(what)? {
-        give_contents(file.as_fd(), owner, 0).cannot(what)?;
+    let new_owner = |found: &Stat| (!has_other_names(found)).then_some(owner);
+    change_owners(file, &new_owner).cannot(what)
+}
+
+/// Whether a file has several hard links. One of its names may then be outside the directory whose
+/// owners are being changed.
+pub(super) fn has_other_names(found: &Stat) -> bool {
+    FileType::from_raw_mode(found.st_mode) != FileType::Directory && found.st_nlink > 1
+}
+
+/// Returns a file's new user and group, or `None` to leave the file as it is.
+type NewOwner<'a> = &'a dyn Fn(&Stat) -> Option<(u32, u32)>;
+
+/// Changes the owner of a file, or of a directory and all its contents.
+pub(super) fn change_owners(file: &OwnedFd, new_owner: NewOwner<'_>) -> Result<(), Errno> {
+    if is_directory(file)? {
+        change_contents(file.as_fd(), new_owner, 0)?;
     }
     // Change the directory's own owner last. If this process dies before that, the next start sees
     // the old owner and repeats the work.
-    set_owner(file, owner.0, Some(owner.1)).cannot(what)
+    match new_owner(&fstat(file)?) {
+        Some((user, group)) => set_owner(file, user, Some(group)),
+        None => Ok(()),
+    }
 }
 
-fn give_contents(directory: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> Result<(), Errno> {
+fn change_contents(
+    directory: BorrowedFd<'_>,
+    new_owner: NewOwner<'_>,
+    depth: usize,
+) -> Result<(), Errno> {
     if depth > DEPTH_MAX {
         return Ok(());
     }
@@ -57,15 +79,11 @@ fn give_contents(directory: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> 
             file => file?,
         };
         let found = fstat(&file)?;
-        let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
-        // Skip a file with several hard links, because it may also have a name outside the
-        // directory.
-        if !is_directory && found.st_nlink > 1 {
-            continue;
+        if let Some((user, group)) = new_owner(&found) {
+            set_owner(&file, user, Some(group))?;
         }
-        set_owner(&file, owner.0, Some(owner.1))?;
-        if is_directory {
-            give_contents(file.as_fd(), owner, depth + 1)?;
+        if FileType::from_raw_mode(found.st_mode) == FileType::Directory {
+            change_contents(file.as_fd(), new_owner, depth + 1)?;
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use super::super::Explain;
 use super::tree::Tree;
 use super::{cover, filesystem, read_only, root};
-use crate::spec::{Bind, Mount, Secret, Tmpfs};
+use crate::spec::{Bind, Mount, Persistent, Secret, Tmpfs};
 use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
@@ -31,6 +31,7 @@ pub(in super::super) struct Owned {
     pub(in super::super) file: OwnedFd,
     /// An account of the container's image. `None` for the program's user.
     pub(in super::super) owner: Option<String>,
+    pub(super) persistent: Option<Persistent>,
 }
 
 /// Whether the container can write to a volume.
@@ -129,6 +130,7 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
         owned: owned.map(|file| Owned {
             file: file.into(),
             owner: None,
+            persistent: bind.persistent.clone(),
         }),
         is_own: bind.owned,
     })
@@ -183,6 +185,7 @@ fn in_memory<'a>(
         owned: secret.map(|secret| Owned {
             file: file.into(),
             owner: secret.owner.clone(),
+            persistent: None,
         }),
         is_own: false,
     })

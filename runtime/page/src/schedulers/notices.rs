@@ -1,0 +1,44 @@
+//! What agents have reported about an app's tasks, and what may mean a loss of data.
+
+use super::apps::{found, path, unknown};
+use super::connection::unreadable;
+use super::{Call, Connection, Stop};
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of uncovered volumes that are read.
+const UNCOVERED_MAX: usize = 16;
+
+/// The notices about one app. A scheduler has only those since it became the leader.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Notices {
+    /// The last stop of a task that needed SIGKILL.
+    #[serde(alias = "forcedStop")]
+    pub forced_stop: Option<ForcedStop>,
+    /// The paths that the app's image declares as `VOLUME`, and that no volume covers.
+    #[serde(alias = "uncoveredVolumes")]
+    pub uncovered_volumes: Vec<String>,
+}
+
+/// A task that got SIGKILL, because it did not exit within its grace period.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ForcedStop {
+    #[serde(alias = "taskId")]
+    pub task_id: String,
+    pub host: String,
+    #[serde(alias = "timestamp")]
+    pub at: Moment,
+    /// The deployment that was changing the app at that time.
+    #[serde(alias = "deploymentId")]
+    pub deployment_id: Option<String>,
+}
+
+pub(crate) fn notices(to: &mut Connection<'_>, id: &str) -> Result<Notices, Stop> {
+    let [reply] = to.ask([Call::get(format!("{}?embed=tepui", path("apps", id)))])?;
+    let json = found(reply)?.ok_or_else(|| unknown(id))?;
+    let mut notices = Notices::deserialize(&json["tepui"]).map_err(|_| unreadable())?;
+    notices.uncovered_volumes.truncate(UNCOVERED_MAX);
+    Ok(notices)
+}
