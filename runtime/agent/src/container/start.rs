@@ -15,6 +15,7 @@ use super::stop::Stop;
 use super::tombstone;
 use super::tree::{Tree, adopters};
 use super::user::User;
+use super::volumes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::CWD;
 use std::ffi::OsString;
@@ -278,7 +279,9 @@ impl Containers {
                 child,
                 tree,
                 terminal,
-                uncovered_volumes: Vec::new(),
+                uncovered_volumes: parts.root.as_ref().map_or_else(Vec::new, |root| {
+                    volumes::uncovered(&root.image.config.volumes, &spec.mounts)
+                }),
             }),
             Err(error) => {
                 tree.kill(&adopters(std::process::id()))?;

@@ -24,7 +24,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::slice;
 use tepui_core::resources::{Disk, DiskSourceKind, Resource, Resources, Volume};
-use tepui_isolation::spec::Persistent;
+use tepui_isolation::spec::{Mount, Persistent};
 
 /// The directory that contains a disk's persistent volumes, relative to that disk's root directory.
 const VOLUMES: &str = "volumes/roles";
@@ -247,6 +247,21 @@ pub(crate) fn add(
         link_at(sandbox, path, &directory, is_needed, user).map_err(failed)?;
     }
     Ok(())
+}
+
+/// The paths among an image's `declared` volumes that are not at or below one of `mounts`.
+pub(super) fn uncovered(declared: &[String], mounts: &[Mount]) -> Vec<String> {
+    let is_covered = |path: &String| {
+        let path = Path::new("/").join(path);
+        mounts.iter().any(|mount| match mount {
+            Mount::Bind(bind) => path.starts_with(&bind.target),
+            // Whoever mounts a tmpfs there has chosen not to keep the files.
+            Mount::Tmpfs(tmpfs) => path.starts_with(&tmpfs.target),
+            _ => false,
+        })
+    };
+    let paths = declared.iter().filter(|path| !is_covered(path));
+    paths.cloned().collect()
 }
 
 /// Whether two paths refer to the same place in a sandbox, as `data`, `./data` and `data/` do.

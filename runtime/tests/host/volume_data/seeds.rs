@@ -37,7 +37,7 @@ fn a_new_volume_is_filled_from_the_image_once() {
     let mut app = app("/db", &database, "true");
     // Neither the first start nor a later one gives the image's files to this user.
     app["user"] = json!("7");
-    site.deploy(&app);
+    assert_warns_of_logs(&site.deploy(&app));
     let directory = site.directory("/db");
     assert_seeded(&directory);
 
@@ -65,13 +65,14 @@ fn a_new_volume_is_filled_from_the_image_once() {
         })
     };
     let line = format!("busybox su postgres -c 'busybox mkdir -p {DATA}/18/docker'");
-    site.deploy(&json!({
+    let output = site.deploy(&json!({
         "id": "/pod", "volumes": [{ "name": "data", "persistent": { "size": 16 } }],
         "containers": [
             container("sidecar", &image(&registry), "true"),
             container("db", &database, &line),
         ],
     }));
+    assert_warns_of_logs(&output);
     let directory = site.directory("/pod");
     until_exists(&directory.join("18/docker"));
     site.says(&["restart", "/pod", "--yes"]);
