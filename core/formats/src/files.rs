@@ -110,19 +110,30 @@ pub fn write_app(app: &App) -> Value {
     serde_json::from_slice(&bytes).expect("the writer produces JSON")
 }
 
-/// Rewrites `publish`, `allowFrom` and `timeouts` of an app or a pod as the API shows them, so that
-/// a file can be compared with a response. Changes nothing if one of them is invalid.
+/// Rewrites `publish`, `allowFrom`, `timeouts`, `stableIdentity` and `aliases` of an app or a pod
+/// as the API shows them, so that a file can be compared with a response. Changes nothing if one of
+/// them is invalid.
 pub fn normalize_routing(definition: &mut Value) {
     let problems = marathon::read::Problems::default();
     let mut app = App::new(PathId::root());
     marathon::read::apply_routing(&problems.root(definition), &mut app);
+    marathon::read::apply_naming(&problems.root(definition), &mut app);
     let (Ok(mut app), Some(keys)) = (problems.or(app), definition.as_object_mut()) else {
         return;
     };
     app.routing.normalise();
-    let bytes = marathon::write::object(|json| marathon::write::routing::keys(json, &app.routing));
+    let bytes = marathon::write::object(|json| {
+        marathon::write::routing::keys(json, &app.routing);
+        marathon::write::naming::keys(json, &app.naming);
+    });
     let mut written = serde_json::from_slice(&bytes).expect("the writer produces JSON");
-    for key in ["publish", "allowFrom", "timeouts"] {
+    for key in [
+        "publish",
+        "allowFrom",
+        "timeouts",
+        "stableIdentity",
+        "aliases",
+    ] {
         keys.remove(key);
     }
     keys.append(&mut written);

@@ -4,6 +4,7 @@
 //! - Each app has one virtual address. Hosts translate it to the address of a ready instance.
 //! - Each container is in the [`Zone`] of its top-level group. It can connect to its own zone, and
 //!   to the apps that allow its zone.
+//! - Each app has DNS names, which also exist under [`SUFFIX`]. [`View::lookup`] resolves them.
 //!
 //! The app scheduler keeps the authoritative [`View`] in a [`Feed`]. Each host reports its state
 //! with a [`Poll`], receives an [`Update`], and applies it to its own copy of the view.
@@ -14,19 +15,23 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+mod domains;
 mod feed;
+mod lookup;
 mod names;
 mod protocol;
 mod settings;
 mod subnet;
 mod view;
 
+pub use domains::Overlap;
 pub use feed::{Feed, Update, Version};
-pub use names::{Zone, candidates};
+pub use lookup::Lookup;
+pub use names::{SUFFIX, Zone, candidates, split_instance_name};
 pub use protocol::{HostReport, JOIN_NAME, Join, POLL_PATH, POLL_WAIT, Poll};
 pub use settings::{Settings, SettingsError, Tunnel};
 pub use subnet::{Subnet, SubnetError};
-pub use view::{AppEntry, Change, HostEntry, InstanceEntry, View};
+pub use view::{AppEntry, AppNames, Change, HostEntry, InstanceEntry, View};
 
 #[cfg(test)]
 mod tests;

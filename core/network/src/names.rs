@@ -7,6 +7,12 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
+/// The domain under which every name also exists, and whose names never go to outside DNS.
+pub const SUFFIX: &str = "tepui.internal";
+
+/// Before an app's name, this label stands for all of its instances. No app can have this name.
+pub(crate) const ALL_INSTANCES: &str = "tasks";
+
 /// A top-level group, such as `/shop`. The apps that are in no group share the zone `/`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Zone(Arc<str>);
@@ -30,6 +36,15 @@ impl Zone {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// The full DNS name of an alias in this zone: in `/shop`, `my_db` is `my_db.shop`.
+    #[must_use]
+    pub fn full_name(&self, alias: &str) -> String {
+        match self.0.trim_start_matches('/') {
+            "" => alias.into(),
+            group => format!("{alias}.{group}"),
+        }
     }
 }
 
@@ -59,4 +74,17 @@ pub fn candidates(group: &str, name: &str) -> Vec<String> {
 pub(crate) fn full_name(id: &str) -> String {
     let parts: Vec<&str> = id.rsplit('/').filter(|part| !part.is_empty()).collect();
     parts.join(".")
+}
+
+/// Splits the name of an instance, such as `db-2.shop`, into the name of its app and its number.
+#[must_use]
+pub fn split_instance_name(name: &str) -> Option<(String, u32)> {
+    let (label, groups) = name.split_at(name.find('.').unwrap_or(name.len()));
+    let (app, digits) = label.rsplit_once('-')?;
+    let number: u32 = digits.parse().ok()?;
+    // `db-02` and `db-+2` are other names than `db-2`.
+    if format!("{number}") != digits {
+        return None;
+    }
+    Some((format!("{app}{groups}"), number))
 }

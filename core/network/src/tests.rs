@@ -11,13 +11,18 @@ fn app(id: &str, address: u32, allowed: &[&str]) -> Change {
         address,
         allowed: allowed.iter().copied().map(Zone::of_group).collect(),
         is_open: false,
+        names: AppNames::default(),
     };
     Change::App(Arc::from(id), Some(entry))
 }
 
 fn instance(address: [u8; 4], app: &str, is_ready: bool) -> Change {
     let app = Arc::from(app);
-    let entry = InstanceEntry { app, is_ready };
+    let entry = InstanceEntry {
+        app,
+        is_ready,
+        number: None,
+    };
     Change::Instance(u32::from_be_bytes(address), Some(entry))
 }
 
@@ -71,7 +76,10 @@ fn a_name_resolves_to_the_nearest_app_that_admits_the_client() {
         // This app has the same DNS name as /shop/db.
         app("/db.shop", 5, &["/shop"]),
     ]);
-    let resolve = |group, name| view.resolve(group, name).map(|(_, app)| app.address);
+    let resolve = |group, name| match view.lookup(group, name) {
+        Lookup::Addresses(addresses) => Some(addresses[0].to_bits()),
+        Lookup::Unknown | Lookup::Outside => None,
+    };
     assert_eq!(resolve("/shop", "db"), Some(1));
     assert_eq!(resolve("/shop/eu", "DB."), Some(2));
     assert_eq!(resolve("/shop/us", "db"), Some(1));
@@ -81,6 +89,111 @@ fn a_name_resolves_to_the_nearest_app_that_admits_the_client() {
     assert_eq!(resolve("/", "db"), Some(4));
     assert_eq!(resolve("/blog", "db.shop"), None);
     assert_eq!(resolve("/wiki", "db"), None);
+}
+
+fn changed(mut change: Change, edit: impl FnOnce(&mut AppEntry)) -> Change {
+    if let Change::App(_, Some(entry)) = &mut change {
+        edit(entry);
+    }
+    change
+}
+
+/// Checks lines of the form `GROUP NAME ANSWER`, where addresses are given as numbers.
+#[track_caller]
+fn assert_lookups(view: &View, table: &str) {
+    for line in table.lines().filter(|line| !line.trim().is_empty()) {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let answer = match view.lookup(words[0], words[1]) {
+            Lookup::Addresses(all) => all.iter().map(|one| one.to_bits().to_string()).collect(),
+            Lookup::Unknown => Vec::from(["unknown".to_string()]),
+            Lookup::Outside => Vec::from(["outside".to_string()]),
+        };
+        assert_eq!(answer, words[2..], "{line}");
+    }
+}
+
+fn apps_of_several_groups(is_strict: bool) -> View {
+    let open = |change| changed(change, |entry| entry.is_open = true);
+    let apps = [
+        app("/shop/db", 1, &["/wiki"]),
+        open(app("/dev/api", 2, &[])),
+        open(app("/billing/api", 3, &[])),
+        app("/com/example", 4, &[]),
+        app("/example.org.blog", 5, &["/blog"]),
+        app("/internal/ec2/host", 6, &[]),
+        app("/db.shop", 7, &["/wiki"]),
+    ];
+    view_of(&apps.map(|app| changed(app, |entry| entry.names.is_strict = is_strict)))
+}
+
+#[test]
+fn names_under_the_suffix_never_leave_the_cluster() {
+    for is_strict in [false, true] {
+        let table = "
+            /shop db.shop.tepui.internal 1
+            /wiki DB.shop.tepui.internal. 1
+            /blog api.dev.tepui.internal 2
+            /blog db.shop.tepui.internal unknown
+            /shop db.tepui.internal unknown
+            /shop tepui.internal unknown
+            /shop new.shop.tepui.internal.corp.example unknown
+            /shop host.ec2.internal outside
+            /shop metadata.google.internal outside
+            /shop nottepui.internal outside";
+        assert_lookups(&apps_of_several_groups(is_strict), table);
+    }
+}
+
+#[test]
+fn strict_names_neither_leak_nor_capture_outside_names() {
+    let table = "
+        /shop db.shop 1
+        /blog db.shop unknown
+        /blog other.shop outside
+        /dev api.dev 2
+        /shop api.dev outside
+        /shop api.billing 3
+        /shop example.com outside
+        /blog example.org outside";
+    assert_lookups(&apps_of_several_groups(true), table);
+    let as_in_0_3 = "
+        /blog db.shop outside
+        /shop api.dev 2
+        /shop tasks.db.shop outside
+        /blog example.org 5";
+    assert_lookups(&apps_of_several_groups(false), as_in_0_3);
+}
+
+#[test]
+fn instances_and_aliases_have_names() {
+    let db = changed(app("/shop/eu/db", 1, &["/blog"]), |entry| {
+        entry.names.has_identity = true;
+        entry.names.aliases.insert("my_db".into());
+    });
+    let numbered = |address, number| {
+        let entry = InstanceEntry {
+            app: Arc::from("/shop/eu/db"),
+            is_ready: false,
+            number: Some(number),
+        };
+        Change::Instance(address, Some(entry))
+    };
+    let mut view = view_of(&[db, numbered(10, 0), numbered(12, 2)]);
+    let table = "
+        /shop/eu db-0 10
+        /shop db-2.eu 12
+        /blog db-2.eu.shop.tepui.internal 12
+        /wiki db-2.eu.shop.tepui.internal unknown
+        /shop db-1.eu.shop unknown
+        /shop/eu db-02 unknown
+        /shop/eu tasks.db 10 12
+        /blog tasks.db.eu.shop.tepui.internal 10 12
+        /shop/us my_db 1
+        /blog my_db.shop.tepui.internal 1
+        /blog my_db.shop outside";
+    assert_lookups(&view, table);
+    view.apply(&app("/shop/eu/db", 1, &[]));
+    assert_lookups(&view, "/shop my_db unknown\n/shop/eu db-0 unknown");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Everything that a host needs in order to route, filter and resolve names.
 
 use crate::names::full_name;
-use crate::{Settings, Subnet, Zone, candidates};
+use crate::{Settings, Subnet, Zone};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -29,6 +29,22 @@ pub struct AppEntry {
     pub allowed: BTreeSet<Zone>,
     /// Whether all zones may connect.
     pub is_open: bool,
+    /// How the app's names resolve. Release 0.3.0 neither sends nor reads this.
+    #[serde(default)]
+    pub names: AppNames,
+}
+
+/// Which DNS names an app has besides its own, and whom they are visible to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppNames {
+    /// Further names within the app's zone.
+    pub aliases: BTreeSet<String>,
+    /// Whether each instance has a name with its number.
+    pub has_identity: bool,
+    /// Whether the rules of the 0.4 defaults apply to containers of other zones. `*` then gives
+    /// them no name that may be a public domain, and those that are not admitted get no answer
+    /// from outside DNS either.
+    pub is_strict: bool,
 }
 
 impl AppEntry {
@@ -52,6 +68,9 @@ pub struct InstanceEntry {
     pub app: Arc<str>,
     /// Whether the instance gets new connections to the app's virtual address.
     pub is_ready: bool,
+    /// The instance's number, if it has an identity. Release 0.3.0 neither sends nor reads this.
+    #[serde(default)]
+    pub number: Option<u32>,
 }
 
 /// A change of a [`View`]. `None` removes the entry.
@@ -80,6 +99,9 @@ pub struct View {
     by_name: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// The addresses of each app's instances.
     by_app: BTreeMap<Arc<str>, BTreeSet<u32>>,
+    /// The ids of the apps with each alias, by its full name.
+    #[serde(default)]
+    by_alias: BTreeMap<String, BTreeSet<Arc<str>>>,
 }
 
 impl View {
@@ -164,23 +186,19 @@ impl View {
         }
     }
 
-    /// The id and the entry of the app that a container of `group` reaches under the DNS name
-    /// `name`.
-    ///
-    /// Apps that do not admit the container are skipped, so they cannot hide a public domain such
-    /// as `example.shop` from other groups.
-    #[must_use]
-    pub fn resolve(&self, group: &str, name: &str) -> Option<(&Arc<str>, &AppEntry)> {
-        let client = Zone::of_group(group);
-        for candidate in candidates(group, name) {
-            let ids = self.by_name.get(&candidate).into_iter().flatten();
-            let admitting = ids.filter(|id| self.apps[*id].admits(id, &client));
-            // Prefer the container's own zone, so that another group cannot take over the name.
-            if let Some(id) = admitting.min_by_key(|id| Zone::of_app(id) != client) {
-                return Some((id, &self.apps[id]));
-            }
+    pub(crate) fn with_name(&self, name: &str) -> impl Iterator<Item = &Arc<str>> + use<'_> {
+        self.by_name.get(name).into_iter().flatten()
+    }
+
+    pub(crate) fn with_alias(&self, name: &str) -> impl Iterator<Item = &Arc<str>> + use<'_> {
+        self.by_alias.get(name).into_iter().flatten()
+    }
+
+    fn index_aliases(&mut self, id: &Arc<str>, app: Option<&AppEntry>, is_member: bool) {
+        for alias in app.iter().flat_map(|app| &app.names.aliases) {
+            let name = Zone::of_app(id).full_name(alias);
+            index(&mut self.by_alias, name, id, is_member);
         }
-        None
     }
 
     /// Applies a change. Returns whether the view differs afterwards.
@@ -192,7 +210,10 @@ impl View {
             Change::Host(subnet, host) => set(&mut self.hosts, subnet, host.as_ref()) != *host,
             Change::App(id, app) => {
                 index(&mut self.by_name, full_name(id), id, app.is_some());
-                set(&mut self.apps, id, app.as_ref()) != *app
+                let before = set(&mut self.apps, id, app.as_ref());
+                self.index_aliases(id, before.as_ref(), false);
+                self.index_aliases(id, app.as_ref(), true);
+                before != *app
             }
             Change::Instance(address, instance) => {
                 let before = set(&mut self.instances, address, instance.as_ref());

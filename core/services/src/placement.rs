@@ -124,8 +124,8 @@ impl UpgradeLimits {
         };
         // With equal limits, no task could be either killed or launched.
         if limits.min_healthy == limits.capacity {
-            if app.is_resident() {
-                // An extra task would need an extra volume, so allow one task to be down instead.
+            if app.is_resident() || app.naming.has_identity {
+                // An extra task would need an extra volume or number, so allow one to be down.
                 limits.min_healthy = limits.min_healthy.saturating_sub(1);
             } else {
                 limits.allows_one_more = true;

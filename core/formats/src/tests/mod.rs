@@ -1,4 +1,5 @@
 mod jobs;
+mod naming;
 mod network;
 mod routing;
 mod short;

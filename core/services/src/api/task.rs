@@ -68,6 +68,10 @@ pub struct Task {
     pub check: Option<CheckResult>,
     /// The status of each container of a pod. `reported` then combines their states.
     pub containers: Vec<ContainerStatus>,
+    /// The number of the instance, if the app's instances have an identity. No other task of the
+    /// app has it.
+    #[serde(default)]
+    pub number: Option<u32>,
 }
 
 /// Why a task is killed.

@@ -8,6 +8,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::resources::Role;
+use tepui_network::{Overlap, SUFFIX};
 use tepui_workload::VolumeSource;
 
 /// The maximum number of hints for one request.
@@ -40,6 +41,7 @@ impl Draft<'_> {
             .into_iter()
             .chain(self.unknown_dependencies())
             .chain(self.wanted().flat_map(mounts_beside_volumes))
+            .chain(self.public_names())
             .map(Hint::from)
             .chain(self.shared_ports());
         hints.take(HINTS_MAX).collect()
@@ -70,6 +72,45 @@ impl Draft<'_> {
                 )
             })
         })
+    }
+
+    /// Returns hints about apps whose names outside DNS may have too, if they join the cluster
+    /// network or change who may connect.
+    fn public_names(&self) -> Vec<String> {
+        let is_strict = self.config.defaults.has_0_4();
+        let mut hints = Vec::new();
+        let mut has_general_hint = false;
+        for app in self.wanted().filter(|app| app.network.is_cluster()) {
+            let routing = &app.routing;
+            let is_known = self.catalog.app(&app.id).is_some_and(|before| {
+                let had = &before.app.routing;
+                before.app.network.is_cluster()
+                    && (had.is_open, &had.allowed) == (routing.is_open, &routing.allowed)
+            });
+            let name = app.id.reversed();
+            if is_known || Overlap::of(&name) == Overlap::None {
+                continue;
+            }
+            let effect = if routing.is_open && is_strict {
+                "and groups that only \"*\" allows get that domain instead of the app"
+            } else if routing.is_open {
+                "which the app now hides from all groups"
+            } else if !routing.allowed.is_empty() {
+                "which the app hides from the groups that it allows"
+            } else if has_general_hint {
+                // All apps of a group have the same top-level domain, so one hint is enough.
+                continue;
+            } else {
+                has_general_hint = true;
+                "which the app can hide from containers"
+            };
+            hints.push(format!(
+                "{}: its name {name} may also be a public domain, {effect}. Between groups, use \
+                 {name}.{SUFFIX}.",
+                app.id
+            ));
+        }
+        hints
     }
 
     /// Returns a hint for each app in the draft that has the same service port as another app.

@@ -1,8 +1,8 @@
 //! The definition of an app.
 
 use super::{
-    Autoscale, Backoff, BackupPolicy, HealthCheck, KillSelection, PathId, Pod, ReadinessCheck,
-    Rollout, Routing, UnreachableStrategy, UpgradeStrategy,
+    Autoscale, Backoff, BackupPolicy, HealthCheck, KillSelection, Naming, PathId, Pod,
+    ReadinessCheck, Rollout, Routing, UnreachableStrategy, UpgradeStrategy,
 };
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -29,7 +29,7 @@ pub const SECRET_RESTART_LABEL: &str = "TEPUI_RESTART_ON_SECRET_CHANGE";
 pub(crate) const LABEL_BYTES_MAX: usize = 512;
 
 /// An app. Changing any field from `id` to `every_agent` replaces its tasks, and so does changing
-/// `linux`, `tty`, `secrets`, `check`, `limits`, `has_group_role` or `pod`.
+/// `linux`, `tty`, `secrets`, `check`, `limits`, `has_group_role`, `pod` or `naming`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct App {
     /// The id.
@@ -134,6 +134,9 @@ pub struct App {
     /// The schedule on which the volumes are copied to another host.
     #[serde(default)]
     pub backup: Option<BackupPolicy>,
+    /// The app's aliases, and whether its instances have an identity.
+    #[serde(default)]
+    pub naming: Naming,
 }
 
 impl App {
@@ -232,6 +235,7 @@ impl App {
             pod: None,
             routing: Routing::default(),
             backup: None,
+            naming: Naming::default(),
         }
     }
 
@@ -401,6 +405,7 @@ impl App {
             pod,
             routing: _,
             backup: _,
+            naming,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)
@@ -408,7 +413,7 @@ impl App {
             && (accepted_roles, *every_agent) == (&self.accepted_roles, self.every_agent)
             && (linux, *tty, secrets) == (&self.linux, self.tty, &self.secrets)
             && (check, limits, pod) == (&self.check, &self.limits, &self.pod)
-            && *has_group_role == self.has_group_role
+            && (*has_group_role, naming) == (self.has_group_role, &self.naming)
             && same_members(constraints, &self.constraints)
             && *health_checks == self.health_checks
             && other.custom_executor() == self.custom_executor()

@@ -26,6 +26,13 @@ impl UpgradeStrategy {
         maximum_over_capacity: Ratio::ZERO,
     };
 
+    /// The strategy of apps whose instances have an identity. Such an app cannot have an extra
+    /// task, so one instance at a time is not ready.
+    pub const ONE_AT_A_TIME: UpgradeStrategy = UpgradeStrategy {
+        minimum_health_capacity: Ratio::ONE,
+        maximum_over_capacity: Ratio::ZERO,
+    };
+
     /// How many of an app's `instances` must stay healthy during a rolling update.
     #[must_use]
     pub fn min_healthy(self, instances: usize) -> usize {

@@ -197,6 +197,7 @@ impl App {
             disk_constraints: _,
             has_group_role: _,
             routing: _,
+            naming: _,
             backup,
             pod,
         } = self;

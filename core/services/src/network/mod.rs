@@ -24,7 +24,10 @@ use tepui_core::ids::TaskId;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
-use tepui_network::{AppEntry, Change, Feed, InstanceEntry, Settings, Subnet, View, Zone};
+use tepui_network::{
+    AppEntry, AppNames, Change, Feed, InstanceEntry, Settings, Subnet, View, Zone,
+};
+use tepui_workload::Defaults;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ClusterNetwork {
@@ -44,6 +47,9 @@ pub struct ClusterNetwork {
     claims: BTreeMap<u32, BTreeMap<(Wall, TaskId), InstanceEntry>>,
     /// The tasks whose kill waits until the hosts have applied this number of changes.
     draining: BTreeMap<TaskId, u64>,
+    /// See [`AppNames::is_strict`].
+    #[serde(default)]
+    has_strict_names: bool,
 }
 
 #[cfg(test)]
@@ -80,6 +86,11 @@ impl ClusterNetwork {
             }
         }
         Ok(network)
+    }
+
+    /// Sets the defaults with which apps are published. Call this before the first one is.
+    pub fn set_defaults(&mut self, defaults: Defaults) {
+        self.has_strict_names = defaults.has_0_4();
     }
 
     /// Writes the entries that [`Self::restore`] reads.
@@ -172,6 +183,7 @@ impl ClusterNetwork {
             address,
             allowed: BTreeSet::new(),
             is_open: false,
+            names: self.names_of(latest),
         };
         if let Some(app) = latest {
             let allowed = app.routing.allowed.iter();
@@ -180,6 +192,15 @@ impl ClusterNetwork {
         }
         self.feed
             .publish(Change::App(id.as_str().into(), Some(entry)));
+    }
+
+    fn names_of(&self, latest: Option<&App>) -> AppNames {
+        let naming = latest.map(|app| app.naming.clone()).unwrap_or_default();
+        AppNames {
+            aliases: naming.aliases,
+            has_identity: naming.has_identity,
+            is_strict: self.has_strict_names,
+        }
     }
 
     /// Returns the app's virtual address, and assigns one if it has none. `None` if all are in
@@ -232,6 +253,7 @@ impl ClusterNetwork {
             let entry = InstanceEntry {
                 app: Arc::from(task.app_id().as_str()),
                 is_ready: task.accepts_traffic(),
+                number: task.number,
             };
             let claims = self.claims.entry(address).or_default();
             claims.insert((task.staged_at, task_id.clone()), entry);

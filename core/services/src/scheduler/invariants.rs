@@ -4,6 +4,7 @@ use super::Services;
 use crate::api::ActionKind;
 use crate::definition::PathId;
 use crate::deployments::Running;
+use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -59,7 +60,18 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
         cost: Cost::Linear,
         holds: network_matches_tasks,
     },
+    Invariant {
+        id: "services.numbers-are-unique",
+        why: "No two tasks of an app have the same number, even while one of them is stopping, and \
+              a task has the number of its volume.",
+        cost: Cost::Linear,
+        holds: numbers_are_unique,
+    },
 ];
+
+fn numbers_are_unique(state: &Services) -> Result<(), String> {
+    state.services.values().try_for_each(Service::check_numbers)
+}
 
 /// Checks the incrementally published view of the cluster network against the tasks.
 fn network_matches_tasks(state: &Services) -> Result<(), String> {
@@ -81,8 +93,8 @@ fn network_matches_tasks(state: &Services) -> Result<(), String> {
     }
     for (address, instance) in view.instances() {
         let task = newest.remove(&address);
-        let actual = task.map(|task| (task.app_id().as_str(), task.accepts_traffic()));
-        if actual != Some((&*instance.app, instance.is_ready)) {
+        let actual = task.map(|task| (task.app_id().as_str(), task.accepts_traffic(), task.number));
+        if actual != Some((&*instance.app, instance.is_ready, instance.number)) {
             return Err(format!(
                 "{address} is published as {instance:?}, but is {actual:?}"
             ));

@@ -1,5 +1,7 @@
 //! Connects the cluster network and ingress to requests, deployments and tasks.
 
+mod naming;
+
 use super::{Services, Turn};
 use crate::Writes;
 use crate::api::{AppDifference, Change, Error, Event, Problem, RoutingRequest};
@@ -150,6 +152,7 @@ impl Services {
     /// write.
     pub(super) fn restore_network_view(&mut self) {
         let network = &mut self.shared.network;
+        network.set_defaults(self.shared.config.defaults);
         if network.settings().is_none() {
             return;
         }
@@ -218,7 +221,8 @@ impl Services {
         }
     }
 
-    /// Rejects a change that needs a disabled or full network, or takes another app's domain.
+    /// Rejects a change that needs a disabled or full network, or takes another app's domain or
+    /// name.
     pub(super) fn check_routing(&self, change: &Change, proposal: &Proposal) -> Result<(), Error> {
         // Restoring an app must always be possible. `why` then explains what is not served.
         if matches!(
@@ -274,6 +278,9 @@ impl Services {
                  domain."
             );
             report(&id, &format!("/publish({index})"), why);
+        }
+        for refusal in self.naming_refusals(proposal) {
+            report(refusal.app, refusal.path, refusal.why);
         }
         if problems.is_empty() {
             Ok(())

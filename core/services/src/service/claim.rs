@@ -85,7 +85,7 @@ impl Service {
             // The replacement of a task that a user moves waits for its target agent.
             self.missing.saturating_sub(self.move_targets().len())
         } else {
-            self.missing - self.next_idle().len()
+            self.missing - self.next_volumes().len()
         };
         let prescribed = shared.prescribed.get(&self.id);
         if prescribed.is_some_and(|agents| !agents.is_empty()) {
@@ -117,7 +117,7 @@ impl Service {
         if queued.needs.volumes.is_empty() {
             return shortfalls;
         }
-        for (key, agent) in self.next_idle() {
+        for (key, agent) in self.next_volumes() {
             if self.lacks_capacity(&key)
                 && census.matches(&agent)
                 && let Some(more) = pool.shortfall(&key, &agent.id, &queued.needs)

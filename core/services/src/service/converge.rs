@@ -7,7 +7,7 @@
 //! - A task is launched only while fewer than `capacity(n)` tasks exist. A task exists until it has
 //!   stopped, not until its kill is sent.
 //! - If both limits are equal, no task could be replaced, so one more task may exist. An app with
-//!   persistent volumes allows one fewer ready task instead.
+//!   persistent volumes or an [identity](super::identity) allows one fewer ready task instead.
 
 use super::tasks::{Class, Condition, empty_census};
 use super::{Context, Service};
@@ -47,6 +47,11 @@ impl Service {
         let app = &*active.app;
         let is_finished = if app.every_agent && app.instances > 0 {
             self.converge_every_agent(app, cx)
+        } else if app.naming.has_identity {
+            self.converge_numbers(cx);
+            let is_finished = self.converge_instances(app, cx);
+            self.missing = self.missing.min(self.free_number_count());
+            is_finished
         } else {
             self.converge_instances(app, cx)
         };
@@ -180,6 +185,7 @@ impl Service {
         let is_not_running =
             |c: Class| c.condition > Condition::Ending && c.condition < Condition::Running;
         limit -= self.kill_some(limit, |c| is_old(c) && is_not_running(c), order, cause, cx);
+        limit -= self.kill_never_ready(is_old, limit, cx);
         // An old task that is not healthy may still handle some requests, so it is kept until a new
         // one is ready in its place.
         let is_failing = |c: Class| is_old(c) && c.condition == Condition::Running;
@@ -200,8 +206,8 @@ impl Service {
     /// step's budget. Returns how many it killed.
     ///
     /// A task is less useful the further it is from being ready, and `order` breaks ties by age.
-    /// The budget limits the launches and kills of one scheduler step, so that the step stays
-    /// small.
+    /// With an identity, the highest number goes first instead. The budget limits the launches and
+    /// kills of one scheduler step, so that the step stays small.
     pub(super) fn kill_some(
         &mut self,
         count: usize,
@@ -212,7 +218,12 @@ impl Service {
     ) -> usize {
         let count = count.min(*cx.budget);
         for killed in 0..count {
-            let Some(task_id) = self.tasks.victim(&filter, order) else {
+            let victim = if self.has_identity() {
+                self.numbered_victim(&filter)
+            } else {
+                self.tasks.victim(&filter, order)
+            };
+            let Some(task_id) = victim else {
                 return killed;
             };
             self.kill(&task_id, cause, cx);

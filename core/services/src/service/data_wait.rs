@@ -75,7 +75,7 @@ impl Service {
         if self.missing == 0 || !self.delay_left(now).is_zero() {
             return Vec::new();
         }
-        let idle = self.next_idle().into_iter();
+        let idle = self.next_volumes().into_iter();
         let unoffered = idle.filter(|(key, _)| !self.lacks_capacity(key));
         unoffered.map(|(_, agent)| agent).collect()
     }
@@ -133,7 +133,7 @@ impl Service {
     ///
     /// [`Self::data_wait`] uses the list to warn operators if one of these agents is absent.
     fn needed_volumes(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
-        let mut needed = self.next_idle();
+        let mut needed = self.next_volumes();
         for task in self.tasks.all().values() {
             let is_unwanted = matches!(task.kill, Some(KillCause::Scaled | KillCause::Removed));
             if let Some(key) = &task.reservation

@@ -2,7 +2,7 @@
 
 use super::claim::Pace;
 use super::tasks::empty_census;
-use super::{Context, Service, Shared, Timer, pod, record, spec};
+use super::{Context, Service, Shared, Timer, names, pod, record, spec};
 use crate::api::{Event, Health, Task};
 use crate::definition::{App, Definition, Version};
 use alloc::boxed::Box;
@@ -146,6 +146,9 @@ impl Service {
         // afterwards shows that something was launched.
         let before = *cx.budget;
         let is_enlarged = self.enlarge_reservations(&queued.needs, cx);
+        if self.numbers_volumes(&cx.shared.config) {
+            self.number_volumes(cx);
+        }
         let on_volumes = self.relaunch(&active, &queued.needs, cx);
         let mut count = if active.app.every_agent {
             offers.len()
@@ -204,11 +207,15 @@ impl Service {
                 Some(Reason::UnfulfilledConstraint)
             }
         };
+        let numbers = self.new_numbers(count.min(before), &cx.shared.config);
+        let count = numbers.as_ref().map_or(count.min(before), Vec::len);
+        let mut numbers = numbers.into_iter().flatten();
+        let numbered_volumes = self.volume_numbers.len();
         let id = self.id.clone();
         let demand = Demand {
             exclude: &exclude,
             claim: Some(id.as_str()),
-            ..Demand::new(&queued.needs, count.min(before))
+            ..Demand::new(&queued.needs, count)
         };
         let mut outdated_census = self.census_of_outdated(definition);
         let pool = &mut cx.shared.pool;
@@ -226,7 +233,7 @@ impl Service {
             }
             let task_id = self.new_task_id(cx.shared);
             if queued.needs.volumes.is_empty() {
-                self.launch(task_id, definition, &placement, None, cx);
+                self.launch(task_id, definition, &placement, None, numbers.next(), cx);
                 continue;
             }
             // Use the task's id as the reservation's key. The id contains the app's name, so the
@@ -238,8 +245,15 @@ impl Service {
                     .pool
                     .reserve(placement, &queued.needs, &key, principal)
             {
-                self.launch(task_id, definition, &reserved, Some(key), cx);
+                let number = numbers.next();
+                if let Some(number) = number {
+                    self.volume_numbers.insert(Arc::clone(&key), number);
+                }
+                self.launch(task_id, definition, &reserved, Some(key), number, cx);
             }
+        }
+        if self.volume_numbers.len() > numbered_volumes {
+            self.store(cx);
         }
         before - *cx.budget
     }
@@ -271,7 +285,7 @@ impl Service {
         if needs.volumes.is_empty() {
             return 0;
         }
-        let idle = self.next_idle();
+        let idle = self.next_volumes();
         for (key, agent) in &idle {
             if cx.shared.pool.is_spent() {
                 break;
@@ -290,7 +304,15 @@ impl Service {
                 && let Some(placement) = cx.shared.pool.reuse(key, &agent.id, needs)
             {
                 let task_id = self.new_task_id(cx.shared);
-                self.launch(task_id, active, &placement, Some(Arc::clone(key)), cx);
+                let number = self.number_of(key);
+                self.launch(
+                    task_id,
+                    active,
+                    &placement,
+                    Some(Arc::clone(key)),
+                    number,
+                    cx,
+                );
             }
         }
         idle.len()
@@ -310,13 +332,15 @@ impl Service {
     }
 
     /// Launches one task or pod instance at `placement`, on the volumes of `reservation` if given.
-    /// The task is stored in the same step, so it never runs without a record.
+    /// The task is stored in the same step, so it never runs without a record. `number` is that of
+    /// the instance or of its volumes.
     fn launch(
         &mut self,
         task_id: TaskId,
         definition: &Arc<Definition>,
         placement: &Placement,
         reservation: Option<Arc<str>>,
+        number: Option<u32>,
         cx: &mut Context<'_>,
     ) {
         let app = &definition.app;
@@ -341,6 +365,7 @@ impl Service {
             is_evacuating: false,
             is_misplaced: false,
             reservation,
+            number: number.filter(|_| self.numbers_tasks()),
             check: None,
             containers: pod::staged(app, cx.now.wall),
         });
@@ -357,6 +382,7 @@ impl Service {
         if let Some(mut group) = pod::group(&task, &cx.shared.config) {
             for member in &mut group.members {
                 member.spec.labels.extend_from_slice(&pins);
+                names::add(&mut member.spec, app, number);
             }
             if app.network.is_cluster() {
                 group.network = cx.shared.joining_network(&self.id);
@@ -369,6 +395,7 @@ impl Service {
         } else {
             let mut spec = spec::task(&task, &cx.shared.config);
             spec.labels.extend(pins);
+            names::add(&mut spec, app, number);
             if app.network.is_cluster() {
                 spec.join_cluster_network(cx.shared.joining_network(&self.id));
             }

@@ -291,6 +291,9 @@ impl Service {
         {
             self.stop_reservation(key, cx);
         }
+        if cause == KillCause::Scaled {
+            self.give_up_number(&task, cx);
+        }
         self.stop_checks(&task, cx.shared);
         self.set_deadline(&task, cx.now, cx.shared);
         cx.shared

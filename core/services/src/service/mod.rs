@@ -16,9 +16,11 @@ mod drain;
 mod every_agent;
 mod held;
 mod hosts;
+mod identity;
 mod launch;
 mod lifecycle;
 mod moves;
+mod names;
 mod placement;
 mod pod;
 mod proven;
@@ -120,6 +122,12 @@ pub struct Service {
     resize: resize::ResizeState,
     #[serde(default)]
     data_hold: Option<DataHold>,
+    /// The number of the instance that each reservation belongs to. It may still list reservations
+    /// that were detached, so read it with [`Service::number_of`].
+    #[serde(default)]
+    volume_numbers: BTreeMap<Arc<str>, u32>,
+    #[serde(default)]
+    number_order: identity::NumberOrder,
 }
 
 impl Service {
@@ -151,6 +159,8 @@ impl Service {
             moves: BTreeMap::new(),
             resize: resize::ResizeState::default(),
             data_hold: None,
+            volume_numbers: BTreeMap::new(),
+            number_order: identity::NumberOrder::default(),
         }
     }
 
@@ -189,7 +199,7 @@ impl Service {
         let secrets = (&self.secrets, &self.secret_state);
         let scaling = (self.scaled, &self.reporters);
         let delay = (self.delay.map(Delay::stored), self.crash_loop());
-        let reservations = &self.reservations;
+        let reservations = (&self.reservations, &self.volume_numbers, &self.number_order);
         let vacant = self.vacancies.keys();
         format!("{versions:?} {secrets:?} {scaling:?} {delay:?} {reservations:?} {vacant:?}")
     }
@@ -256,6 +266,7 @@ impl Service {
             cx.archive.release(&self.id, before.version, cx.step);
         }
         self.adapt_autoscaling(before.as_deref());
+        self.review_number_order();
         let config = |definition: &Arc<Definition>| definition.last_config_change_at;
         if before.as_ref().map(config) != self.active.as_ref().map(config) {
             self.on_new_config(before, cx);

@@ -8,6 +8,7 @@ use crate::definition::{Definition, KillSelection};
 use crate::placement::{AppPlacement, Instance, Reservation};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use tepui_core::time::{Now, Time, Wall};
 
 impl Service {
@@ -130,7 +131,10 @@ impl Service {
         if selection == KillSelection::YoungestFirst {
             tasks.reverse();
         }
-        tasks.sort_by_key(|task| Class::of(task));
+        if self.has_identity() {
+            tasks.sort_by_key(|task| Reverse(task.number));
+        }
+        tasks.sort_by_key(|task| (!self.is_surplus_number(task.number), Class::of(task)));
         tasks
     }
 
@@ -150,6 +154,7 @@ impl Service {
         });
         let mut all: Vec<Reservation> = attached.chain(idle).collect();
         all.sort_by_key(|reservation| self.rank_of(&reservation.key));
+        all.retain(|reservation| !self.is_surplus_number(self.number_of(&reservation.key)));
         all
     }
 }

@@ -2,6 +2,7 @@
 
 use super::approval::UnapprovedRecord;
 use super::backoff::Delay;
+use super::identity::NumberOrder;
 use super::secret_rollback::SecretState;
 use super::{Context, Service, Shared};
 use crate::api::{ContainerStatus, FailedDeployment, Failure, Health, KillCause, Task};
@@ -45,6 +46,10 @@ struct ServiceRecord {
     unapproved: Option<UnapprovedRecord>,
     #[serde(default)]
     secret_state: SecretState,
+    #[serde(default)]
+    volume_numbers: BTreeMap<Arc<str>, u32>,
+    #[serde(default)]
+    number_order: NumberOrder,
 }
 
 /// The stored form of a [`Task`].
@@ -73,6 +78,8 @@ struct TaskRecord<'a> {
     check: Option<CheckResult>,
     #[serde(default)]
     containers: Cow<'a, [ContainerStatus]>,
+    #[serde(default)]
+    number: Option<u32>,
 }
 
 #[cfg(test)]
@@ -104,6 +111,7 @@ pub(super) fn store_task(task: &Task, writes: &mut Writes) {
         awaits_min_uptime: task.awaits_min_uptime,
         check: task.check,
         containers: Cow::Borrowed(&task.containers),
+        number: task.number,
     };
     writes.put(key(TASK, &task.id), wire::encode(&record));
 }
@@ -192,6 +200,7 @@ impl TaskRecord<'_> {
             reservation: self.reservation,
             check: self.check,
             containers: self.containers.into_owned(),
+            number: self.number,
         }
     }
 }
@@ -231,6 +240,8 @@ impl Service {
             reporters: self.reporters.clone(),
             unapproved: self.unapproved.as_ref().map(UnapprovedRecord::of),
             secret_state: self.secret_state.clone(),
+            volume_numbers: self.volume_numbers.clone(),
+            number_order: self.number_order.clone(),
         };
         writes.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -265,6 +276,8 @@ pub fn restore(
             .unapproved
             .and_then(|stored| stored.load(&id, archive));
         service.secret_state = record.secret_state;
+        service.volume_numbers = record.volume_numbers;
+        service.number_order = record.number_order;
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);
     }

@@ -256,7 +256,7 @@ impl Service {
         // Prefer to use the space for a reservation that the app already has on this agent.
         // Consider a new instance only if no such reservation needs it.
         let mut candidates = self.undersized_reservations();
-        let idle = self.next_idle();
+        let idle = self.next_volumes();
         let unplaced = self.missing - idle.len();
         candidates.extend(idle.into_iter().map(|(key, on)| (key, on, whole.clone())));
         candidates.retain(|(key, on, _)| on.id == agent.id && self.resize.cramped.contains(key));

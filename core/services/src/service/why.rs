@@ -79,7 +79,9 @@ impl Service {
             explanation.sentence = why;
         } else if !delay_left.is_zero() {
             explanation.sentence = self.why_delayed(delay_left);
-        } else if let Some((key, agent)) = self.reservations.idle().next() {
+        } else if let Some((key, agent)) = self.reservations.idle().next()
+            && !self.is_surplus_number(self.number_of(key))
+        {
             let host = &agent.hostname;
             explanation.sentence = match census.matches(agent) {
                 true if self.lacks_capacity(key) => format!(

@@ -1,5 +1,8 @@
 //! Tests the addresses and instances on the cluster network, and the kills that wait for hosts.
 
+mod identity;
+mod names;
+
 use super::network_hosts::{poll, settings, with_hosts};
 use super::*;
 use core::net::Ipv4Addr;

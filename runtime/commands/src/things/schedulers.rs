@@ -346,7 +346,9 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         "load",
         lines(progress.autoscale.iter().map(Autoscale::text)),
     );
-    let instances = view.instances.iter().map(|one| {
+    let mut instances = Vec::from_iter(&view.instances);
+    instances.sort_by_key(|one| one.service.identity.as_ref().map(|own| own.number));
+    let instances = instances.into_iter().map(|one| {
         let endpoints = one.service.endpoints.join(" ");
         let place = if endpoints.is_empty() {
             &one.host
@@ -361,7 +363,14 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
             .collect::<Vec<_>>()
             .join(", ");
         let id = shown_id(session, &one.id);
-        joined(&[&id, &one.status(), place, &containers, one.note()])
+        joined(&[
+            one.name(),
+            &id,
+            &one.status(),
+            place,
+            &containers,
+            one.note(),
+        ])
     });
     facts.add("instances", lines(instances));
     if view.instance_count > SHOWN {

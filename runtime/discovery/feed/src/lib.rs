@@ -32,9 +32,9 @@ pub struct Start {
 /// Changes of the apps, and of this host's containers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Changes {
-    /// Whether `apps` replace all previous apps.
+    /// Whether `apps` replace all previous apps and instances.
     pub replaces_apps: bool,
-    /// The changes of apps, in order.
+    /// The changes of apps and their instances, in order.
     pub apps: Vec<Change>,
     /// The group of the container with each address. `None` removes the container.
     pub containers: BTreeMap<Ipv4Addr, Option<String>>,

@@ -21,13 +21,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_name_feed::{Changes, Start};
-use tepui_network::View;
+use tepui_network::{Lookup, View};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-/// How long clients may cache an answer. An app keeps its address, so this only matters when a
-/// nearer app takes over a name.
+/// How long clients may cache an answer. An app keeps its address, but an instance gets another one
+/// with each start.
 const TTL_SECONDS: u32 = 5;
 
 /// How often the server checks whether it was replaced.
@@ -82,19 +82,28 @@ impl Authority for Arc<RwLock<Names>> {
         if query.class != wire::INTERNET || query.name.is_empty() {
             return None;
         }
-        let code = match names.apps.resolve(group, &query.name) {
-            Some((_, app)) => {
+        let code = match names.apps.lookup(group, &query.name) {
+            Lookup::Addresses(addresses) => {
                 if matches!(query.kind, wire::A | wire::ANY) {
-                    response.add(Section::Answer, None, &Data::Address(app.address().into()));
+                    add_addresses(&addresses, response);
                 }
                 Code::NoError
             }
-            None if query.name.contains('.') => return None,
-            // Public resolvers have no such name, and would only delay the answer.
-            None => Code::NoSuchName,
+            Lookup::Unknown => Code::NoSuchName,
+            Lookup::Outside => return None,
         };
         response.flags |= wire::AUTHORITATIVE;
         Some(code)
+    }
+}
+
+fn add_addresses(addresses: &[Ipv4Addr], response: &mut Response<'_>) {
+    for address in addresses {
+        if !response.add(Section::Answer, None, &Data::Address((*address).into())) {
+            // The client repeats its query over TCP.
+            response.flags |= wire::TRUNCATED;
+            return;
+        }
     }
 }
 

@@ -240,6 +240,21 @@ pub struct Service {
     /// The containers of a pod instance. Empty for an app.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub containers: Vec<Container>,
+    /// Set if the app has `stableIdentity`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<InstanceIdentity>,
+}
+
+/// The number and the names that an instance keeps through restarts.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InstanceIdentity {
+    pub number: u32,
+    /// The name with the number, such as `db-0`.
+    pub name: String,
+    /// `None` if the app is not on the cluster network.
+    #[serde(alias = "dnsName")]
+    pub dns_name: Option<String>,
 }
 
 pub(super) fn status(state: &str, healthy: Option<bool>) -> String {
@@ -251,6 +266,12 @@ pub(super) fn status(state: &str, healthy: Option<bool>) -> String {
 }
 
 impl Instance {
+    /// The name with the instance's number. Empty if it has no identity.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.service.identity.as_ref().map_or("", |own| &own.name)
+    }
+
     /// State and health in one word.
     #[must_use]
     pub fn status(&self) -> String {

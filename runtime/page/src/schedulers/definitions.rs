@@ -5,13 +5,15 @@ use serde_json::{Value, json};
 use tepui_documents::REDUNDANT_APP_KEYS;
 
 /// Settings that the scheduler encodes as JSON in a label, unless the request has `embed=tepui`.
-const IN_LABELS: [(&str, &str); 6] = [
+const IN_LABELS: [(&str, &str); 8] = [
     ("rollout", "TEPUI_ROLLOUT"),
     ("autoscale", "TEPUI_AUTOSCALE"),
     ("publish", "TEPUI_PUBLISH"),
     ("allowFrom", "TEPUI_ALLOW_FROM"),
     ("timeouts", "TEPUI_TIMEOUTS"),
     ("backup", "TEPUI_BACKUP"),
+    ("stableIdentity", "TEPUI_STABLE_IDENTITY"),
+    ("aliases", "TEPUI_ALIASES"),
 ];
 
 /// Returns the definitions of many apps or jobs in one response, for `tepui rehearse`. Each item

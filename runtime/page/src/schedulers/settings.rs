@@ -19,6 +19,13 @@ fn word(value: &Value) -> String {
     }
 }
 
+fn yes_if_set(flag: &Value) -> String {
+    match flag {
+        Value::Bool(true) => String::from("yes"),
+        _ => String::new(),
+    }
+}
+
 fn joined(words: impl Iterator<Item = String>, between: &str) -> String {
     let mut words = words.filter(|word| !word.is_empty());
     let mut shown: Vec<String> = words.by_ref().take(ITEMS_MAX).collect();
@@ -109,6 +116,8 @@ impl AppDetail {
             ("image", word(&container["docker"]["image"])),
             ("containers", each(&app["containers"], member)),
             ("service ports", joined(ports.into_iter(), ", ")),
+            ("aliases", each(&app["aliases"], word)),
+            ("stable identity", yes_if_set(&app["stableIdentity"])),
             ("allows", each(&app["allowFrom"], word)),
             ("timeouts", keys(&app["timeouts"])),
             ("health checks", each(&app["healthChecks"], health_check)),

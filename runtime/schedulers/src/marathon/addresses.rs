@@ -63,7 +63,7 @@ pub fn ipv4(host: &str) -> Option<Ipv4Addr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_network::{AppEntry, Change, InstanceEntry, Settings, Tunnel};
+    use tepui_network::{AppEntry, AppNames, Change, InstanceEntry, Settings, Tunnel};
 
     #[test]
     fn a_task_cannot_name_the_address_of_another_app() {
@@ -74,6 +74,7 @@ mod tests {
             let instance = InstanceEntry {
                 app: app.into(),
                 is_ready: true,
+                number: None,
             };
             view.apply(&Change::Instance(address.to_bits(), Some(instance)));
         }
@@ -81,6 +82,7 @@ mod tests {
             address: Ipv4Addr::new(10, 63, 0, 9).to_bits(),
             allowed: [].into(),
             is_open: false,
+            names: AppNames::default(),
         };
         view.apply(&Change::App("/bank/db".into(), Some(bank)));
         for (is_on_network, host, expected) in [

@@ -201,7 +201,7 @@ impl State {
                 let why = self.services.why(self.now, id).unwrap_or_default();
                 return Truth::NotDone(format!("{id}: {} of {wanted}. {why}", self.serving(id)));
             }
-            let in_place = u64::from(app.every_agent || app.is_resident());
+            let in_place = u64::from(app.is_replaced_in_place());
             // For an app that runs on every agent, the upgrade strategy applies to the number of
             // instances that were ready, not to the desired number.
             let size = if app.every_agent { served } else { wanted };

@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use tepui_core::frameworks::Script;
-use tepui_services::{App, HealthCheck, HealthProtocol, ReadinessCheck, Rollout, Routing};
+use tepui_services::{App, HealthCheck, HealthProtocol, Naming, ReadinessCheck, Rollout, Routing};
 use tepui_sim::run::Plan;
 use tepui_sim::scenario::{Apps, Deploy, Workload};
 use tepui_workload::{LinuxInfo, Network, Port, ResourceLimits, Secrets};
@@ -67,6 +67,8 @@ fn stand_in(app: &App) -> Result<Value, &'static str> {
     let is_mapped = app.network != Network::Host;
     if app.is_resident() {
         return Err("persistent volumes");
+    } else if app.naming.has_identity {
+        return Err("\"stableIdentity\"");
     } else if app.every_agent {
         return Err("an instance on every agent");
     } else if is_mapped && app.ports.iter().any(|port| port.host_port != Some(0)) {
@@ -135,6 +137,7 @@ fn without_program(app: &App) -> App {
         pod: None,
         routing: Routing::default(),
         backup: None,
+        naming: Naming::default(),
     }
 }
 

@@ -121,7 +121,8 @@ fn of_definition(change: &Change, run: &RunResult, is_stuck: bool) -> Vec<(Strin
     // The following remedies lower the required number of ready instances. That cannot fix an
     // outage, so they are tried only if the change is stuck.
     let count = app.instances as usize;
-    if is_stuck && count > 0 && app.upgrade.min_healthy(count) == count {
+    let is_adjustable = count > 0 && !app.naming.has_identity;
+    if is_stuck && is_adjustable && app.upgrade.min_healthy(count) == count {
         let percent = (count - 1) * 100 / count;
         let share = percent as f64 / 100.0;
         let least = (count * percent).div_ceil(100);

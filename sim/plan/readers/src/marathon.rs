@@ -273,6 +273,7 @@ impl App {
             has_group_role: _,
             routing: _,
             backup: _,
+            naming: _,
         } = definition;
         if *instances > INSTANCES_MAX {
             return Err(format!("instances must be at most {INSTANCES_MAX}"));

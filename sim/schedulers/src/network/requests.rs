@@ -8,11 +8,13 @@ use tepui_network::{Settings, Tunnel};
 use tepui_services::{
     Acme, App, AppChange, Change, Listener, Mode, PathId, Publication, ReadinessCheck, Request,
     Routing, RoutingRequest, Selection, Services, Site, TargetPort, Tls, UnreachableStrategy,
+    UpgradeStrategy,
 };
 use tepui_workload::{Network, Port};
 
 /// In [`settings`], the first two apps try the same virtual address first.
 const IDS: [&str; 5] = ["/shop/web", "/blog/cart", "/shop/db", "/blog/db", "/tool"];
+const WITH_IDENTITY: &str = "/shop/db";
 const DOMAINS: [&str; 2] = ["shop.example", "blog.example"];
 
 fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
@@ -86,6 +88,12 @@ fn first(id: &PathId) -> App {
         inactive_after: Duration::from_secs(2),
         expunge_after: Duration::from_secs(8),
     };
+    if id.as_str() == WITH_IDENTITY {
+        app.instances = 2;
+        app.naming.has_identity = true;
+        app.upgrade = UpgradeStrategy::ONE_AT_A_TIME;
+        app.unreachable = UnreachableStrategy::Disabled;
+    }
     app
 }
 

@@ -14,9 +14,10 @@ use tepui_core::message::scheduler::Call;
 use tepui_core::model::FrameworkInfo;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
+use tepui_network::Lookup;
 use tepui_services::{
-    Answer, Config, Event, Output, PathId, Probe, ProbeOutcome, ProbeResult, Request, Response,
-    Services,
+    Answer, AppView, Config, Event, Output, PathId, Probe, ProbeOutcome, ProbeResult, Request,
+    Response, Services,
 };
 use tepui_sim::replicated::{Process, Users};
 
@@ -140,6 +141,34 @@ impl NetworkUsers {
             let backends = leader.network().backends(id.as_str(), &BTreeSet::new());
             if !backends.iter().eq(&addresses) {
                 return Some(format!("{id} leads to {backends:?}, not to {addresses:?}"));
+            }
+            if view.definition.app.naming.has_identity
+                && let Some(found) = self.misnamed(cx, leader, &view)
+            {
+                return Some(found);
+            }
+        }
+        None
+    }
+
+    /// Describes a number that no process has in its variables, or whose name leads elsewhere.
+    fn misnamed(&self, cx: &Context<'_>, leader: &Services, view: &AppView) -> Option<String> {
+        let app = &view.definition.app;
+        for number in 0..view.instances {
+            let variable = ("TEPUI_INSTANCE_NUMBER".to_owned(), number.to_string());
+            let task = view.tasks.values().find(|task| {
+                let process = cx.processes().get(&task.id);
+                let command = process.and_then(|process| process.task.command.as_ref());
+                command.is_some_and(|command| command.environment.contains(&variable))
+            });
+            let Some(task) = task else {
+                return Some(format!("no process of {} has the number {number}", app.id));
+            };
+            if let Some(name) = app.instance_dns_name(number) {
+                let found = leader.network().lookup(app.id.as_str(), &name);
+                if found != Lookup::Addresses(Vec::from_iter(self.addresses.of(&task.id))) {
+                    return Some(format!("{name} leads to {found:?}, not to {}", task.id));
+                }
             }
         }
         None

@@ -37,6 +37,7 @@ pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
 
 fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     let was_resident = app.is_resident();
+    let had_identity = app.naming.has_identity;
     command(json, app);
     resources(json, app);
     files(json, app, context.current);
@@ -70,9 +71,10 @@ fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     labels(&json.at("labels"), app);
     routing::apply(json, app);
     super::backup::apply(json, app);
+    super::naming::apply(json, app);
     network::complete_cluster_ports(json, app);
-    if app.is_resident() && !was_resident {
-        app.upgrade = UpgradeStrategy::RESIDENT;
+    if (app.is_resident() && !was_resident) || (app.naming.has_identity && !had_identity) {
+        app.upgrade = default_upgrade(app);
         app.unreachable = UnreachableStrategy::Disabled;
     }
     policies(json, app);
@@ -290,6 +292,16 @@ pub fn backoff(json: &Field<'_>, [first, max]: [&str; 2], app: &mut App) {
     backoff.max = json.at(max).seconds().unwrap_or(backoff.max);
 }
 
+pub fn default_upgrade(app: &App) -> UpgradeStrategy {
+    if app.naming.has_identity {
+        UpgradeStrategy::ONE_AT_A_TIME
+    } else if app.is_resident() {
+        UpgradeStrategy::RESIDENT
+    } else {
+        UpgradeStrategy::DEFAULT
+    }
+}
+
 /// Reads an app's or pod's strategies, such as its kill selection and its upgrade strategy, from
 /// `json` into `app`. `upgrade` is the JSON key of the upgrade strategy, which differs between apps
 /// and pods.
@@ -303,11 +315,7 @@ pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
         .choice(&selections)
         .unwrap_or(app.kill_selection);
     if let Some(strategy) = json.at(upgrade).object() {
-        let default = if app.is_resident() {
-            UpgradeStrategy::RESIDENT
-        } else {
-            UpgradeStrategy::DEFAULT
-        };
+        let default = default_upgrade(app);
         let share = |key, default| strategy.at(key).ratio(1.0).unwrap_or(default);
         app.upgrade = UpgradeStrategy {
             minimum_health_capacity: share(

@@ -11,6 +11,7 @@ mod container;
 mod field;
 mod foreign;
 mod ignored;
+mod naming;
 mod network;
 mod pod;
 mod routing;
@@ -24,6 +25,7 @@ pub(crate) use checks::HEALTH_PROTOCOLS;
 pub(crate) use container::DISK_KINDS;
 pub use field::{Field, Problems};
 pub use foreign::{Lenient, Shown, lenient, shown};
+pub(crate) use naming::{ALIASES_LABEL, IDENTITY_LABEL, apply as apply_naming};
 pub(crate) use routing::{
     ALL_GROUPS, ALLOW_FROM_LABEL, PUBLISH_LABEL, TIMEOUTS_LABEL, apply as apply_routing,
 };

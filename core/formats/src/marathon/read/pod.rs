@@ -7,7 +7,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use tepui_services::{
     App, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume, PodVolumeSource,
-    UnreachableStrategy, UpgradeStrategy,
+    UnreachableStrategy,
 };
 use tepui_workload::{
     Constraint, Container, ContainerKind, Network, Port, Protocol, TaskAmounts, Volume,
@@ -24,6 +24,7 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     (app.env, app.secrets.variables) = app::variables(&json.at("environment"));
     app::labels(&json.at("labels"), &mut app);
     routing::apply(json, &mut app);
+    super::naming::apply(json, &mut app);
     app::secrets(&json.at("secrets"), &mut app);
     app.network = network::new_network(&json.at("networks")).unwrap_or_default();
     network::drop_cluster_labels(json, &mut app);
@@ -188,8 +189,8 @@ fn scheduling(json: &Field<'_>, app: &mut App) {
     for part in [json, &backoff, &placement] {
         part.object();
     }
-    if app.is_resident() {
-        app.upgrade = UpgradeStrategy::RESIDENT;
+    if app.is_resident() || app.naming.has_identity {
+        app.upgrade = app::default_upgrade(app);
         app.unreachable = UnreachableStrategy::Disabled;
     }
     app::backoff(&backoff, ["backoff", "maxLaunchDelay"], app);

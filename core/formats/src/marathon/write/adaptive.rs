@@ -1,14 +1,14 @@
 //! Writes an app's labels, and the settings that Tepui adds to Marathon's format.
 
-use super::{Number, Object, backup, object, routing};
+use super::{Number, Object, backup, naming, object, routing};
 use crate::marathon::read::{AUTOSCALE_LABEL, BACKUP_LABEL, EVERY_AGENT_LABEL, ROLLOUT_LABEL};
 use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_services::{App, Autoscale, Ratio, Rollout, Routing};
+use tepui_services::{App, Autoscale, Naming, Ratio, Rollout, Routing};
 
-/// Writes the labels, `rollout`, `autoscale`, `publish`, `allowFrom` and `timeouts`. These settings
-/// are keys if `with_tepui` is set, and additional labels otherwise.
+/// Writes the labels, and settings such as `rollout`, `publish` and `aliases`. These settings are
+/// keys if `with_tepui` is set, and additional labels otherwise.
 pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
     let guards = Some(&app.rollout).filter(|rules| **rules != Rollout::default());
     let mut labels = Cow::Borrowed(&app.labels);
@@ -22,6 +22,7 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
     let has_settings = guards.is_some()
         || app.autoscale.is_some()
         || app.backup.is_some()
+        || app.naming != Naming::default()
         || app.routing != Routing::default();
     if with_tepui || !has_settings {
         json.put("labels", &*labels);
@@ -32,6 +33,7 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
             json.object("autoscale", |json| autoscale(json, rules));
         }
         routing::keys(json, &app.routing);
+        naming::keys(json, &app.naming);
         if let Some(policy) = &app.backup {
             json.object("backup", |json| backup::policy(json, policy));
         }
@@ -56,6 +58,9 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
         add(BACKUP_LABEL, object(|json| backup::policy(json, policy)));
     }
     for (name, text) in routing::labels(&app.routing) {
+        add(name, text);
+    }
+    for (name, text) in naming::labels(&app.naming) {
         add(name, text);
     }
     json.put("labels", labels);

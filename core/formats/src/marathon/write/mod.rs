@@ -7,6 +7,7 @@ mod adaptive;
 pub mod app;
 mod backup;
 mod container;
+pub(crate) mod naming;
 mod object;
 pub mod pod;
 pub(crate) mod routing;

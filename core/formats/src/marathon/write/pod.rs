@@ -50,6 +50,7 @@ fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bo
         autoscale: _,
         routing: _,
         backup: _,
+        naming: _,
         // The function `containers` writes the next two fields.
         ports: _,
         health_checks: _,

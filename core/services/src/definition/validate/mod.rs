@@ -5,6 +5,7 @@ mod backup;
 mod checks;
 mod container;
 mod launch;
+mod naming;
 mod network;
 mod pod;
 mod routing;
@@ -75,6 +76,7 @@ impl App {
         rules.networks();
         rules.ports();
         rules.routing();
+        rules.naming();
         rules.container();
         rules.secrets();
         rules.residency(before);

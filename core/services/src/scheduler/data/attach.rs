@@ -6,7 +6,7 @@ use super::{DAY, Services, Turn, of_app, volume_error};
 use crate::api::{Error, KillCause, Retention, VolumeState};
 use crate::definition::{App, Definition, PathId, Version};
 use crate::service::{Detached, Past};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -146,6 +146,7 @@ impl Services {
             Some(_) => Retention::Indefinite,
             None => Retention::Timed,
         };
+        let inherited = self.inherited_numbers(volumes, replace);
         for key in replace {
             let retention = self.retention_without_app(key, otherwise);
             self.detach_as_replaced(key, retention, turn);
@@ -169,11 +170,44 @@ impl Services {
             }
         }
         for key in volumes {
-            self.attach(key, turn);
+            let number = inherited.get(key).copied().or(self.number_of_volume(key));
+            self.attach_as(key, number, turn);
         }
         if resolves_dispute && let Some(id) = id {
             self.end_disputes_if_decided(&id, turn);
         }
+    }
+
+    /// The number of the instance that an attached volume belongs to, or that a kept one had.
+    pub(in super::super) fn number_of_volume(&self, key: &str) -> Option<u32> {
+        match self.kept.get(key) {
+            Some(kept) => kept.number,
+            None => self.services.get(&PathId::of_volume(key)?)?.number_of(key),
+        }
+    }
+
+    /// Assigns the numbers of the volumes `replace` to `volumes`. A volume that had one of those
+    /// numbers gets it back, and the others get the lowest remaining ones.
+    fn inherited_numbers(
+        &self,
+        volumes: &BTreeSet<Arc<str>>,
+        replace: &BTreeSet<Arc<str>>,
+    ) -> BTreeMap<Arc<str>, u32> {
+        let numbers = replace.iter().filter_map(|key| self.number_of_volume(key));
+        let mut vacant: BTreeSet<u32> = numbers.collect();
+        let mut inherited = BTreeMap::new();
+        let mut others = Vec::new();
+        for key in volumes {
+            if let Some(number) = self.number_of_volume(key)
+                && vacant.remove(&number)
+            {
+                inherited.insert(Arc::clone(key), number);
+            } else {
+                others.push(Arc::clone(key));
+            }
+        }
+        inherited.extend(others.into_iter().zip(vacant));
+        inherited
     }
 
     /// Unblocks an app that waits for a user to choose between copies of its data, once the user
@@ -256,6 +290,11 @@ impl Services {
     /// its data. The volume is either a stray (found on an agent, without a stored definition) or
     /// kept (detached earlier). Does nothing if the app does not exist.
     pub(in super::super) fn attach(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
+        self.attach_as(key, self.number_of_volume(key), turn);
+    }
+
+    /// Like [`Self::attach`], for the instance with this number if that has no volume.
+    fn attach_as(&mut self, key: &Arc<str>, number: Option<u32>, turn: &mut Turn<'_>) {
         let definition = PathId::of_volume(key).and_then(|id| self.catalog.app(&id).cloned());
         let Some(definition) = definition else {
             return;
@@ -294,7 +333,10 @@ impl Services {
             return;
         };
         let id = &definition.app.id;
-        self.touch_service(id, turn, |service, cx| service.attach(key, detached, cx));
+        self.touch_service(id, turn, |service, cx| {
+            service.attach(key, detached, cx);
+            service.restore_number(key, number, &definition.app, cx);
+        });
     }
 
     /// Handles [`crate::Request::SetAside`]: keeps the volume indefinitely, and lets its app

@@ -56,6 +56,9 @@ pub struct Kept {
     /// lost.
     #[serde(default)]
     pub(super) is_unseen: bool,
+    /// The number of the instance that the volume belonged to.
+    #[serde(default)]
+    pub(super) number: Option<u32>,
 }
 
 impl Kept {
@@ -257,6 +260,7 @@ impl Services {
         turn: &mut Turn<'_>,
     ) {
         let id = &definition.app.id;
+        let number = self.number_of_volume(key);
         let detached = self.touch_service(id, turn, |service, cx| service.detach(key, cx));
         let Some(detached) = detached.flatten() else {
             return;
@@ -274,6 +278,7 @@ impl Services {
             retention: keeping.retention,
             // A replaced volume does not expire until its agent has offered it again.
             is_unseen: keeping.state == VolumeState::Replaced,
+            number,
         };
         self.add_kept(key, kept, keeping.time, turn);
     }
@@ -347,6 +352,7 @@ impl Services {
             past: Past::default(),
             retention: Retention::Timed,
             is_unseen: false,
+            number: None,
         };
         let key = format!("{}.{}", id.flat(), UpdateId::draw(&mut self.shared.rng));
         let key: Arc<str> = key.into();

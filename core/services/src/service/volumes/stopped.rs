@@ -27,6 +27,17 @@ impl Service {
         self.store_reservation(key, cx);
     }
 
+    /// Removes the mark from an idle reservation, so that it is used before the stopped ones.
+    pub(in super::super) fn resume_reservation(&mut self, key: &Arc<str>, cx: &mut Context<'_>) {
+        if self.reservations.occupy(key)
+            && let Some(reservation) = self.reservations.all.get_mut(key)
+        {
+            reservation.is_stopped = false;
+            self.reservations.idle.insert((None, Arc::clone(key)));
+            self.store_reservation(key, cx);
+        }
+    }
+
     /// Marks all idle reservations as stopped. Call this when the app has enough tasks without
     /// them. A scale-down kills no task on a reservation whose task has already ended, or was
     /// replaced.

@@ -1,7 +1,7 @@
 use super::*;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use tepui_network::{AppEntry, Change, InstanceEntry, Settings, View, Zone};
+use tepui_network::{AppEntry, AppNames, Change, InstanceEntry, Settings, View, Zone};
 
 struct Case {
     layout: Layout,
@@ -30,6 +30,7 @@ impl Case {
                 address: address.to_bits(),
                 allowed: BTreeSet::new(),
                 is_open: true,
+                names: AppNames::default(),
             };
             case.view.apply(&Change::App(Arc::from(&*id), Some(app)));
             case.set_instance(number, &id, true);
@@ -41,7 +42,11 @@ impl Case {
         let app: Arc<str> = Arc::from(app);
         let address = container(number);
         let subjects = [Subject::Container(address), Subject::App(Arc::clone(&app))];
-        let instance = InstanceEntry { app, is_ready };
+        let instance = InstanceEntry {
+            app,
+            is_ready,
+            number: None,
+        };
         let change = Change::Instance(address.to_bits(), Some(instance));
         self.view.apply(&change);
         BTreeSet::from(subjects)

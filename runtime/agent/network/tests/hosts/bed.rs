@@ -11,7 +11,8 @@ use tempfile::TempDir;
 use tepui_host_network::{HostNetwork, Options, Status};
 use tepui_isolation::network::OwnChildren;
 use tepui_network::{
-    AppEntry, Change, Feed, HostEntry, InstanceEntry, Settings, Subnet, Tunnel, Version, Zone,
+    AppEntry, AppNames, Change, Feed, HostEntry, InstanceEntry, Settings, Subnet, Tunnel, Version,
+    Zone,
 };
 
 pub const PLUGINS: &str = "/usr/lib/cni";
@@ -219,6 +220,7 @@ impl Bed {
             address: address.to_bits(),
             allowed: groups.map(Zone::of_group).collect::<BTreeSet<_>>(),
             is_open: allowed.contains(&"*"),
+            names: AppNames::default(),
         };
         self.feed.publish(Change::App(Arc::from(id), Some(app)));
         address
@@ -246,7 +248,11 @@ impl Bed {
 
     pub fn set_ready(&mut self, address: Ipv4Addr, app: &str, is_ready: bool) {
         let app = Arc::from(app);
-        let instance = Some(InstanceEntry { app, is_ready });
+        let instance = Some(InstanceEntry {
+            app,
+            is_ready,
+            number: None,
+        });
         let change = Change::Instance(address.to_bits(), instance);
         self.feed.publish(change);
     }

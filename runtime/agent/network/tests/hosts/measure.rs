@@ -4,7 +4,7 @@ use crate::bed::{Bed, is_available};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tepui_network::{AppEntry, Change, Settings, Tunnel};
+use tepui_network::{AppEntry, AppNames, Change, Settings, Tunnel};
 
 const ROUNDS: usize = 101;
 
@@ -18,6 +18,7 @@ fn host_with_apps(count: u32) -> Bed {
             address: settings.virtual_subnet().address(2 + number).to_bits(),
             allowed: BTreeSet::new(),
             is_open: false,
+            names: AppNames::default(),
         };
         bed.feed.publish(Change::App(Arc::from(&*id), Some(app)));
         for offset in [256, 4_096] {

@@ -30,7 +30,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct NameServer {
     companions: Companions,
     pid_file: PathBuf,
-    /// A view with only the apps.
+    /// A view with only the apps and their instances.
     apps: View,
     /// The group of each container.
     groups: BTreeMap<Ipv4Addr, String>,
@@ -102,7 +102,7 @@ impl NameServer {
             self.apps = View::default();
         }
         for change in &update.changes {
-            if matches!(change, Change::App(..)) {
+            if matches!(change, Change::App(..) | Change::Instance(..)) {
                 self.apps.apply(change);
                 changes.apps.push(change.clone());
             }

@@ -6,7 +6,7 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::thread::{self, JoinHandle};
-use tepui_network::{AppEntry, Change};
+use tepui_network::{AppEntry, AppNames, Change};
 
 const SHOP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const BLOG: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
@@ -17,6 +17,7 @@ fn app(id: &str, last_byte: u8) -> Change {
         address: Ipv4Addr::new(10, 63, 0, last_byte).to_bits(),
         allowed: BTreeSet::new(),
         is_open: false,
+        names: AppNames::default(),
     };
     Change::App(id.into(), Some(entry))
 }
@@ -115,7 +116,15 @@ fn each_container_resolves_the_names_of_its_group() {
     assert_eq!(ask(SHOP, at, "cache", TYPE::A), "NameError");
     assert_eq!(ask(STRANGER, at, "db.shop", TYPE::A), "Refused");
     assert_eq!(ask(STRANGER, at, "example.org", TYPE::A), "Refused");
-    // The app does not admit this group, so the name goes to the resolver.
+    assert_eq!(
+        ask(SHOP, at, "db.shop.tepui.internal", TYPE::A),
+        "10.63.0.2"
+    );
+    assert_eq!(
+        ask(BLOG, at, "db.shop.tepui.internal", TYPE::A),
+        "NameError"
+    );
+    // With the defaults of 0.3, the name of an app that does not admit this group is forwarded.
     assert_eq!(ask(BLOG, at, "db.shop", TYPE::A), "NotImplemented");
 
     let mut changes = Changes::default();

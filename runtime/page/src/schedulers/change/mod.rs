@@ -25,7 +25,8 @@ use tepui_formats::short::{self, Expanded};
 const NAMED: usize = 10;
 
 /// Settings that have no default, and so are absent unless a definition sets them.
-const WITHOUT_DEFAULT: [&str; 21] = [
+const WITHOUT_DEFAULT: [&str; 23] = [
+    "aliases",
     "allowFrom",
     "args",
     "autoscale",
@@ -45,6 +46,7 @@ const WITHOUT_DEFAULT: [&str; 21] = [
     "resourceLimits",
     "rollout",
     "secrets",
+    "stableIdentity",
     "timeouts",
     "volumes",
 ];

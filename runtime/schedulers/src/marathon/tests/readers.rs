@@ -62,6 +62,7 @@ fn add_task_and_failure(view: &mut AppView) {
         is_evacuating: false,
         is_misplaced: false,
         reservation: None,
+        number: None,
         check: None,
         containers: Vec::new(),
     };

@@ -128,6 +128,14 @@ fn additions(json: &mut Object<'_>, task: &Task) {
         KillCause::LaunchTimeout => "launchTimeout",
     });
     json.put("killCause", cause);
+    let app = &task.definition.app;
+    if let Some(number) = task.number.filter(|_| app.naming.has_identity) {
+        json.object("identity", |json| {
+            json.put("number", number);
+            json.put("name", app.instance_name(number));
+            json.put_some("dnsName", app.instance_dns_name(number));
+        });
+    }
     pod_status::additions(json, task);
     let ports = 0..task.definition.app.ports.len();
     let endpoints = ports.filter_map(|index| task.endpoint(index));

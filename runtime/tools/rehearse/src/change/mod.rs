@@ -227,9 +227,8 @@ impl Change {
         let promised = self.orders.after.get(id).map_or(most, |app| {
             let wanted = self.wanted(id, cluster) as usize;
             let least = app.upgrade.min_healthy(wanted);
-            // Apps on every agent and apps with persistent volumes are replaced in place, so one
-            // instance at a time is not ready.
-            let in_place = app.every_agent || app.is_resident();
+            // While an app is replaced in place, one instance at a time is not ready.
+            let in_place = app.is_replaced_in_place();
             (least.min(wanted.saturating_sub(in_place.into())) as u32).min(most)
         });
         match (self.at_least.get(id), self.at_least.get("")) {

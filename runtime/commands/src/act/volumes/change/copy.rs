@@ -208,6 +208,23 @@ impl<'c> Changer<'c, '_, '_> {
         let others = attached(self.all, app).into_iter();
         let running = others.filter(|one| one.id != old.id && one.task_id.is_some());
         let remaining = instances.min(running.count() as u32);
+        // A plain scale-down of such an app stops its highest numbers, which may be the running
+        // instances. Only an instance with a task can be stopped by its own number.
+        let needs_plain_scale = match old.task_id {
+            Some(_) => remaining + 1 < instances,
+            None => remaining < instances,
+        };
+        let of_app_and_pod = [&definition, &definition["tepui"]["spec"]];
+        let has_identity = of_app_and_pod
+            .iter()
+            .any(|own| own["stableIdentity"] == true);
+        if needs_plain_scale && has_identity {
+            let stop = command(&["scale", app, "0"]);
+            return Err(failed(format!(
+                "an instance of {app} is not running, and could start during the copy: wait for \
+                 it, or suspend the app first with `{stop}`"
+            )));
+        }
         let stopped = (remaining < wanted).then_some(Stopped {
             instances: wanted,
             remaining,

@@ -1,0 +1,42 @@
+//! Reads `stableIdentity` and `aliases`, from their keys or from the labels that stand for them.
+
+use super::{Field, from_label};
+use serde_json::Value;
+use tepui_services::{App, Naming};
+
+/// The label that contains `stableIdentity` as JSON, for clients that fail on unknown keys.
+pub const IDENTITY_LABEL: &str = "TEPUI_STABLE_IDENTITY";
+/// The label that contains `aliases` as JSON, for clients that fail on unknown keys.
+pub const ALIASES_LABEL: &str = "TEPUI_ALIASES";
+
+/// Overwrites each of the two settings of `app` that is given. Call this after its labels were
+/// read.
+pub fn apply(json: &Field<'_>, app: &mut App) {
+    let mut setting = |key: &str, label: &str, read: fn(&Field<'_>, &mut Naming)| {
+        let given = json.added_in_0_4(key);
+        // With the defaults of 0.3, these are ordinary labels.
+        if !json.defaults().has_0_4() {
+            return;
+        }
+        let label = app.labels.remove(label);
+        if !given.is_missing() {
+            read(&given, &mut app.naming);
+        } else if let Some(text) = label {
+            from_label(json, key, &text, |given| read(given, &mut app.naming));
+        }
+    };
+    setting("stableIdentity", IDENTITY_LABEL, identity);
+    setting("aliases", ALIASES_LABEL, aliases);
+}
+
+fn identity(json: &Field<'_>, naming: &mut Naming) {
+    naming.has_identity = json.flag().unwrap_or(false);
+}
+
+fn aliases(json: &Field<'_>, naming: &mut Naming) {
+    let names = match json.value() {
+        Value::String(name) => alloc::vec![name.clone()],
+        _ => json.strings(),
+    };
+    naming.aliases = names.iter().map(|name| name.to_ascii_lowercase()).collect();
+}

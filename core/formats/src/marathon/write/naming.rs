@@ -1,0 +1,29 @@
+//! Writes `stableIdentity` and `aliases`. A setting that has its default is omitted.
+
+use super::Object;
+use crate::marathon::read::{ALIASES_LABEL, IDENTITY_LABEL};
+use alloc::vec::Vec;
+use tepui_services::Naming;
+
+/// Writes the settings as keys of an app or a pod.
+pub fn keys(json: &mut Object<'_>, naming: &Naming) {
+    if naming.has_identity {
+        json.put("stableIdentity", true);
+    }
+    if !naming.aliases.is_empty() {
+        json.put("aliases", &naming.aliases);
+    }
+}
+
+/// The labels that stand for the settings, each with its JSON.
+pub fn labels(naming: &Naming) -> Vec<(&'static str, Vec<u8>)> {
+    let mut labels = Vec::new();
+    if naming.has_identity {
+        labels.push((IDENTITY_LABEL, b"true".to_vec()));
+    }
+    if !naming.aliases.is_empty() {
+        let text = serde_json::to_vec(&naming.aliases).expect("a list of strings is valid JSON");
+        labels.push((ALIASES_LABEL, text));
+    }
+    labels
+}
