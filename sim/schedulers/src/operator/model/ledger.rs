@@ -48,6 +48,8 @@ pub struct Ledger {
     /// The required volumes whose records were lost when the masters were restored from a backup,
     /// each with the time of the restore.
     forgotten: BTreeMap<VolumeId, Duration>,
+    /// The number of the instance that last started on each volume, if it had an identity.
+    numbers: BTreeMap<VolumeId, u32>,
 }
 
 impl Ledger {
@@ -102,6 +104,7 @@ impl Ledger {
             Order::SetAside(volume) => drop(self.required.remove(volume)),
             Order::TakeBack { volume, replace } => {
                 self.allowed.insert(volume.clone());
+                self.numbers.remove(volume);
                 let Some(workload) = overview.volume(volume).map(|one| one.workload) else {
                     return;
                 };
@@ -210,11 +213,19 @@ impl Ledger {
         }
     }
 
+    /// Records the number of the task that starts on a volume. Call this before [`Self::launch`].
+    pub fn set_number(&mut self, volume: &str, number: Option<u32>) {
+        match number {
+            Some(number) => self.numbers.insert(volume.to_owned(), number),
+            None => self.numbers.remove(volume),
+        };
+    }
+
     /// Checks the scheduler's decision to start a task on a volume.
     ///
     /// # Errors
     /// If that volume is empty or outdated, although other volumes hold the data for all of the
-    /// app's instances.
+    /// app's instances, or for the instance with that number.
     pub fn launch(&mut self, launch: &Launch, overview: &Overview, now: Duration) -> Verdict {
         if !self.allowed.insert(launch.volume.clone()) {
             return Ok(());
@@ -228,7 +239,14 @@ impl Ledger {
             current.retain(|id| !self.is_undetectable(id, overview, now));
             (self.required).retain(|id, own| *own != launch.workload || current.contains(id));
         }
-        if current.len() < launch.instances as usize || current.contains(&launch.volume) {
+        let has_data_elsewhere = match self.numbers.get(&launch.volume) {
+            // An instance with an identity never takes the data of another one.
+            Some(number) => current
+                .iter()
+                .any(|id| self.numbers.get(id) == Some(number)),
+            None => current.len() >= launch.instances as usize,
+        };
+        if !has_data_elsewhere || current.contains(&launch.volume) {
             return Ok(());
         }
         let age = match self.contents.contains_key(&launch.volume) {

@@ -74,7 +74,7 @@ pub fn definition(build: &Build) -> App {
         app.ports[0].container_port = 80;
         app.ports[0].host_port = Some(0);
     }
-    if (build.is_on_network || std::env::var_os("IDTMP").is_some()) && app.is_resident() {
+    if build.is_on_network && app.is_resident() {
         app.naming.has_identity = true;
         app.upgrade = UpgradeStrategy::ONE_AT_A_TIME;
     }

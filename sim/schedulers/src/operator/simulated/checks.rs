@@ -42,6 +42,7 @@ impl SimulatedOperator {
                     instances: view.instances.max(task.definition.app.instances),
                     looks_replaced: has_only_volume(cx, &task.agent.hostname, volume),
                 };
+                self.ledger.set_number(volume, task.number);
                 self.ledger.launch(&launch, &overview, cx.now())?;
             }
         }
