@@ -1,5 +1,6 @@
 //! The settings of the scheduler.
 
+use crate::PortList;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
@@ -59,6 +60,10 @@ pub struct Config {
     /// The release whose defaults apply.
     #[serde(default)]
     pub defaults: Defaults,
+    /// The TCP ports on which apps may make load balancers listen. Without a list, `defaults`
+    /// decides: 0.3 allows all ports, and 0.4 all but the system ports and Tepui's own.
+    #[serde(default)]
+    pub publishable_ports: Option<PortList>,
 }
 
 /// Which apps that are waiting for disk space may have unattached volumes deleted for them before
@@ -96,6 +101,7 @@ impl Default for Config {
             new_groups_enforce_roles: false,
             reclaim: Reclaim::default(),
             defaults: Defaults::default(),
+            publishable_ports: None,
         }
     }
 }

@@ -52,6 +52,7 @@ mod service;
 pub use api::*;
 pub use config::{Config, Reclaim};
 pub use definition::*;
+pub use ingress::{InvalidPortList, PortList};
 pub use scheduler::Services;
 
 use tepui_core::wire::DecodeError;
@@ -70,9 +71,13 @@ fn corrupt(name: &str) -> DecodeError {
 /// Shortens text from another process and removes control characters, so that it can be stored and
 /// shown.
 fn plain_text(text: &str) -> alloc::string::String {
-    const CHARS_MAX: usize = 600;
+    plain_text_within(text, 600)
+}
+
+/// Like [`plain_text`], with another limit.
+fn plain_text_within(text: &str, chars_max: usize) -> alloc::string::String {
     let plain = |c: char| if c.is_control() { ' ' } else { c };
-    text.trim().chars().take(CHARS_MAX).map(plain).collect()
+    text.trim().chars().take(chars_max).map(plain).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::normalize_routing;
-use tepui_services::Routing;
+use tepui_services::{PathId, Routing};
+use tepui_workload::Defaults;
 
 const KEYS: [&str; 3] = ["publish", "allowFrom", "timeouts"];
 
@@ -17,6 +18,8 @@ fn complete() -> Value {
             },
             { "domain": "*.example.com", "port": 80, "tls": "none" },
             { "tcpPort": 5432, "port": 5433 },
+            { "domain": "www.example.com", "redirect": "shop.example.com" },
+            { "domain": "shop.example.com", "path": "/v1", "stripPrefix": true },
         ],
         "allowFrom": ["*", "/", "/blog"],
         "timeouts": { "responseSeconds": 1.5, "idleSeconds": 3600, "drainSeconds": 0 },
@@ -132,6 +135,7 @@ const INVALID: &str = r#"
 {"publish": [null]} => /publish(0): is missing
 {"publish": {"domain": "a", "tcpPort": 1}} => /publish/domain: cannot be combined with tcpPort
 {"publish": {"tcpPort": 1, "tls": "auto"}} => has only tcpPort and port
+{"publish": {"tcpPort": 1, "redirect": "a"}} => /publish/redirect: cannot be combined with tcpPort
 {"publish": {"tcpPort": 65536}} => expected 0 to 65535
 {"publish": {"domain": "a", "protocol": "https"}} => expected one of http, h2c, grpc
 {"publish": {"domain": "a", "tls": "acme"}} => /publish/tls: must be auto, none, or {secret
@@ -158,5 +162,39 @@ fn an_error_names_the_key_and_what_is_valid() {
         let mut normalized = keys.clone();
         normalize_routing(&mut normalized);
         assert_eq!(normalized, keys);
+    }
+}
+
+#[test]
+fn an_older_cluster_ignores_values_that_are_meant_for_another_program() {
+    let read_with = |defaults, keys: &Value| {
+        let problems = Problems::with(defaults);
+        let mut app = App::new(PathId::root());
+        marathon::read::apply_routing(&problems.root(keys), &mut app);
+        problems.or(app.routing)
+    };
+    for keys in [
+        json!({ "timeouts": 30 }),
+        json!({ "timeouts": { "connect": 5 } }),
+        json!({ "publish": true }),
+        json!({ "publish": ["8080:80"] }),
+        json!({ "publish": { "channel": "stable" } }),
+        json!({ "allowFrom": ["10.0.0.0/8", "192.0.2.1"] }),
+        json!({ "allowFrom": true }),
+    ] {
+        let ignored = Some(Routing::default());
+        assert_eq!(read_with(Defaults::V0_3, &keys).ok(), ignored, "{keys}");
+        assert_ne!(read_with(Defaults::V0_4, &keys).ok(), ignored, "{keys}");
+    }
+    for keys in [
+        complete(),
+        json!({ "timeouts": { "idleSeconds": 5, "response": 1 } }),
+        json!({ "publish": { "host": "a.example", "port": 80 } }),
+        json!({ "publish": ["a.example", 80] }),
+        json!({ "allowFrom": ["10.0.0.0/8", "blog"] }),
+        json!({ "allowFrom": "192.0.2.1" }),
+    ] {
+        let [older, new] = [Defaults::V0_3, Defaults::V0_4].map(|one| read_with(one, &keys).ok());
+        assert_eq!(older, new, "{keys}");
     }
 }

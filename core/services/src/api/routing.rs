@@ -56,6 +56,10 @@ pub struct BalancerReport {
     pub problems: Vec<(Option<PathId>, String)>,
     /// The certificates that it serves.
     pub certificates: Vec<ServedCertificate>,
+    /// What an administrator should know, although it is no problem, such as the features that an
+    /// old HAProxy lacks.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 /// A certificate that a load balancer serves.
@@ -116,6 +120,11 @@ pub enum OrderStep {
         /// When the CA suggests renewing it. By default, that is after two thirds of its lifetime.
         renew_at: Option<Wall>,
     },
+}
+
+impl OrderStep {
+    /// How much of a failure's text is kept. It can have a long link from the CA.
+    pub const WHY_CHARS_MAX: usize = 900;
 }
 
 /// The state of a domain's certificate from the ACME CA.

@@ -62,6 +62,12 @@ pub struct Site {
     pub is_http2: bool,
     /// Other top-level groups whose apps may publish paths under this domain.
     pub shared_with: Vec<PathId>,
+    /// The domain to which requests are redirected, instead of reaching the app.
+    #[serde(default)]
+    pub redirect: Option<String>,
+    /// Whether `path` is removed from the start of each request's path.
+    #[serde(default)]
+    pub strips_prefix: bool,
 }
 
 /// Where the certificate of a domain comes from.
@@ -112,6 +118,9 @@ impl Routing {
                 continue;
             };
             site.domain = site.domain.trim_end_matches('.').to_ascii_lowercase();
+            if let Some(target) = &mut site.redirect {
+                *target = target.trim_end_matches('.').to_ascii_lowercase();
+            }
             if let Some(path) = &mut site.path {
                 path.truncate(path.trim_end_matches('/').len());
             }

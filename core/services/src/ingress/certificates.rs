@@ -5,7 +5,7 @@ use super::Ingress;
 use crate::api::{Acme, CertificateOrder, Error, OrderStep, Validity};
 use crate::definition::Tls;
 use crate::keys::{ACME, ACME_DIRECTORY, CERTIFICATE, key};
-use crate::{ACME_SECRET_PREFIX, Writes, plain_text};
+use crate::{ACME_SECRET_PREFIX, Writes, plain_text, plain_text_within};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -155,7 +155,7 @@ impl Ingress {
             OrderStep::Failed { why, retry_after } => {
                 let wait = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
                 order.not_before = order.not_before.max(after(now, wait));
-                order.error = Some(plain_text(&why));
+                order.error = Some(plain_text_within(&why, OrderStep::WHY_CHARS_MAX));
             }
             OrderStep::Issued { validity, renew_at } => {
                 // Renew no later than the warning about expiry would appear, whatever the CA says.

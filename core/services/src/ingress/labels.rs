@@ -81,6 +81,13 @@ impl Labelled {
         }
     }
 
+    /// The apps that request a TCP port, once for each port.
+    pub fn apps_with_ports(&self) -> impl Iterator<Item = &PathId> {
+        let labels = self.names.values().flatten();
+        let ports = labels.filter(|label| label.host.is_none());
+        ports.map(|label| &label.app)
+    }
+
     /// The apps that would lose traffic to a new publication of `name`. A host name that has an
     /// owner in `domains` stays with that owner.
     pub fn losers<'a>(

@@ -4,9 +4,11 @@ mod alerts;
 mod certificates;
 mod domains;
 mod labels;
+mod ports;
 
 pub use domains::{Domains, Reach, wildcard_of};
 pub use labels::Labelled;
+pub use ports::{InvalidPortList, PortList};
 
 use crate::api::{Acme, BalancerReport, CertificateOrder, Error, Route, ServedCertificate};
 use crate::definition::{App, PathId, Publication, Tls};
@@ -30,6 +32,7 @@ const TRUSTED_PROXIES_MAX: usize = 32;
 
 /// How many problems, and how many certificates, are kept from one load balancer's report.
 const REPORTED_MAX: usize = 10_000;
+const NOTES_MAX: usize = 10;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Ingress {
@@ -201,6 +204,10 @@ impl Ingress {
         for (_, text) in &mut report.problems {
             *text = plain_text(text);
         }
+        report.notes.truncate(NOTES_MAX);
+        for text in &mut report.notes {
+            *text = plain_text(text);
+        }
         for certificate in &mut report.certificates {
             certificate.domain = plain_text(&certificate.domain);
         }
@@ -210,6 +217,13 @@ impl Ingress {
     pub fn served_certificates(&self) -> impl Iterator<Item = &ServedCertificate> {
         let reports = self.reports.values();
         reports.flat_map(|report| &report.certificates)
+    }
+
+    pub fn notes(&self, name: &str) -> &[String] {
+        match self.reports.get(name) {
+            Some(report) => &report.notes,
+            None => &[],
+        }
     }
 
     pub fn forget_report(&mut self, name: &str) {

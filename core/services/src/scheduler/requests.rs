@@ -87,7 +87,7 @@ impl Services {
             Request::WipeRemoved(version) => self.wipe_removed(version, turn),
             Request::SetAside(key) => self.set_aside(&key, turn)?,
             Request::StoreSettings => self.store_settings(turn),
-            Request::Routing(request) => self.handle_routing(request, turn)?,
+            Request::Routing(request) => self.handle_routing(self.with_defaults(request), turn)?,
             Request::Backups(request) => return self.handle_backups(request, turn),
             Request::StoreMoves => self.store_moves(turn),
             Request::StoreMissingVolumes(keys) => super::export::store_missing(&keys, turn),
@@ -306,6 +306,7 @@ impl Services {
         let mut proposal = draft.propose()?;
         self.roles.check(&proposal)?;
         self.check_routing(change, &proposal)?;
+        self.check_published_ports(change, &proposal)?;
         if matches!(change, Change::KillAndScale(_)) {
             // Scale all apps in one step. The tasks are killed immediately, so an app that waited
             // for a later step would replace them.

@@ -1,8 +1,10 @@
-//! Read-only queries about the cluster network, routes and certificates, and the hints for them.
+//! Read-only queries and checks about the cluster network, routes and certificates, and the hints
+//! for them.
 
 use super::Services;
 use crate::api::{
-    Acme, CertificateOrder, NetworkHost, Route, RoutingAlert, RoutingAlertKind, ServedCertificate,
+    Acme, CertificateOrder, Change, Error, NetworkHost, Problem, Route, RoutingAlert,
+    RoutingAlertKind, RoutingRequest, ServedCertificate,
 };
 use crate::balancer_labels::{self, PortLabels};
 use crate::catalog::Proposal;
@@ -18,6 +20,9 @@ use tepui_core::time::Now;
 use tepui_network::{Settings, Update, Version, View, Zone};
 
 const HINTS_MAX: usize = 100;
+
+/// How many forbidden ports of one app get a warning.
+const PORT_WARNINGS_MAX: usize = 10;
 
 /// How many alerts `why` shows for one app.
 const ALERTS_IN_WHY_MAX: usize = 3;
@@ -81,6 +86,87 @@ impl Services {
     /// The certificates that load balancers have reported, once for each load balancer.
     pub fn served_certificates(&self) -> impl Iterator<Item = &ServedCertificate> {
         self.ingress.served_certificates()
+    }
+
+    /// The notes in the latest report of the load balancer with this name.
+    #[must_use]
+    pub fn balancer_notes(&self, name: &str) -> &[String] {
+        self.ingress.notes(name)
+    }
+
+    /// Whether load balancers must treat every peer that is not a trusted proxy as the client, and
+    /// replace its `X-Real-IP`. An older cluster may rely on that header from an undeclared proxy.
+    #[must_use]
+    pub fn replaces_real_ip(&self) -> bool {
+        self.shared.config.defaults.has_0_4()
+    }
+
+    /// Fills in what a request leaves to the cluster's defaults.
+    ///
+    /// The address of a load balancer is stored, so that a later change of the defaults opens no
+    /// port on IPv6, where the host's firewall may have no rules.
+    pub(super) fn with_defaults(&self, mut request: RoutingRequest) -> RoutingRequest {
+        if let RoutingRequest::SetBalancer(_, Some(balancer)) = &mut request
+            && balancer.ip.is_none()
+            && self.shared.config.defaults.has_0_4()
+        {
+            balancer.ip = Some("::".into());
+        }
+        request
+    }
+
+    /// Rejects a change that gives an app a port that apps may not publish. An app that has such a
+    /// port already keeps it, so that it can still be changed.
+    pub(super) fn check_published_ports(
+        &self,
+        change: &Change,
+        proposal: &Proposal,
+    ) -> Result<(), Error> {
+        // Restoring an app must always be possible. Its port then causes an alert.
+        if matches!(
+            change,
+            Change::Rollback(_) | Change::AutoRevert(_) | Change::Attach { .. }
+        ) {
+            return Ok(());
+        }
+        let config = &self.shared.config;
+        let is_one_app = matches!(change, Change::Apps { apps, .. } if apps.len() == 1);
+        let mut problems = Vec::new();
+        for app in &proposal.apps {
+            let Some(after) = &app.after else { continue };
+            let kept = match &app.before {
+                Some(before) => config.forbidden_ports(&before.app),
+                None => BTreeSet::new(),
+            };
+            let wanted = config.forbidden_ports(&after.app);
+            let Some(&port) = wanted.difference(&kept).next() else {
+                continue;
+            };
+            let why = config.why_not_publishable(port);
+            problems.push(if !is_one_app {
+                Problem::new("/", format!("{}: {why}", app.id))
+            } else if balancer_labels::ports(&after.app.labels).any(|own| own == port) {
+                Problem::new("/labels", why)
+            } else {
+                Problem::new("/publish", why)
+            });
+        }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Invalid(problems))
+        }
+    }
+
+    /// A warning for each port that an app has kept although apps may no longer publish it.
+    fn forbidden_port_warnings(&self, app: &App) -> Vec<String> {
+        let config = &self.shared.config;
+        let warning = |port| {
+            let why = config.why_not_publishable(port);
+            format!("It still publishes port {port}. {why}")
+        };
+        let ports = config.forbidden_ports(app).into_iter();
+        ports.take(PORT_WARNINGS_MAX).map(warning).collect()
     }
 
     /// The domains whose certificate the driver must order now, the most urgent first. A domain
@@ -189,7 +275,9 @@ impl Services {
         alerts.extend(self.ingress.host_alerts(now.mono));
         let exists = |app: Option<&PathId>| app.is_none_or(|id| self.catalog.app(id).is_some());
         alerts.extend(self.ingress.reported_alerts(now.wall, &exists));
-        for id in self.ingress.domains.apps() {
+        let mut exposed = self.ingress.domains.apps();
+        exposed.extend(self.ingress.labelled.apps_with_ports());
+        for id in exposed {
             if let Some(definition) = self.catalog.app(id) {
                 alerts.extend(self.alerts_of_publish(&definition.app, now));
             }
@@ -204,6 +292,13 @@ impl Services {
                 kind: RoutingAlertKind::Route,
                 app: Some(app.id.clone()),
                 text: NO_BALANCER.into(),
+            });
+        }
+        for text in self.forbidden_port_warnings(app) {
+            alerts.push(RoutingAlert {
+                kind: RoutingAlertKind::Route,
+                app: Some(app.id.clone()),
+                text,
             });
         }
         alerts
@@ -263,6 +358,7 @@ impl Services {
         for after in proposal.apps.iter().filter_map(|app| app.after.as_ref()) {
             let mut texts = self.label_hints(&after.app);
             texts.extend(self.publish_hints(&after.app));
+            texts.extend(self.forbidden_port_warnings(&after.app));
             let id = &after.app.id;
             hints.extend(texts.into_iter().map(|text| format!("{id}: {text}")));
         }

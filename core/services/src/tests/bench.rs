@@ -46,7 +46,7 @@ pub struct Bench {
     pub ended: BTreeSet<TaskId>,
     /// The IP address in the statuses of each task.
     pub addresses: BTreeMap<TaskId, Ipv4Addr>,
-    config: Config,
+    pub config: Config,
     pub term: u64,
 }
 

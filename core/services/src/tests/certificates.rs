@@ -257,6 +257,7 @@ fn a_supplied_certificate_causes_a_warning_in_its_last_three_weeks() {
         let report = BalancerReport {
             problems: Vec::new(),
             certificates: vec![certificate],
+            notes: Vec::new(),
         };
         let name = "edge/1".into();
         bench.route(RoutingRequest::BalancerReport { name, report });

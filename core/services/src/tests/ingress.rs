@@ -32,7 +32,7 @@ fn shared(app: App, group: &str) -> App {
     edited(app, |site| site.shared_with = vec![path(group)])
 }
 
-fn labelled(id: &str, labels: &[(&str, &str)]) -> App {
+pub(super) fn labelled(id: &str, labels: &[(&str, &str)]) -> App {
     let mut app = app(id, 0);
     for (key, value) in labels {
         app.labels.insert((*key).into(), (*value).into());
@@ -40,7 +40,7 @@ fn labelled(id: &str, labels: &[(&str, &str)]) -> App {
     app
 }
 
-fn balancer() -> BalancerHost {
+pub(super) fn balancer() -> BalancerHost {
     BalancerHost {
         hostname: "edge".into(),
         ip: None,
@@ -265,7 +265,7 @@ fn what_a_load_balancer_rejects_is_shown_for_that_app_until_the_balancer_is_gone
     let problem = |id| (Some(path(id)), String::from("port 80 is reserved"));
     let report = BalancerReport {
         problems: vec![problem("/web"), problem("/deleted")],
-        certificates: Vec::new(),
+        ..BalancerReport::default()
     };
     let name = "edge/1".into();
     bench.route(RoutingRequest::BalancerReport { name, report });
@@ -406,4 +406,35 @@ fn a_decoded_scheduler_has_its_indices() {
     let decoded: Services = wire::decode(&wire::encode(&bench.services)).unwrap();
     let violations = check(Services::INVARIANTS, &decoded, Cost::Linear);
     assert!(violations.is_empty(), "{violations:?}");
+}
+
+#[test]
+fn a_redirect_needs_another_domain_but_no_port_and_a_prefix_needs_a_path() {
+    let to = |target: &str| {
+        let mut app = site("/www", "www.shop.example");
+        app.ports.clear();
+        edited(app, |site| site.redirect = Some(target.into()))
+    };
+    let mut bench = Bench::new();
+    bench.deploy(&to("Shop.Example."));
+    bench.fail_over();
+    let routes = bench.services.routes(&path("/www"));
+    let stored = routes[0].publication.site().unwrap();
+    assert_eq!(stored.redirect.as_deref(), Some("shop.example"));
+
+    let mut refused = |app: App| bench.refusal(put(&app)).remove(0).path;
+    for target in [
+        "",
+        "WWW.shop.example",
+        "https://shop.example",
+        "shop.example/a",
+        "*.shop.example",
+        "a%[src]",
+    ] {
+        assert_eq!(refused(to(target)), "/publish(0)/redirect", "{target}");
+    }
+    let with_protocol = edited(to("shop.example"), |site| site.is_http2 = true);
+    assert_eq!(refused(with_protocol), "/publish(0)/redirect");
+    let whole = edited(site("/a", "a.example/"), |site| site.strips_prefix = true);
+    assert_eq!(refused(whole), "/publish(0)/stripPrefix");
 }

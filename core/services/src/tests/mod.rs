@@ -21,6 +21,7 @@ mod pod_checks;
 mod pods;
 mod ports;
 mod proven;
+mod published_ports;
 mod rescue;
 mod roles;
 mod rollout;

@@ -22,6 +22,8 @@ pub fn apply(json: &Field<'_>, app: &mut App) {
     let label = app.labels.remove(BACKUP_LABEL);
     let given = json.at("backup");
     let is_setting = match given.value() {
+        // Releases before 0.3.0 ignored this key, so it may name a place for another program.
+        Value::String(text) if text.contains('/') => json.defaults().has_0_4(),
         Value::String(_) | Value::Bool(false) => true,
         Value::Object(all) => all.is_empty() || KEYS.iter().any(|key| all.contains_key(*key)),
         _ => false,
@@ -92,5 +94,22 @@ fn time_of_day(json: &Field<'_>) -> Option<Duration> {
             json.invalid("must be a time of day in UTC, such as \"03:30\"");
             None
         }
+    }
+}
+
+#[test]
+fn only_an_older_cluster_ignores_a_place_for_backups() {
+    use tepui_workload::Defaults;
+    for (defaults, value, is_accepted) in [
+        (Defaults::V0_3, "s3://bucket/db", true),
+        (Defaults::V0_3, "dayly", false),
+        (Defaults::V0_4, "s3://bucket/db", false),
+    ] {
+        let problems = super::Problems::with(defaults);
+        let mut app = App::new(tepui_services::PathId::root());
+        let keys = serde_json::json!({ "backup": value });
+        apply(&problems.root(&keys), &mut app);
+        assert_eq!(app.backup, None);
+        assert_eq!(problems.or(()).is_ok(), is_accepted, "{value}");
     }
 }

@@ -52,6 +52,10 @@ fn publication(json: &mut Object<'_>, publication: &Publication) {
 fn site(json: &mut Object<'_>, site: &Site) {
     json.put("domain", &site.domain);
     json.put_some("path", site.path.as_ref());
+    if site.strips_prefix {
+        json.put("stripPrefix", true);
+    }
+    json.put_some("redirect", site.redirect.as_ref());
     if site.is_http2 {
         json.put("protocol", "h2c");
     }

@@ -53,6 +53,17 @@ fn domain_problem(domain: &str) -> Option<&'static str> {
     }
 }
 
+/// Says what is wrong with the domain to which a site redirects, if anything is.
+fn redirect_problem(site: &Site, target: &str) -> Option<&'static str> {
+    if target.contains(['/', ':', ',', ' ', '*']) {
+        Some("give one domain, such as example.com. Requests keep their scheme, port and path")
+    } else if target == site.domain {
+        Some("a domain cannot redirect to itself")
+    } else {
+        domain_problem(target)
+    }
+}
+
 impl Rules<'_> {
     pub(super) fn routing(&mut self) {
         let routing = &self.app.routing;
@@ -92,7 +103,14 @@ impl Rules<'_> {
                     self.require(*port != 0, &path, "must be from 1 to 65535");
                 }
             }
-            self.target_port(publication, &format!("{place}/port"));
+            match publication.site() {
+                Some(site) if site.redirect.is_some() => self.require(
+                    publication.target == TargetPort::First && !site.is_http2,
+                    &format!("{place}/redirect"),
+                    "cannot be combined with port or protocol, because no request reaches the app",
+                ),
+                _ => self.target_port(publication, &format!("{place}/port")),
+            }
             let is_new = addresses.insert(publication.address());
             self.require(is_new, &place, "repeats an earlier entry");
         }
@@ -112,6 +130,17 @@ impl Rules<'_> {
                 &format!("{place}/path"),
                 "must be a path such as /api, made of letters, digits and the characters / . _ ~ -",
             );
+        }
+        self.require(
+            !site.strips_prefix || site.path.is_some(),
+            &format!("{place}/stripPrefix"),
+            "requires a path, such as /api",
+        );
+        if let Some(target) = &site.redirect
+            && let Some(fix) = redirect_problem(site, target)
+        {
+            let message = format!("is not a valid domain to redirect to: {fix}");
+            self.require(false, &format!("{place}/redirect"), &message);
         }
         let path = format!("{place}/tls");
         match &site.tls {
