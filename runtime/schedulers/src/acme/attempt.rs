@@ -138,7 +138,10 @@ impl Attempt {
     async fn do_balancers_answer(&self) -> bool {
         let checking = async {
             for balancer in &self.setup.balancers {
-                let host = balancer.ip.as_ref().unwrap_or(&balancer.hostname);
+                let host = match balancer.ip.as_deref() {
+                    None | Some("::" | "0.0.0.0") => &balancer.hostname,
+                    Some(ip) => ip,
+                };
                 if self.check_at(host, balancer.http_port).await.is_err() {
                     return false;
                 }

@@ -8,6 +8,9 @@ use tepui_http::{Failure, excerpt};
 
 const PROBLEM_PREFIX: &str = "urn:ietf:params:acme:error:";
 
+/// The link that unpauses an account at Let's Encrypt contains a signed token.
+const LINK_BYTES_MAX: usize = 500;
+
 /// The messages start in lower case, because they follow what has failed. None contains a key.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -60,6 +63,22 @@ pub struct Refusal {
     pub is_of_challenge: bool,
 }
 
+/// Shortens a CA's explanation, but keeps the link that it ends with.
+fn shortened_detail(detail: &str) -> String {
+    let is_link = |word: &&str| {
+        word.starts_with("https://")
+            && word.len() <= LINK_BYTES_MAX
+            && word.bytes().all(|byte| byte.is_ascii_graphic())
+    };
+    let last_word = detail.split_whitespace().next_back();
+    let Some(link) = last_word.filter(is_link) else {
+        return excerpt(detail);
+    };
+    let before = &detail[..detail.trim_end().len() - link.len()];
+    // The last space keeps punctuation out of the link.
+    format!("{} {link} ", excerpt(before.trim_end()))
+}
+
 impl Refusal {
     pub fn of(problem: &Problem) -> Refusal {
         // An order has one domain, so its subproblem is the more specific cause.
@@ -71,7 +90,7 @@ impl Refusal {
         Refusal {
             status: problem.status,
             kind: excerpt(kind.strip_prefix(PROBLEM_PREFIX).unwrap_or(kind)),
-            detail: excerpt(detail.as_deref().unwrap_or_default()),
+            detail: shortened_detail(detail.as_deref().unwrap_or_default()),
             ..Refusal::default()
         }
     }
@@ -96,6 +115,10 @@ impl Refusal {
     /// The cause, and the fix.
     fn explanation(&self) -> (&'static str, &'static str) {
         match &*self.kind {
+            _ if self.is_rate_limit() && self.detail.contains("unpause") => (
+                "the CA has paused the cluster's account for this domain",
+                "Fix the cause of the failed orders, open the link, and run `tepui acme retry`",
+            ),
             _ if self.is_rate_limit() => (
                 "the CA's rate limit is reached",
                 "Wait for the next attempt, because earlier ones fail too",
@@ -118,7 +141,8 @@ impl Refusal {
             ),
             "connection" | "tls" => (
                 "the CA cannot connect to the domain",
-                "Open port 80 of the load balancers to the CA, on every A and AAAA address",
+                "Open port 80 of the load balancers to everyone, on every A and AAAA address: a CA \
+                 connects from several networks",
             ),
             "unauthorized" | "incorrectResponse" => (
                 "the CA got a wrong response to its challenge",

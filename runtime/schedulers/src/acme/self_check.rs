@@ -47,6 +47,11 @@ pub enum Problem {
     )]
     Closed,
     #[error(
+        "which refuses connections on port 80. Correct the record, or let the load balancer on \
+         that host listen on IPv6 too, with `tepui balancer add HOST --ip ::`"
+    )]
+    ClosedForIpv6,
+    #[error(
         "which does not answer on port 80. Correct the record, or open the port in the firewall. \
          If only the masters cannot reach that address, run `tepui acme enable --skip-self-check`"
     )]
@@ -111,6 +116,10 @@ pub async fn check(
             Ok(()) => {}
             // A host without IPv6 cannot judge an AAAA record. The CA then decides.
             Err(Problem::NoRoute) if address.is_ipv6() && has_passed => {}
+            Err(Problem::Closed) if address.is_ipv6() => {
+                let problem = Problem::ClosedForIpv6;
+                return Err(Failure::Address { address, problem });
+            }
             Err(problem) => return Err(Failure::Address { address, problem }),
         }
     }

@@ -117,6 +117,22 @@ fn problems_get_a_cause_and_a_fix() {
 }
 
 #[test]
+fn a_paused_account_gets_the_whole_link_that_unpauses_it() {
+    let link = format!("https://ca.example/unpause?jwt={}", "x".repeat(400));
+    let problem = json!({
+        "type": "urn:ietf:params:acme:error:rateLimited",
+        "detail": format!("{}Please visit: {link}", "It is paused. ".repeat(30)),
+    });
+    let text = Refusal::of(&serde_json::from_value(problem).unwrap()).to_string();
+    assert!(text.contains(&format!(" {link} ")), "{text}");
+    assert!(text.ends_with("run `tepui acme retry`"), "{text}");
+    assert!(
+        text.len() <= tepui_services::OrderStep::WHY_CHARS_MAX,
+        "{text}"
+    );
+}
+
+#[test]
 fn retry_after_has_seconds_or_a_date() {
     let now = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
     for (text, seconds) in [
