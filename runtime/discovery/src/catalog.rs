@@ -1,6 +1,6 @@
 //! The running tasks of a cluster, in one form for all sources. All strings in it are untrusted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +67,10 @@ pub struct Routing {
     pub response_timeout: Option<Duration>,
     pub idle_timeout: Option<Duration>,
     pub drain_timeout: Option<Duration>,
+    /// The app's service ports that must not be opened.
+    pub closed_ports: BTreeSet<u16>,
+    /// Whether `X-Real-IP` is always replaced on published routes.
+    pub replaces_real_ip: bool,
 }
 
 /// An entry of an app's `publish`.
@@ -98,6 +102,20 @@ pub struct Site {
     pub certificate_secret: Option<String>,
     /// The ACME account's thumbprint, if the domain's challenges must be answered.
     pub acme_thumbprint: Option<String>,
+    /// The domain to which requests are redirected, instead of reaching the app.
+    pub redirect: Option<String>,
+    pub strips_prefix: bool,
+}
+
+impl Site {
+    /// The path to remove from the start of each request's path.
+    pub fn stripped_prefix(&self) -> Option<&str> {
+        if self.strips_prefix {
+            self.path.as_deref()
+        } else {
+            None
+        }
+    }
 }
 
 /// Where a task receives the traffic of a publication.

@@ -8,6 +8,7 @@ use super::model::{Model, Settings};
 use super::process::Process;
 use super::servers::Changes;
 use super::template::Template;
+use super::version::Features;
 use super::waiting::WaitingRooms;
 use super::warnings::Warnings;
 use super::{file, sessions, sockets};
@@ -16,7 +17,7 @@ use crate::source::{ServedCertificate, Status};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -85,6 +86,8 @@ pub struct Balancer {
     served: Vec<ServedCertificate>,
     /// What the scheduler is told about the latest update.
     pub status: Option<Arc<Status>>,
+    /// What HAProxy can do. `None` if the program could not be examined.
+    pub features: Option<Features>,
     lacks_port: bool,
     has_failed: bool,
     applied_at: Instant,
@@ -118,6 +121,7 @@ impl Balancer {
             warnings: Warnings::default(),
             served: Vec::new(),
             status: None,
+            features: None,
             lacks_port: false,
             has_failed: false,
             applied_at: Instant::now(),
@@ -175,6 +179,7 @@ impl Balancer {
         self.status = Some(Arc::new(Status {
             problems: warnings.problems(),
             certificates: self.served.clone(),
+            notes: Vec::from_iter(self.features.and_then(Features::missing)),
         }));
         result.map_err(Failure::into_details)
     }
@@ -269,16 +274,25 @@ impl Balancer {
             return;
         }
         let open = match &self.reload {
-            Reload::Own(process) => {
+            Reload::Own(process) if self.has_all_counters(process).await => {
                 let forwarded = self.scaling.as_ref().map(|(_, rooms)| rooms.forwarded());
                 sessions::open(process, &forwarded.unwrap_or_default()).await
             }
-            Reload::Command(_) | Reload::Never => {
+            Reload::Own(_) | Reload::Command(_) | Reload::Never => {
                 let sockets = sockets::established().await;
                 Some(self.drains.estimate(&sockets))
             }
         };
         self.drains.settle(open.as_ref(), Instant::now());
+    }
+
+    /// Whether HAProxy's counters include the requests of all its workers.
+    async fn has_all_counters(&self, process: &Process) -> bool {
+        if (self.features).is_none_or(Features::has_counters_in_old_workers) {
+            return true;
+        }
+        let workers = process.workers().await;
+        workers.is_some_and(|workers| workers.old.is_empty())
     }
 
     pub async fn end_requests_to_lost_hosts(&self) {
@@ -339,6 +353,13 @@ impl Balancer {
 
 /// Tests whether HAProxy can listen on an address. The error explains why not.
 fn try_port(address: SocketAddr) -> Result<(), String> {
+    // Whether a socket for IPv6 also takes the port of IPv4 depends on a setting of the host.
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        try_port(SocketAddr::new(
+            Ipv4Addr::UNSPECIFIED.into(),
+            address.port(),
+        ))?;
+    }
     let Err(error) = TcpListener::bind(address) else {
         return Ok(());
     };

@@ -15,6 +15,7 @@ mod servers;
 mod sessions;
 mod sockets;
 mod template;
+mod version;
 mod waiting;
 mod warnings;
 
@@ -30,13 +31,15 @@ use process::Process;
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::io::Write;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use template::Template;
+use tepui_services::PortList;
 use tokio::time::{sleep, timeout};
+use version::Features;
 use waiting::WaitingRooms;
 use warnings::Warnings;
 
@@ -81,7 +84,8 @@ pub struct Flags {
     /// Serve only apps whose label HAPROXY_GROUP has this value. By default, all apps are served.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// The address on which HAProxy listens.
+    /// The address on which HAProxy listens. 0.0.0.0 means all IPv4 addresses, and :: all IPv4 and
+    /// IPv6 addresses.
     #[arg(long, default_value = "0.0.0.0")]
     ip: IpAddr,
     /// The port for domains and paths (publish, HAPROXY_0_VHOST, HAPROXY_0_PATH).
@@ -90,6 +94,10 @@ pub struct Flags {
     /// The port for domains with a certificate. It is opened only if there are any.
     #[arg(long, value_name = "PORT", default_value_t = 443)]
     https_port: u16,
+    /// The only TCP ports that apps may get on this load balancer, service ports included, such as
+    /// 25,1024-65535 [default: those that the scheduler allows].
+    #[arg(long, value_name = "PORTS")]
+    publishable_ports: Option<PortList>,
     /// How many seconds a request waits for a sleeping app to start.
     #[arg(long, value_name = "SECONDS", default_value_t = 60,
           value_parser = clap::value_parser!(u64).range(1..=600))]
@@ -97,7 +105,7 @@ pub struct Flags {
     /// The port on which HAProxy answers /_haproxy_health_check.
     #[arg(long, value_name = "PORT", default_value_t = 9090)]
     health_port: u16,
-    /// The HAProxy executable, version 2.6 or later.
+    /// The HAProxy executable, version 2.4 or later.
     #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
     haproxy: PathBuf,
     /// The user as which HAProxy serves connections. HAProxy must be started by root for this
@@ -155,7 +163,7 @@ impl Flags {
             account = Account::for_managed();
         }
         let mut settings = Settings {
-            ip: self.ip,
+            ip: listening_address(self.ip, has_ipv6),
             http_port: self.http_port,
             https_port: self.https_port,
             health_port: self.health_port,
@@ -169,7 +177,10 @@ impl Flags {
             reserved_ports: BTreeSet::new(),
             task_ports: self.task_ports.clone(),
             is_supervised,
+            keeps_idle_connections: true,
             supports_publish: template.supports_publish,
+            supports_rewrites: template.supports_rewrites,
+            publishable_ports: self.publishable_ports.clone(),
         };
         if is_supervised {
             settings.chroot = account::chroot(output);
@@ -185,6 +196,20 @@ impl Flags {
         settings.template_ports = template_ports(template, &settings);
         settings
     }
+}
+
+/// The address for `--ip`. Without IPv6 in the kernel, all addresses are those of IPv4.
+fn listening_address(ip: IpAddr, has_ipv6: fn() -> bool) -> IpAddr {
+    if ip == Ipv6Addr::UNSPECIFIED && !has_ipv6() {
+        tracing::info!("listening only on IPv4, because this host has no IPv6");
+        return Ipv4Addr::UNSPECIFIED.into();
+    }
+    ip
+}
+
+/// A host on which IPv6 is only switched off by `sysctl`, or has no address, can still bind `::`.
+fn has_ipv6() -> bool {
+    socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None).is_ok()
 }
 
 /// Parses a value of `--task_ports`. An agent's resources may have numbers that are not ports.
@@ -256,7 +281,7 @@ async fn serve(flags: Flags) -> Result<(), String> {
         None => template::DEFAULT.to_owned(),
     })?;
     let output = flags.output()?;
-    let settings = flags.settings(&template, output.as_deref());
+    let mut settings = flags.settings(&template, output.as_deref());
     let mut source = Source::start_with_file(&flags.source, flags.marathon_file.clone())?;
     let Some(path) = output else {
         let snapshot = source.next_within(ONCE_TIMEOUT).await?;
@@ -266,9 +291,16 @@ async fn serve(flags: Flags) -> Result<(), String> {
         return print(&template.render(&model)?);
     };
     let haproxy = find(flags.haproxy.clone());
+    let features = Features::of(&haproxy, &path).await;
     // Another template may work with an older HAProxy.
     if template.is_default {
-        check_version(&haproxy).await?;
+        features.clone()?.check(&haproxy)?;
+    }
+    if let Ok(features) = features {
+        settings.keeps_idle_connections = features.keeps_idle_connections;
+        if let Some(missing) = features.missing() {
+            tracing::warn!("{missing}");
+        }
     }
     let _lock = if flags.managed && !flags.once {
         Some(lock(&path).await?)
@@ -292,6 +324,7 @@ async fn serve(flags: Flags) -> Result<(), String> {
     );
     let runs_haproxy = matches!(reload, Reload::Own(_));
     let mut balancer = Balancer::new(settings, template, haproxy.clone(), path.clone(), reload);
+    balancer.features = features.ok();
     if let Some(scheduler) = &source.scheduler {
         balancer.certificates = Some(Certificates::new(Arc::clone(scheduler), haproxy, &path));
         balancer.scaling = (!flags.once).then(|| {
@@ -311,20 +344,6 @@ async fn serve(flags: Flags) -> Result<(), String> {
         return balancer.apply(&snapshot).await;
     }
     follow(source, balancer, &name, flags.managed).await
-}
-
-async fn check_version(haproxy: &Path) -> Result<(), String> {
-    match process::version(haproxy).await? {
-        Some((major, minor)) if (major, minor) < process::VERSION_MIN => {
-            let (major_min, minor_min) = process::VERSION_MIN;
-            Err(format!(
-                "{} is HAProxy {major}.{minor}, but Tepui needs {major_min}.{minor_min} or later. \
-                 Install a newer HAProxy, or name one with --haproxy",
-                haproxy.display()
-            ))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Waits until no other process manages the HAProxy of this configuration file. After an agent's

@@ -4,6 +4,7 @@
 //! refused. The old worker ends when its connections have ended.
 
 use super::file::{COMMAND_TIMEOUT, beside};
+use super::version::cannot_run;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -18,8 +19,6 @@ const POLL: Duration = Duration::from_millis(5);
 const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum size of a response, enough for the counters of 100,000 servers.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
-/// The oldest HAProxy that accepts the default template.
-pub const VERSION_MIN: (u32, u32) = (2, 6);
 
 /// A handle to an HAProxy process. Dropping the handle stops HAProxy.
 pub struct Process {
@@ -68,33 +67,6 @@ impl Workers {
     }
 }
 
-/// The major and minor version of the HAProxy `program`. `None` if its output has none.
-pub(crate) async fn version(program: &Path) -> Result<Option<(u32, u32)>, String> {
-    let mut command = Command::new(program);
-    command.arg("-v").stdin(Stdio::null()).kill_on_drop(true);
-    let Ok(output) = timeout(COMMAND_TIMEOUT, command.output()).await else {
-        return Ok(None);
-    };
-    let output = output.map_err(|error| cannot_run(program, &error))?;
-    Ok(parse_version(&String::from_utf8_lossy(&output.stdout)))
-}
-
-/// Parses a text such as `HAProxy version 2.6.12-1` or `HA-Proxy version 2.2-dev3`.
-fn parse_version(text: &str) -> Option<(u32, u32)> {
-    let (_, version) = text.split_once("Proxy version ")?;
-    let mut numbers = version.split(|letter: char| !letter.is_ascii_digit());
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-}
-
-fn cannot_run(program: &Path, error: &std::io::Error) -> String {
-    let program = program.display();
-    let (major, minor) = VERSION_MIN;
-    format!(
-        "cannot run {program}: {error}. Install HAProxy {major}.{minor} or later, or name it with \
-         --haproxy"
-    )
-}
-
 /// The status of HAProxy's master process, parsed from its line in the response to `show proc`.
 struct Status {
     pid: Pid,
@@ -108,8 +80,18 @@ impl Status {
     fn parse(answer: &str) -> Option<Status> {
         let line = answer.lines().find(|line| line.contains(" master "))?;
         let words: Vec<&str> = line.split_whitespace().collect();
+        let pid = Pid::from_raw(words.first()?.parse::<u32>().ok()?.try_into().ok()?)?;
+        // HAProxy 2.4 has another column, and does not count failures. After one, it lists all
+        // workers as old.
+        if answer.contains("<relative PID>") {
+            return Some(Status {
+                pid,
+                reloads: words.get(3)?.parse().ok()?,
+                has_failed: Workers::parse(answer).current.is_empty(),
+            });
+        }
         Some(Status {
-            pid: Pid::from_raw(words.first()?.parse::<u32>().ok()?.try_into().ok()?)?,
+            pid,
             reloads: words.get(2)?.parse().ok()?,
             has_failed: line.contains("[failed:") && !line.contains("[failed: 0]"),
         })
@@ -262,10 +244,12 @@ impl Drop for Process {
 }
 
 #[test]
-fn versions_and_workers_are_parsed() {
-    assert_eq!(parse_version("HA-Proxy version 2.2.9-2 2021"), Some((2, 2)));
-    assert_eq!(parse_version("HAProxy version 3.10-dev1"), Some((3, 10)));
-    assert_eq!(parse_version("usage"), None);
+fn reloads_and_workers_are_parsed() {
+    let of_2_4 = "#<PID> <type> <relative PID> <reloads>\n7 master 0 3 0d00h01m02s\n# workers\n";
+    let failed = Status::parse(&format!("{of_2_4}# old workers\n9 worker [was: 1] 2\n")).unwrap();
+    assert_eq!((failed.reloads, failed.has_failed), (3, true));
+    let loaded = Status::parse(&format!("{of_2_4}10 worker 1 0\n")).unwrap();
+    assert!(!loaded.has_failed);
     let workers = Workers::parse(
         "#<PID> <type> <reloads>\n7 master 2 [failed: 0]\n# workers\n10 worker 0\n\
          # old workers\n9 worker 1\n8 worker 2\n# programs\n",

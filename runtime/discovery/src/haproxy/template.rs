@@ -16,6 +16,8 @@ pub struct Template {
     /// Whether the template treats the routes of `publish` differently from those of labels. A copy
     /// of an earlier release's template does not.
     pub supports_publish: bool,
+    /// Whether the template has the rules for `redirect` and `stripPrefix`.
+    pub supports_rewrites: bool,
 }
 
 impl Template {
@@ -23,6 +25,7 @@ impl Template {
         let invalid = |error| format!("the template is invalid: {error}");
         let is_default = text == DEFAULT;
         let supports_publish = text.contains(".published");
+        let supports_rewrites = text.contains(".strip_prefix") && text.contains("in redirects");
         let mut syntax = SyntaxConfig::builder();
         syntax.trim_blocks(true).lstrip_blocks(true);
         let mut environment = Environment::new();
@@ -41,6 +44,7 @@ impl Template {
             environment,
             is_default,
             supports_publish,
+            supports_rewrites,
         })
     }
 

@@ -21,7 +21,7 @@ pub const CERTIFICATE_PROBLEM: &str = "certificate_problem";
 const LISTED: usize = 5;
 
 /// The maximum length of an alert in bytes. It is high because the fix comes last.
-const TEXT_BYTES_MAX: usize = 1_000;
+const TEXT_BYTES_MAX: usize = 1_500;
 
 /// The maximum number of URLs in an app's detail view.
 const URLS_MAX: usize = 20;
@@ -67,6 +67,12 @@ pub struct Published {
     pub tls: Option<String>,
     pub secret: Option<String>,
     pub certificate: Option<Certificate>,
+    /// The domain to which requests are redirected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<String>,
+    /// Whether `path` is removed from each request.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub strip_prefix: bool,
 }
 
 /// The state of a domain's certificate.
@@ -92,6 +98,18 @@ impl Published {
     #[must_use]
     pub fn valid_until(&self) -> Option<Moment> {
         self.certificate.as_ref()?.until
+    }
+
+    /// What the load balancers change in requests, such as `redirects to shop.example`.
+    #[must_use]
+    pub fn rewrite(&self) -> Option<String> {
+        let path = self.path.as_deref().unwrap_or_default();
+        match (&self.redirect, self.strip_prefix) {
+            (Some(domain), true) => Some(format!("redirects to {domain}, without {path}")),
+            (Some(domain), false) => Some(format!("redirects to {domain}")),
+            (None, true) => Some(format!("strips {path}")),
+            (None, false) => None,
+        }
     }
 
     /// The URL for clients, with HTTPS once the domain has a certificate. For a TCP port, a text

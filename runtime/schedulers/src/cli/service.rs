@@ -13,7 +13,7 @@ use std::time::Duration;
 use tepui_core::resources::Role;
 use tepui_node::cli::Failure;
 use tepui_node::net::address;
-use tepui_services::{Config, Reclaim, Services};
+use tepui_services::{Config, PortList, Reclaim, Services};
 
 /// Flags of `tepui service`.
 #[derive(Clone, Debug, Args)]
@@ -37,6 +37,10 @@ pub struct Flags {
     /// The highest service port to assign to apps.
     #[arg(long, env = "TEPUI_LOCAL_PORT_MAX", default_value_t = 20_000)]
     local_port_max: u16,
+    /// The TCP ports on which apps may make load balancers listen, such as 25,1024-65535, or none
+    /// [default: all; with --defaults=0.4, all from 1024 on except Tepui's own, and 80 and 443].
+    #[arg(long, env = "TEPUI_PUBLISHABLE_PORTS", value_name = "PORTS")]
+    publishable_ports: Option<PortList>,
     /// A prefix for the names of the HOST and PORT variables of tasks.
     #[arg(long, env = "TEPUI_ENV_VARS_PREFIX")]
     env_vars_prefix: Option<String>,
@@ -113,6 +117,7 @@ impl Flags {
             role: own.map_err(|why| Failure::usage(format!("--mesos_role: {why}")))?,
             accepted_roles: self.accepted_roles.clone(),
             service_ports: self.local_port_min..=self.local_port_max,
+            publishable_ports: self.publishable_ports.clone(),
             env_prefix: self.env_vars_prefix.clone().unwrap_or_default(),
             drain: Duration::from_millis(self.task_drain_time.into()),
             min_uptime: Duration::from_millis(self.task_min_uptime.into()),

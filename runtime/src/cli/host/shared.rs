@@ -32,6 +32,7 @@ const ALSO_SHARED: &[(Role, &str)] = &[
     (Role::Master, "agent_failover_timeout"),
     (Role::Service, "mesos_role"),
     (Role::Service, "keep_volumes"),
+    (Role::Service, "publishable_ports"),
 ];
 
 /// The master's flag through which it publishes the result of [`describe`].

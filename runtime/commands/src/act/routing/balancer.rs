@@ -44,7 +44,7 @@ pub struct Flags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
-    /// Run a load balancer on a host, and wait until it serves. It needs HAProxy 2.6 or later.
+    /// Run a load balancer on a host, and wait until it serves. It needs HAProxy 2.4 or later.
     ///
     /// The host may then view all apps, and read their certificates with the private keys. Repeat
     /// the command to replace the settings.
@@ -64,7 +64,8 @@ struct Add {
     /// The host's name, IP address or agent ID.
     #[arg(value_name = "AGENT")]
     host: String,
-    /// The address to listen on [default: all of the host's addresses].
+    /// The address to listen on. :: means all IPv4 and IPv6 addresses, and 0.0.0.0 only those of
+    /// IPv4 [default: :: if the cluster has the defaults of 0.4, or else 0.0.0.0].
     #[arg(long)]
     ip: Option<IpAddr>,
     /// The port for HTTP.
@@ -96,6 +97,9 @@ struct Balancers {
 struct Registered {
     /// The host's name, a slash, and what distinguishes the load balancers on one host.
     name: String,
+    /// What is no problem but worth knowing, such as the features that an old HAProxy lacks.
+    #[serde(default)]
+    notes: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +130,15 @@ impl MarkedHost {
     fn is_named(&self, name: &str) -> bool {
         let mut ids = self.host_id.iter().chain(&self.agent_id);
         self.name == name || ids.any(|id| id == name)
+    }
+
+    /// The addresses on which the load balancer listens.
+    fn addresses(&self) -> &str {
+        match self.ip.as_deref() {
+            None | Some("0.0.0.0") => "all IPv4",
+            Some("::") => "all",
+            Some(ip) => ip,
+        }
     }
 
     fn is_same_host(&self, other: &MarkedHost) -> bool {
@@ -192,7 +205,7 @@ fn list(session: &mut Session<'_, '_>, all: &Balancers, as_json: bool) -> Result
             [
                 Cell::from(&host.name),
                 state(host),
-                Cell::from(host.ip.as_deref().unwrap_or("all")),
+                Cell::from(host.addresses()),
                 Cell::from(host.http_port.to_string()),
                 Cell::from(host.https_port.to_string()),
                 Cell::from(host.trusted_proxies.join(", ")),
@@ -205,6 +218,11 @@ fn list(session: &mut Session<'_, '_>, all: &Balancers, as_json: bool) -> Result
         if all.hosts.iter().all(|host| host.name != one.host()) {
             let name = session.shown(&one.name);
             session.hint(format_args!("Also registered, but not marked: {name}"));
+        }
+        for note in &one.notes {
+            let text = format!("On {}, {note}.", one.host());
+            let text = session.shown(&text);
+            session.hint(format_args!("{text}"));
         }
     }
     let mut problems = Vec::new();

@@ -40,7 +40,17 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
                 certificate(one, now),
             ]
         });
-        write_table(session, ["ADDRESS", "APP", "CERTIFICATE"], rows)?;
+        if domains.iter().any(|one| one.rewrite().is_some()) {
+            let rows = rows
+                .zip(&domains)
+                .map(|([address, app, certificate], one)| {
+                    let rewrite = Cell::from(one.rewrite().unwrap_or_default());
+                    [address, app, certificate, rewrite]
+                });
+            write_table(session, ["ADDRESS", "APP", "CERTIFICATE", "REQUESTS"], rows)?;
+        } else {
+            write_table(session, ["ADDRESS", "APP", "CERTIFICATE"], rows)?;
+        }
     }
     let mut problems = Vec::new();
     for alert in alerts(session)? {

@@ -229,7 +229,7 @@ fn ignored_keys(definition: usize, written: &Value, expanded: &Expanded) -> Vec<
     let mut remarks = Vec::new();
     for key in find_unknown_keys(kind, written) {
         // An invalid short form has an error for the same key.
-        if expanded.errors().any(|error| error.path == key.path) {
+        if expanded.errors().any(|error| error.path == key.path) || !key.is_silently_ignored() {
             continue;
         }
         let advice = match key.suggestion {

@@ -211,6 +211,16 @@ impl Builder<'_> {
         let wanted = match labels.port {
             Some(port) => port,
             None if self.settings.is_managed => 0,
+            None if app.routing.closed_ports.contains(&declared.number) => {
+                let text = format!(
+                    "the service port {} is left out: apps may not publish it. Choose another \
+                     port, or ask an administrator to allow it with --publishable_ports of `tepui \
+                     service`",
+                    declared.number
+                );
+                self.warn(app, &text);
+                0
+            }
             None => declared.number,
         };
         let is_own = self.domains.has_port(app, wanted);
@@ -267,6 +277,8 @@ impl Builder<'_> {
             published: matches!(target, Target::Published(_)),
             target,
             http2: false,
+            strip_prefix: None,
+            real_ip: app.routing.replaces_real_ip,
             response_seconds: app.routing.response_timeout.map(seconds),
             idle_seconds: app.routing.idle_timeout.map(seconds),
             instances_min: app.instances_min,
@@ -287,6 +299,16 @@ impl Builder<'_> {
     /// Takes a port for an app. If that is impossible, this warns and returns false.
     pub fn listen(&mut self, app: &App, port: u16) -> bool {
         let settings = self.settings;
+        if let Some(allowed) = &settings.publishable_ports
+            && !allowed.contains(port)
+        {
+            let text = format!(
+                "port {port} is left out: this load balancer's --publishable_ports are {allowed}. \
+                 Choose another port"
+            );
+            self.warn(app, &text);
+            return false;
+        }
         let mut offered = settings.task_ports.iter();
         if let Some(range) = offered.find(|range| range.contains(&u64::from(port))) {
             let text = format!(

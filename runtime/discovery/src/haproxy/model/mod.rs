@@ -12,6 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
+use tepui_services::PortList;
 
 /// The backend that answers for the paths of a published domain that no app serves.
 const UNPUBLISHED: &str = "unpublished";
@@ -40,8 +41,14 @@ pub struct Settings {
     pub task_ports: Vec<RangeInclusive<u64>>,
     /// Whether this process starts and supervises HAProxy.
     pub is_supervised: bool,
+    /// Whether HAProxy has the option `idle-close-on-response`.
+    pub keeps_idle_connections: bool,
     /// Whether the template has the rules that `publish` needs.
     pub supports_publish: bool,
+    /// Whether the template has the rules for `redirect` and `stripPrefix`.
+    pub supports_rewrites: bool,
+    /// The only ports that apps may get. Without a list, the scheduler alone decides.
+    pub publishable_ports: Option<PortList>,
 }
 
 #[derive(Debug, Serialize)]
@@ -51,6 +58,7 @@ pub struct Model {
     chroot: Option<String>,
     managed: bool,
     supervised: bool,
+    keeps_idle_connections: bool,
     trusted_proxies: Vec<String>,
     relay: Option<Relay>,
     /// Whether `http_address` is opened.
@@ -58,6 +66,7 @@ pub struct Model {
     http_address: String,
     health_address: String,
     pub services: Vec<Service>,
+    redirects: Vec<Redirect>,
     /// The routes, most specific first, because HAProxy uses the first match.
     routes: Vec<Route>,
     /// Like `routes`, but not empty if the HTTP port is unavailable.
@@ -85,6 +94,15 @@ pub struct Https {
     /// The path of the file that lists the certificates, for HAProxy's `crt-list` option.
     certificates: String,
     routes: Vec<Route>,
+}
+
+/// A backend that redirects its requests to another domain.
+#[derive(Debug, Serialize)]
+struct Redirect {
+    name: String,
+    domain: String,
+    /// The path to remove from the start of each request's path.
+    strip_prefix: Option<String>,
 }
 
 /// HAProxy's stats socket, from which the traffic counters of apps are read.
@@ -137,6 +155,10 @@ pub struct Service {
     published: bool,
     /// Whether the app speaks HTTP/2 without TLS.
     pub http2: bool,
+    /// The path to remove from the start of each request's path.
+    strip_prefix: Option<String>,
+    /// Whether `X-Real-IP` is always replaced on a published route.
+    real_ip: bool,
     response_seconds: Option<u64>,
     idle_seconds: Option<u64>,
     /// The minimum number of instances, if the app is autoscaled.
@@ -207,12 +229,14 @@ impl Model {
             chroot: settings.chroot.clone(),
             managed: settings.is_managed,
             supervised: settings.is_supervised,
+            keeps_idle_connections: settings.keeps_idle_connections,
             trusted_proxies: settings.trusted_proxies.clone(),
             relay: settings.relay.clone(),
             serves_http: false,
             http_address: address(settings.http_port),
             health_address,
             services: Vec::new(),
+            redirects: Vec::new(),
             routes: Vec::new(),
             all_routes: Vec::new(),
             challenges: BTreeMap::new(),

@@ -2,7 +2,7 @@
 //! has already settled the conflicts between publications.
 
 use super::builder::Builder;
-use super::{Claim, Route, Service, Target, UNPUBLISHED, wildcard_of, word};
+use super::{Claim, Redirect, Route, Service, Target, UNPUBLISHED, wildcard_of, word};
 use crate::catalog::{App, Listener, Publication, Site};
 use crate::haproxy::file::digest;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,6 +76,7 @@ fn is_plain(site: &Site) -> bool {
     is_word(name)
         && has_only(name, b".-")
         && site.path.as_deref().is_none_or(is_path)
+        && (site.redirect.as_deref()).is_none_or(|target| has_only(target, b".-"))
         && (site.acme_thumbprint.as_deref()).is_none_or(|text| has_only(text, b"_-"))
 }
 
@@ -87,6 +88,7 @@ fn have_same_backend(one: &Publication, other: &Publication) -> bool {
     };
     // Only the upstreams show whether both lead to the same port of the app.
     site.is_http2 == other_site.is_http2
+        && site.stripped_prefix() == other_site.stripped_prefix()
         && !one.upstreams.is_empty()
         && one.upstreams == other.upstreams
 }
@@ -121,6 +123,20 @@ impl Builder<'_> {
                 );
                 continue;
             }
+            if (site.redirect.is_some() || site.strips_prefix) && !self.settings.supports_rewrites {
+                self.leave_out_rewrite(app, site);
+                continue;
+            }
+            if let Some(domain) = &site.redirect {
+                let name = self.backend_name(app, &publication.listener.address());
+                self.model.redirects.push(Redirect {
+                    name: name.clone(),
+                    domain: domain.clone(),
+                    strip_prefix: site.stripped_prefix().map(str::to_owned),
+                });
+                self.add_site(app, site, name);
+                continue;
+            }
             // A sleeping app has no upstreams, so sharing would change its backends, and those of
             // the waiting requests, whenever it wakes.
             let can_sleep = app.instances_min == Some(0);
@@ -131,6 +147,7 @@ impl Builder<'_> {
                 _ => {
                     let service = Service {
                         http2: site.is_http2,
+                        strip_prefix: site.stripped_prefix().map(str::to_owned),
                         tls: true,
                         ..self.published_service(app, index, None)
                     };
@@ -142,6 +159,27 @@ impl Builder<'_> {
             };
             self.add_site(app, site, backend);
         }
+    }
+
+    /// Handles a site with `redirect` or `stripPrefix` that the template would serve wrongly.
+    fn leave_out_rewrite(&mut self, app: &App, site: &Site) {
+        let text = format!(
+            "{}{} is left out, because the --template has no rules for `redirect` and \
+             `stripPrefix`. An administrator can copy them from `tepui haproxy --print_template`",
+            site.domain,
+            site.path.as_deref().unwrap_or_default()
+        );
+        self.warn(app, &text);
+        // Otherwise the requests would reach the app of a shorter path, or of a wildcard.
+        if self.settings.supports_publish {
+            self.add_site(app, site, UNPUBLISHED.to_owned());
+        }
+    }
+
+    /// The name does not depend on the entry's index, so that it survives changes of other entries.
+    fn backend_name(&mut self, app: &App, address: &str) -> String {
+        let id = word(app.id.trim_start_matches('/'), "");
+        self.unique_name(format!("{id}:p{}", &digest(address.as_bytes())[..8]))
     }
 
     fn add_tcp_port(&mut self, app: &App, index: usize, port: u16, service_of: Option<&str>) {
@@ -163,9 +201,7 @@ impl Builder<'_> {
     /// The service for the entry of `publish` with this index.
     fn published_service(&mut self, app: &App, index: usize, port: Option<u16>) -> Service {
         let address = app.routing.published[index].listener.address();
-        // The name does not depend on the index, so that it survives changes of other entries.
-        let id = word(app.id.trim_start_matches('/'), "");
-        let name = self.unique_name(format!("{id}:p{}", &digest(address.as_bytes())[..8]));
+        let name = self.backend_name(app, &address);
         // Labels are per port, and only with a single port is it clear which ones apply.
         let labels = match app.ports.len() {
             0 | 1 => PortLabels::read(&app.labels, 0).unwrap_or_default(),

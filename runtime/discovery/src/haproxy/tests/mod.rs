@@ -1,12 +1,12 @@
 //! Renders configurations, and runs HAProxy with them if it is installed.
 
 mod published;
+mod sites;
 
 use super::*;
 use crate::catalog::{App, Catalog, Port, ServicePort, Task};
 use crate::source::Traffic;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -61,8 +61,29 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
         reserved_ports: BTreeSet::new(),
         task_ports: Vec::new(),
         is_supervised: true,
+        keeps_idle_connections: true,
         supports_publish: true,
+        supports_rewrites: true,
+        publishable_ports: None,
     }
+}
+
+/// The program in `TEPUI_TEST_HAPROXY`, or else the installed HAProxy. Skips the test without one.
+fn installed_haproxy() -> Option<PathBuf> {
+    let name = std::env::var_os("TEPUI_TEST_HAPROXY").unwrap_or_else(|| "haproxy".into());
+    let haproxy = find(PathBuf::from(name));
+    if !haproxy.is_absolute() {
+        tepui_check::skip("haproxy is not installed");
+        return None;
+    }
+    Some(haproxy)
+}
+
+async fn features() -> Features {
+    let directory = tempfile::tempdir().unwrap();
+    let haproxy = installed_haproxy().unwrap();
+    let features = Features::of(&haproxy, &directory.path().join("cfg")).await;
+    features.unwrap()
 }
 
 fn default_template() -> Template {
@@ -252,10 +273,9 @@ async fn get_on(mut stream: TcpStream) -> String {
 
 #[tokio::test]
 async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
-    let haproxy = find(PathBuf::from("haproxy"));
-    if !haproxy.is_absolute() {
-        return tepui_check::skip("haproxy is not installed");
-    }
+    let Some(haproxy) = installed_haproxy() else {
+        return;
+    };
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("new/haproxy.cfg");
     let old = instance("old").await;
@@ -263,9 +283,13 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     let (_occupied, occupied_port) = listener().await;
     let free = [listener().await, listener().await, listener().await];
     let [http_port, health_port, service_port] = free.map(|(_, port)| port);
+    let keeps_idle_connections = features().await.keeps_idle_connections;
     let balancer = |template| {
         let reload = Reload::Own(Box::new(Process::new(&haproxy, &path)));
-        let settings = settings(http_port, health_port);
+        let settings = Settings {
+            keeps_idle_connections,
+            ..settings(http_port, health_port)
+        };
         Balancer::new(settings, template, haproxy.clone(), path.clone(), reload)
     };
     let labels = [("0_VHOST", "shop.example"), ("0_STICKY", "true")];
@@ -301,7 +325,7 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     timeout(Duration::from_secs(60), stopped).await.unwrap();
     assert_eq!(get(service_port).await, "new");
     // HAProxy closes a connection without a request after 15 seconds.
-    if connected.elapsed() < Duration::from_secs(10) {
+    if keeps_idle_connections && connected.elapsed() < Duration::from_secs(10) {
         assert_eq!(get_on(idle).await, "new");
     }
 
@@ -323,16 +347,19 @@ fn balancers_with_different_files_have_different_names() {
 
 #[tokio::test]
 async fn requests_are_counted_in_workers_that_were_replaced() {
-    let haproxy = find(PathBuf::from("haproxy"));
-    if !haproxy.is_absolute() {
-        return tepui_check::skip("haproxy is not installed");
-    }
+    let Some(haproxy) = installed_haproxy() else {
+        return;
+    };
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("cfg");
     let socket = directory.path().join("stats");
     let [health_port, port] = [listener().await, listener().await].map(|(_, port)| port);
     let apps = snapshot(&[app("/web", port, &[], &[instance("web").await])]);
-    let mut model = Model::new(&settings(80, health_port), &apps, "", &|_| Ok(()));
+    let settings = Settings {
+        keeps_idle_connections: features().await.keeps_idle_connections,
+        ..settings(80, health_port)
+    };
+    let mut model = Model::new(&settings, &apps, "", &|_| Ok(()));
     model.counters = Some(model::Counters {
         path: socket.display().to_string(),
         uid: None,
@@ -351,7 +378,8 @@ async fn requests_are_counted_in_workers_that_were_replaced() {
         process.load().await.unwrap();
     }
     let rate = |all: Option<BTreeMap<String, Traffic>>| Some(all?["web_0"].requests_per_second);
-    assert!(rate(workers.sample(&socket).await) > Some(0.0));
+    let is_counted = rate(workers.sample(&socket).await) > Some(0.0);
+    assert_eq!(is_counted, features().await.has_counters_in_old_workers());
     assert_eq!(rate(workers.sample(&socket).await), Some(0.0));
     std::fs::remove_file(&socket).unwrap();
     assert_eq!(workers.sample(&socket).await, None);

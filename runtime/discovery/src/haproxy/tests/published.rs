@@ -3,7 +3,7 @@
 use super::*;
 use crate::catalog::{Endpoint, Listener, Publication, Site, Upstream};
 
-fn domain(name: &str, path: Option<&str>) -> Site {
+pub(super) fn domain(name: &str, path: Option<&str>) -> Site {
     Site {
         domain: name.to_owned(),
         path: path.map(str::to_owned),
@@ -11,7 +11,7 @@ fn domain(name: &str, path: Option<&str>) -> Site {
     }
 }
 
-fn publishing(mut app: App, listeners: &[Listener]) -> App {
+pub(super) fn publishing(mut app: App, listeners: &[Listener]) -> App {
     let upstream = |task: &Task| Upstream {
         task: task.id.clone(),
         endpoint: Endpoint {
@@ -28,7 +28,7 @@ fn publishing(mut app: App, listeners: &[Listener]) -> App {
     app
 }
 
-fn problems(settings: &Settings, apps: &[App]) -> Vec<String> {
+pub(super) fn problems(settings: &Settings, apps: &[App]) -> Vec<String> {
     let model = Model::new(settings, &snapshot(apps), "", &|_| Ok(()));
     let all = model.warnings.problems().into_iter();
     all.map(|one| format!("{}: {}", one.app.unwrap_or_default(), one.text))
@@ -152,7 +152,12 @@ fn hostile_publications_reach_no_configuration() {
         acme_thumbprint: Some(String::from("a%[evil]")),
         ..domain("shop.example", None)
     };
+    let redirect = Site {
+        redirect: Some(String::from("%[evil]")),
+        ..domain("www.example", None)
+    };
     let sites = [
+        redirect,
         domain("a\nevil", None),
         domain("shop.example", Some("/ } evil {")),
         thumbprint,
@@ -163,7 +168,7 @@ fn hostile_publications_reach_no_configuration() {
     )];
     let (all, warnings) = lines(&settings(80, 9090), &apps, "");
     assert!(!all.concat().contains("evil"));
-    assert_eq!(warnings, 3);
+    assert_eq!(warnings, 4);
 }
 
 #[test]
@@ -184,17 +189,24 @@ fn an_earlier_template_gets_the_routes_and_a_warning() {
 
 /// Starts a load balancer, and returns it with its HTTP port.
 async fn start(path: &Path, apps: &[App]) -> Option<(Balancer, u16)> {
-    let haproxy = find(PathBuf::from("haproxy"));
-    if !haproxy.is_absolute() {
-        tepui_check::skip("haproxy is not installed");
-        return None;
-    }
+    start_with(path, apps, |_| {}).await
+}
+
+pub(super) async fn start_with(
+    path: &Path,
+    apps: &[App],
+    edit: impl FnOnce(&mut Settings),
+) -> Option<(Balancer, u16)> {
+    let haproxy = installed_haproxy()?;
     let [http_port, health_port] = [listener().await, listener().await].map(|(_, port)| port);
     let mut settings = settings(http_port, health_port);
+    settings.keeps_idle_connections = features().await.keeps_idle_connections;
+    edit(&mut settings);
     settings.chroot = account::chroot(Some(path));
     settings.relay = Relay::new(path, settings.account.is_some(), settings.chroot.is_some());
     let reload = Reload::Own(Box::new(Process::new(&haproxy, path)));
     let mut balancer = Balancer::new(settings, default_template(), haproxy, path.into(), reload);
+    balancer.features = Some(features().await);
     balancer.apply(&snapshot(apps)).await.unwrap();
     Some((balancer, http_port))
 }
@@ -304,8 +316,10 @@ async fn only_the_least_used_old_workers_are_stopped() {
         };
         timeout(Duration::from_secs(60), stopped).await.unwrap();
     }
-    let open = sessions::open(&process, &[]).await.unwrap();
-    assert_eq!(open.values().map(|open| open.connections).sum::<u64>(), 4);
+    if features().await.has_counters_in_old_workers() {
+        let open = sessions::open(&process, &[]).await.unwrap();
+        assert_eq!(open.values().map(|open| open.connections).sum::<u64>(), 4);
+    }
     sessions::limit_old_workers(&process, 1).await;
     let closed = async { while echoes(&mut streams[3]).await {} };
     timeout(Duration::from_secs(60), closed).await.unwrap();
@@ -331,7 +345,11 @@ async fn a_connection_survives_a_failed_reload_and_is_relayed_after_another() {
     let bad = format!("{good}frontend taken\n bind 127.0.0.1:{taken}\n");
     std::fs::write(&path, bad).unwrap();
     assert!(process.load().await.is_err());
-    assert_eq!(process.workers().await.unwrap().current, [pid]);
+    assert_eq!(get(port).await, "old");
+    // HAProxy 2.4 lists the worker as old, although it continues to accept connections.
+    if features().await.has_counters_in_old_workers() {
+        assert_eq!(process.workers().await.unwrap().current, [pid]);
+    }
 
     let mut new = web(instance("new").await);
     new.routing.idle_timeout = Some(Duration::from_secs(5));
@@ -341,7 +359,51 @@ async fn a_connection_survives_a_failed_reload_and_is_relayed_after_another() {
     let stopped = async { while info().await.is_some_and(accepts) {} };
     timeout(Duration::from_secs(60), stopped).await.unwrap();
     // HAProxy closes a connection without a request after 15 seconds.
-    if connected.elapsed() < Duration::from_secs(10) {
+    if features().await.keeps_idle_connections && connected.elapsed() < Duration::from_secs(10) {
         assert_eq!(get_on(idle).await, "new");
     }
+}
+
+#[tokio::test]
+async fn a_stop_waits_for_a_request_in_a_worker_that_was_replaced() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("cfg");
+    let (upstream, upstream_port) = listener().await;
+    let port = listener().await.1;
+    let mut web = app("/web", port, &[], &[upstream_port]);
+    let Some((mut balancer, _)) = start(&path, &[web.clone()]).await else {
+        return;
+    };
+    let response = tokio::spawn(get(port));
+    // A health check closes its connection without a request.
+    let mut open = loop {
+        let (mut stream, _) = upstream.accept().await.unwrap();
+        if stream.read(&mut [0; 4096]).await.unwrap_or(0) > 0 {
+            break stream;
+        }
+    };
+    let process = Process::new(Path::new("haproxy"), &path);
+    let pid = process.workers().await.unwrap().current[0];
+    web.draining = std::mem::take(&mut web.tasks);
+    web.routing.idle_timeout = Some(Duration::from_secs(5));
+    web.routing.drain_timeout = Some(Duration::from_secs(600));
+    balancer.apply(&snapshot(&[web])).await.unwrap();
+    let is_stopping = |info: String| info.contains("Stopping: 1");
+    let stopped =
+        async { while !(process.ask_worker(pid, "show info").await).is_some_and(is_stopping) {} };
+    timeout(Duration::from_secs(60), stopped).await.unwrap();
+    balancer.watch_drains().await;
+    assert!(balancer.drains.is_waiting());
+
+    open.write_all(b"HTTP/1.0 200 OK\r\n\r\nlate")
+        .await
+        .unwrap();
+    drop(open);
+    assert_eq!(response.await.unwrap(), "late");
+    let drained = async {
+        while balancer.drains.is_waiting() {
+            balancer.watch_drains().await;
+        }
+    };
+    timeout(Duration::from_secs(60), drained).await.unwrap();
 }

@@ -45,6 +45,8 @@ pub struct Confirmation {
 pub struct Status {
     pub problems: Vec<Problem>,
     pub certificates: Vec<ServedCertificate>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

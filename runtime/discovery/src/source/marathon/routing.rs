@@ -19,6 +19,8 @@ pub struct ListedRouting {
     response_seconds: Option<f64>,
     idle_seconds: Option<f64>,
     drain_seconds: Option<f64>,
+    closed_ports: BTreeSet<u16>,
+    real_ip: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -35,6 +37,10 @@ struct ListedRoute {
     acme_thumbprint: Option<String>,
     #[serde(deserialize_with = "nullable")]
     servers: Vec<ListedServer>,
+    redirect: Option<String>,
+    strip_prefix: bool,
+    /// With `strip_prefix`, the servers are here, where earlier releases do not look.
+    stripped_servers: Vec<ListedServer>,
 }
 
 #[derive(Default, Deserialize)]
@@ -65,9 +71,10 @@ impl ListedRouting {
             accepts_traffic: server.accepts_traffic || kept.contains(&*server.task),
         };
         let publication = |route: &ListedRoute| {
+            let servers = route.servers.iter().chain(&route.stripped_servers);
             Some(Publication {
                 listener: route.listener()?,
-                upstreams: route.servers.iter().map(upstream).collect(),
+                upstreams: servers.map(upstream).collect(),
             })
         };
         let duration = |seconds: Option<f64>| Duration::try_from_secs_f64(seconds?).ok();
@@ -77,6 +84,8 @@ impl ListedRouting {
             response_timeout: duration(self.response_seconds),
             idle_timeout: duration(self.idle_seconds),
             drain_timeout: duration(self.drain_seconds),
+            closed_ports: self.closed_ports.clone(),
+            replaces_real_ip: self.real_ip,
         }
     }
 }
@@ -94,6 +103,8 @@ impl ListedRoute {
             allows_http: self.allow_http,
             certificate_secret: self.certificate_secret.clone(),
             acme_thumbprint: self.acme_thumbprint.clone(),
+            redirect: self.redirect.clone(),
+            strips_prefix: self.strip_prefix,
         }))
     }
 }

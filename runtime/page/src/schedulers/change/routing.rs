@@ -27,6 +27,8 @@ fn by_address(publish: &Value) -> BTreeMap<String, Value> {
             "tls": or("tls", json!("auto")),
             "redirectToHttps": or("redirectToHttps", json!(true)),
             "shareWith": or("shareWith", json!([])),
+            "redirect": or("redirect", json!("none")),
+            "stripPrefix": or("stripPrefix", json!(false)),
         });
         if let Some(secret) = entry["tls"]["secret"].as_str() {
             settings["tls"] = json!(format!("the secret {secret}"));
@@ -46,7 +48,10 @@ fn effects(old: &Value, new: &Value) -> Vec<String> {
     }
     for (address, after) in &new {
         let Some(before) = old.get(address) else {
-            effects.push(format!("Publishes {address}."));
+            effects.push(match after["redirect"].as_str() {
+                Some("none") | None => format!("Publishes {address}."),
+                Some(domain) => format!("Redirects {address} to {domain}."),
+            });
             continue;
         };
         for key in different_keys(before, after) {
@@ -96,6 +101,22 @@ mod tests {
         assert!(has_implied_container(&old, &new));
         old["container"]["docker"] = json!({ "image": "nginx" });
         assert!(!has_implied_container(&old, &new));
+    }
+
+    #[test]
+    fn redirects_and_prefixes_are_compared() {
+        let old = json!([{ "domain": "a", "path": "/v1" }, { "domain": "b" }]);
+        let new = json!([
+            { "domain": "a", "path": "/v1", "stripPrefix": true },
+            { "domain": "b", "redirect": "a" },
+            { "domain": "c", "redirect": "a" },
+        ]);
+        let expected = [
+            "Changes stripPrefix of a/v1 from false to true.",
+            "Changes redirect of b from none to a.",
+            "Redirects c to a.",
+        ];
+        assert_eq!(effects(&old, &new), expected);
     }
 
     #[test]

@@ -24,13 +24,27 @@ const NAME_BYTES_MAX: usize = 255;
 const SECONDS_MAX: f64 = 253_402_300_799.0;
 
 pub async fn list(call: &Call) -> Answer {
-    let read = call.read(|services, _| (services.balancers(), services.host_services().clone()));
+    let read = call.read(|services, _| {
+        let mut balancers = Vec::new();
+        for (name, unconfirmed) in services.balancers() {
+            let notes = services.balancer_notes(&name).to_vec();
+            balancers.push((name, unconfirmed, notes));
+        }
+        (balancers, services.host_services().clone())
+    });
     let (balancers, marked) = read.await?;
     Ok(json(write::object(|json| {
-        json.objects("balancers", &balancers, |json, (name, unconfirmed)| {
-            json.put("name", &**name);
-            json.put("unconfirmedTasks", unconfirmed);
-        });
+        json.objects(
+            "balancers",
+            &balancers,
+            |json, (name, unconfirmed, notes)| {
+                json.put("name", &**name);
+                json.put("unconfirmedTasks", unconfirmed);
+                if !notes.is_empty() {
+                    json.put("notes", notes);
+                }
+            },
+        );
         json.objects("hosts", &marked.balancers, |json, (host, balancer)| {
             let (host_id, agent_id) = match host {
                 HostRef::Certificate(_) => (Some(id_of(host)), None),
@@ -156,7 +170,12 @@ fn read_report(root: &Field<'_>) -> Option<BalancerReport> {
     if problems.is_missing() {
         return None;
     }
-    let mut report = BalancerReport::default();
+    // Earlier releases ignored `notes`, so a value of another type is no error.
+    let notes = root.at("notes").value().as_array().into_iter().flatten();
+    let mut report = BalancerReport {
+        notes: notes.filter_map(Value::as_str).map(str::to_owned).collect(),
+        ..BalancerReport::default()
+    };
     for problem in problems.objects() {
         let text = problem.at("text").required().string().unwrap_or_default();
         if let Ok(app) = problem.at("app").text().map(PathId::parse).transpose() {

@@ -185,6 +185,23 @@ async fn a_report_reaches_the_author_the_status_and_the_metrics() {
 }
 
 #[tokio::test]
+async fn an_earlier_load_balancer_finds_no_server_for_a_route_that_it_cannot_serve() {
+    let (admin, _) = both(Verb::Run);
+    let www = json!({ "domain": "www.example", "redirect": "shop.example" });
+    let api = json!({ "domain": "shop.example", "path": "/api", "stripPrefix": true });
+    create(&admin, "/api", api).await;
+    create(&admin, "/www", www).await;
+    let listed = admin.get("/v2/apps?embed=routes").await;
+    let [api, www] = [0, 1].map(|index| &listed["apps"][index]["routing"]["routes"][0]);
+    assert_eq!(api["stripPrefix"], true);
+    assert!(api["servers"] == json!([]) && api["strippedServers"].is_array());
+    assert_eq!(www["redirect"], "shop.example");
+    let domains = admin.get("/v2/domains").await["domains"].take();
+    assert_eq!(domains[0]["stripPrefix"], true);
+    assert_eq!(domains[1]["redirect"], "shop.example");
+}
+
+#[tokio::test]
 async fn only_streams_that_ask_get_changes_of_routes() {
     let (admin, team) = both(Verb::Run);
     let line = "GET /v2/events?event_type=routes_changed_event";

@@ -3,7 +3,7 @@
 use super::{Number, Object};
 use crate::marathon::addresses::{Address, classify};
 use crate::marathon::probes::Unchecked;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::access::{self, Action};
 use tepui_core::model::TaskState;
@@ -19,6 +19,8 @@ use tepui_services::{
 pub struct Routing {
     routes: Vec<(Route, Vec<Server>)>,
     fallback_labels: Option<BTreeMap<String, String>>,
+    closed_ports: BTreeSet<u16>,
+    replaces_real_ip: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -41,6 +43,8 @@ impl Routing {
         Routing {
             routes,
             fallback_labels: services.fallback_labels(id),
+            closed_ports: services.config().closed_service_ports(&view.definition.app),
+            replaces_real_ip: services.replaces_real_ip(),
         }
     }
 
@@ -52,7 +56,14 @@ impl Routing {
             json.put("allowHttp", site.is_some_and(|site| site.allows_http));
             json.put("certificateSecret", &route.certificate_secret);
             json.put("acmeThumbprint", &route.acme_thumbprint);
-            json.objects("servers", servers, |json, server| {
+            // A load balancer that does not know `stripPrefix` must find no server. It then
+            // responds with 503, instead of forwarding the wrong path.
+            let mut key = "servers";
+            if site.is_some_and(|site| site.strips_prefix) {
+                json.empty_list(key);
+                key = "strippedServers";
+            }
+            json.objects(key, servers, |json, server| {
                 json.put("task", server.task.id.as_str());
                 json.put("host", &server.host);
                 json.put("port", server.port);
@@ -64,6 +75,12 @@ impl Routing {
             tasks.filter(|task| task.state() == TaskState::Running && !task.passed_readiness_check);
         json.values("notReady", not_ready.map(|task| task.id.as_str()));
         json.put_some("fallbackLabels", self.fallback_labels.as_ref());
+        if !self.closed_ports.is_empty() {
+            json.put("closedPorts", &self.closed_ports);
+        }
+        if self.replaces_real_ip {
+            json.put("realIp", true);
+        }
         let routing = &view.definition.app.routing;
         for (key, timeout) in [
             ("responseSeconds", routing.response_timeout),
@@ -78,6 +95,10 @@ impl Routing {
 /// The tasks that have an address for `route`, including those that are draining.
 fn servers(services: &Services, view: &AppView, route: &Route) -> Vec<Server> {
     let mut servers = Vec::new();
+    let site = route.publication.site();
+    if site.is_some_and(|site| site.redirect.is_some()) {
+        return servers;
+    }
     for task in view.tasks.values() {
         if matches!(task.state(), TaskState::Running | TaskState::Killing)
             && let Some((host, port)) = task.published_endpoint(route)
@@ -93,13 +114,17 @@ fn servers(services: &Services, view: &AppView, route: &Route) -> Vec<Server> {
     servers
 }
 
-/// Writes `domain`, `path` and `tcpPort`.
+/// Writes `domain`, `path` and `tcpPort`, and `redirect` and `stripPrefix` if they are set.
 pub fn listener(json: &mut Object<'_>, publication: &Publication) {
     match &publication.listener {
         Listener::Domain(site) => {
             json.put("domain", &site.domain);
             json.put("path", &site.path);
             json.null("tcpPort");
+            json.put_some("redirect", site.redirect.as_ref());
+            if site.strips_prefix {
+                json.put("stripPrefix", true);
+            }
         }
         Listener::Tcp(port) => {
             json.null("domain");

@@ -259,7 +259,7 @@ fn wrong_records_and_refusals_are_explained_and_the_ca_can_ask_for_a_renewal() {
     if !is_prepared("wrong_records_and_refusals_are_explained_and_the_ca_can_ask_for_a_renewal") {
         return;
     }
-    let others = "127.0.0.9 closed.test\n127.0.0.1 blocked.test limited.test late.test";
+    let others = "127.0.0.9 closed.test\n127.0.0.1 blocked.test limited.test late.test www.test";
     set_records(&format!(
         "127.0.0.1 shop.test\n127.0.0.9 shop.test\n{others}"
     ));
@@ -320,6 +320,11 @@ fn wrong_records_and_refusals_are_explained_and_the_ca_can_ask_for_a_renewal() {
     );
     publish("kept", &["kept.test"]);
     until_certificate(api, "kept.test", "until", "T");
+
+    // A domain that redirects still answers its challenges.
+    let www = json!({ "publish": { "domain": "www.test", "redirect": "shop.test" } });
+    api.put("/v2/apps/www", &app("www", www)).expect(201);
+    pebble.until_served("www.test");
 
     // Pebble forgets all accounts when it restarts.
     drop(pebble);

@@ -6,6 +6,7 @@ mod certificates;
 mod draining;
 mod published;
 mod scaling;
+mod sites;
 mod usage;
 
 use crate::support::needs::available;

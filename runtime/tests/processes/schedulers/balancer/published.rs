@@ -24,7 +24,7 @@ PATH=$PATH:/usr/sbin exec haproxy -db -f h2.cfg
 "#;
 
 /// Returns the status, the target of a redirect, and the body.
-fn curl(url: &str, flags: &[&str]) -> String {
+pub(super) fn curl(url: &str, flags: &[&str]) -> String {
     let mut curl = Command::new("curl");
     curl.args(["-sk", "--noproxy", "*", "--connect-to", "::127.0.0.1:"]);
     curl.args(["-w", "%{stderr}%{http_code} %{redirect_url}|"]);
@@ -32,7 +32,7 @@ fn curl(url: &str, flags: &[&str]) -> String {
     String::from_utf8([output.stderr, output.stdout].concat()).unwrap()
 }
 
-fn until_answered(url: &str, start: &str) {
+pub(super) fn until_answered(url: &str, start: &str) {
     until(&format!("{url} answers with {start}"), || {
         curl(url, &[]).starts_with(start).then_some(())
     });
@@ -44,7 +44,7 @@ fn put(api: &Api, id: &str, more: Value) {
 }
 
 /// Waits until `why` of an app contains `text`, and returns all of it.
-fn until_explained(api: &Api, id: &str, text: &str) -> String {
+pub(super) fn until_explained(api: &Api, id: &str, text: &str) -> String {
     let why = |one: &Value| one["app"]["tepui"]["notReachable"].to_string();
     let path = format!("/v2/apps/{id}?embed=tepui");
     why(&api.until(&path, text, |one| why(one).contains(text)))
@@ -190,11 +190,7 @@ fn a_managed_balancer_reports_its_problems_and_outlives_its_agent() {
 fn an_old_haproxy_is_refused_with_the_minimum_version() {
     let directory = Directory::new();
     let program = directory.path().join("haproxy");
-    fs::write(
-        &program,
-        "#!/bin/sh\necho HAProxy version 2.4.24-0ubuntu0\n",
-    )
-    .unwrap();
+    fs::write(&program, "#!/bin/sh\necho HAProxy version 2.2.9-2\n").unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let mut command = tepui();
     let scheduler = format!("--marathon=127.0.0.1:{}", free_ports(1)[0]);
@@ -206,7 +202,7 @@ fn an_old_haproxy_is_refused_with_the_minimum_version() {
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success());
     assert!(
-        text.contains("is HAProxy 2.4, but Tepui needs 2.6"),
+        text.contains("is HAProxy 2.2, but Tepui needs 2.4"),
         "{text}"
     );
 }
