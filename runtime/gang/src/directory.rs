@@ -72,6 +72,11 @@ impl Directory {
             // can have the same of both.
             command.env("TMPDIR", self.file("tmp"));
         }
+        if std::env::var_os("HOME").is_none() {
+            // Open MPI 5 does not start without it. Only images set it.
+            let home = std::env::home_dir().filter(|home| home.is_absolute());
+            command.env("HOME", home.as_ref().unwrap_or(&self.sandbox));
+        }
         if self.starts_in_sandbox {
             command.env("PWD", &self.sandbox);
         }

@@ -14,6 +14,33 @@ const LOOPBACK: &str = "lo";
 /// loopback address.
 const PREFIX_BITS_MIN: u32 = 8;
 
+/// Settings of Open MPI 4, each with its name in Open MPI 5. That release starts processes through
+/// PRRTE, which ignores the old names. Without them, it would silently use only the first host.
+const NAMES_IN_OPEN_MPI_5: [(&str, &str); 7] = [
+    (
+        "OMPI_MCA_orte_default_hostfile",
+        "PRTE_MCA_prte_default_hostfile",
+    ),
+    ("OMPI_MCA_plm_rsh_agent", "PRTE_MCA_plm_ssh_agent"),
+    (
+        "OMPI_MCA_plm_rsh_no_tree_spawn",
+        "PRTE_MCA_plm_ssh_no_tree_spawn",
+    ),
+    (
+        "OMPI_MCA_plm_rsh_num_concurrent",
+        "PRTE_MCA_plm_ssh_num_concurrent",
+    ),
+    (
+        "OMPI_MCA_orte_leave_session_attached",
+        "PRTE_MCA_prte_leave_session_attached",
+    ),
+    (
+        "OMPI_MCA_hwloc_base_binding_policy",
+        "PRTE_MCA_hwloc_default_binding_policy",
+    ),
+    ("OMPI_MCA_oob_tcp_if_include", "PRTE_MCA_prte_if_include"),
+];
+
 type Variables = Vec<(&'static str, OsString)>;
 
 /// Writes the host files, and returns the variables for the script. `hosts` has all members, in
@@ -46,8 +73,6 @@ pub fn prepare(
         ),
         // A task has a share of all cores. With binding, all jobs would use the first ones.
         ("OMPI_MCA_hwloc_base_binding_policy", "none".into()),
-        // The same for Open MPI 5.
-        ("PRTE_MCA_hwloc_default_binding_policy", "none".into()),
         ("OMPI_MCA_btl_vader_single_copy_mechanism", "none".into()),
         // The agent has already decided whether the task may be root, as it is in most images.
         ("OMPI_ALLOW_RUN_AS_ROOT", "1".into()),
@@ -61,6 +86,11 @@ pub fn prepare(
         variables.push(("OMPI_MCA_btl", "self,tcp".into()));
     }
     variables.extend(network_variables(hosts, addresses));
+    for (old, new) in NAMES_IN_OPEN_MPI_5 {
+        if let Some((_, value)) = variables.iter().find(|(name, _)| *name == old) {
+            variables.push((new, value.clone()));
+        }
+    }
     Ok(variables)
 }
 

@@ -1,12 +1,13 @@
 //! The remote shell. As with `ssh`, the words of the command are joined and given to `sh`.
 
-use crate::cannot;
 use crate::frame::{CHUNK_BYTES, Frame, unexpected};
+use crate::{FAILED, cannot};
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixStream};
+use std::os::unix::process::parent_id;
 
 /// Returns the command's exit code.
 pub fn run(arguments: &[OsString]) -> io::Result<u8> {
@@ -14,6 +15,7 @@ pub fn run(arguments: &[OsString]) -> io::Result<u8> {
         [socket, host, words @ ..] if !words.is_empty() => (socket, host, words),
         _ => return Err(io::Error::other("usage: $TEPUI_GANG_RSH HOST COMMAND..")),
     };
+    let parent = parent_id();
     let address = SocketAddr::from_abstract_name(socket.as_bytes())?;
     let connected = UnixStream::connect_addr(&address);
     let mut stream = connected.map_err(cannot("connect to this task's member program"))?;
@@ -28,6 +30,11 @@ pub fn run(arguments: &[OsString]) -> io::Result<u8> {
     std::thread::spawn(move || send_input(input));
     loop {
         let Ok(frame) = Frame::receive_blocking(&mut stream) else {
+            if parent_id() != parent {
+                // The `mpirun` of Open MPI 5 exits before its remote shells, and so the job can end
+                // while they still run. Nobody waits for this result.
+                return Ok(FAILED);
+            }
             let host = host.display();
             return Err(io::Error::other(format!("lost the connection to {host}")));
         };

@@ -109,7 +109,7 @@ impl Pair {
             command
                 .env(gang::ADDRESSES, &addresses)
                 .env(gang::SLOTS, "1");
-            command.current_dir(directory.path());
+            command.current_dir(directory.path()).env_remove("HOME");
             Running::start(&mut command, &directory.path().join(rank))
         });
         Pair {
@@ -166,6 +166,41 @@ fn a_slow_reader_gets_all_output_of_the_remote_shell() {
 fn the_script_gets_the_settings_for_large_gangs_and_for_open_mpi_5() {
     let script = "echo $OMPI_MCA_plm_rsh_num_concurrent $PRTE_MCA_hwloc_default_binding_policy >&2";
     assert_eq!(Pair::start(script).finish(), "2 none\n");
+}
+
+#[test]
+fn open_mpi_5_gets_the_hosts_the_remote_shell_and_a_home() {
+    let script = r#"test "$PRTE_MCA_plm_ssh_agent" = "$TEPUI_GANG_RSH" &&
+        test -n "$HOME" && $TEPUI_GANG_RSH 1 'test -n "$HOME"' &&
+        cat "$PRTE_MCA_prte_default_hostfile" >&2"#;
+    let hosts = Pair::start(script).finish();
+    assert_eq!(hosts, "localhost slots=1\nmember-1 slots=1\n");
+}
+
+#[test]
+#[ignore = "needs Open MPI 5: set TEPUI_OPEN_MPI_5 to a prefix that all users can read"]
+fn open_mpi_5_uses_all_hosts() {
+    let prefix = std::env::var("TEPUI_OPEN_MPI_5").unwrap();
+    let script = format!(
+        "export PATH={prefix}/bin:$PATH; cat >ranks.c <<'END'\n{}END\n\
+         cc ranks.c -o ranks -I{prefix}/include -L{prefix}/lib -lmpi -Wl,-rpath,{prefix}/lib\n\
+         $TEPUI_GANG_RSH 1 'cat >ranks && chmod +x ranks' <ranks\n\
+         touch continue; $TEPUI_GANG_RSH 1 touch continue\n\
+         mpirun sh -c 'echo $MESOS_SANDBOX' | sort -u | wc -l; mpirun ./ranks .",
+        include_str!("ranks.c")
+    );
+    let network = Network::new().unwrap();
+    let hub = network.hub().clone();
+    let output = hub.enter(|| {
+        let mut cluster = SecureCluster::new(Some(network));
+        cluster.init(&["--network=none"]);
+        cluster.join("agent", &[]);
+        Ok(run_job(&cluster, &["--cpus=2"], &script))
+    });
+    let output = output.unwrap();
+    assert_prints(&output, 0, "2\n4 ranks, sum 6\n");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(!errors.contains("lost the connection"), "{errors}");
 }
 
 const SHELL_SCRIPT: &str = r#"
