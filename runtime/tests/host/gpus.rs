@@ -155,7 +155,8 @@ fn an_image_with_a_gpu_gets_the_hosts_driver() {
     let host = host_after(DRIVER);
     let mut framework = framework(&host);
     let line = "test -c /dev/nvidia-uvm && test $(nvidia-smi) = listed && cd $LD_LIBRARY_PATH && \
-                grep -q cuda libcuda.so.1 && ! test -e libnvidia-ml.so.1";
+                grep -q cuda libcuda.so.1 && ! test -e libnvidia-ml.so.1 && \
+                grep -q cuda $LIBRARY_PATH/libcuda.so";
     let mut resources = little();
     resources.push(amount("gpus", 1.0));
     let without = task("without", "! test -e /usr/local/nvidia", &little());

@@ -28,10 +28,14 @@ const PROGRAMS: [&str; 4] = [
 ];
 
 /// The directories inside a container in which NVIDIA's images expect the driver's libraries and
-/// programs, each with the environment variable that lists it.
-const INSIDE: [(&str, &str); 2] = [
-    ("LD_LIBRARY_PATH", "/usr/local/nvidia/lib64"),
-    ("PATH", "/usr/local/nvidia/bin"),
+/// programs, each with the environment variables that list it. Compilers read `LIBRARY_PATH`, for
+/// example when Triton links a kernel with `libcuda`.
+const INSIDE: [(&[&str], &str); 2] = [
+    (
+        &["LD_LIBRARY_PATH", "LIBRARY_PATH"],
+        "/usr/local/nvidia/lib64",
+    ),
+    (&["PATH"], "/usr/local/nvidia/bin"),
 ];
 
 /// Creates the device files of the GPUs that the kernel module has found. Does nothing after the
@@ -93,7 +97,7 @@ pub(in crate::container) fn add_driver(spec: &mut ContainerSpec) {
             directories.filter_map(|directory| directory.join(name).canonicalize().ok());
         Some((name.to_owned(), paths.next()?))
     });
-    for ((variable, directory), files) in INSIDE.into_iter().zip([libraries, programs.collect()]) {
+    for ((variables, directory), files) in INSIDE.into_iter().zip([libraries, programs.collect()]) {
         if files.is_empty() {
             continue;
         }
@@ -105,14 +109,19 @@ pub(in crate::container) fn add_driver(spec: &mut ContainerSpec) {
                 ..Bind::default()
             })
         }));
-        // Add the directory to the variable's last occurrence, because the last value wins if a
-        // variable is set more than once.
-        let environment = &mut spec.program.environment;
-        match environment.iter_mut().rfind(|(name, _)| name == variable) {
-            Some((_, value)) if value.split(':').any(|one| one == directory) => {}
-            Some((_, value)) if !value.is_empty() => *value = format!("{value}:{directory}"),
-            _ => environment.push((variable.to_owned(), directory.to_owned())),
+        for variable in variables {
+            append(&mut spec.program.environment, variable, directory);
         }
+    }
+}
+
+fn append(environment: &mut Vec<(String, String)>, variable: &str, directory: &str) {
+    // Add the directory to the variable's last occurrence, because the last value wins if a
+    // variable is set more than once.
+    match environment.iter_mut().rfind(|(name, _)| name == variable) {
+        Some((_, value)) if value.split(':').any(|one| one == directory) => {}
+        Some((_, value)) if !value.is_empty() => *value = format!("{value}:{directory}"),
+        _ => environment.push((variable.to_owned(), directory.to_owned())),
     }
 }
 
@@ -138,8 +147,12 @@ fn libraries() -> BTreeMap<String, PathBuf> {
         let path = file.path().canonicalize().ok()?;
         has_64_bits(&path).then_some((name, path))
     });
-    let mut libraries = BTreeMap::new();
+    let mut libraries: BTreeMap<String, PathBuf> = BTreeMap::new();
     libraries.extend(found);
+    // A linker needs this name for `-lcuda`. Some distributions have it only in a separate package.
+    if let Some(cuda) = libraries.get("libcuda.so.1").cloned() {
+        libraries.entry(String::from("libcuda.so")).or_insert(cuda);
+    }
     libraries
 }
 
