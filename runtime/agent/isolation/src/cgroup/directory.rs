@@ -2,6 +2,7 @@
 
 use super::files::text;
 use super::hierarchy::{Controller, Version};
+use super::memory;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
@@ -14,7 +15,7 @@ const NESTED: &str = "mesos";
 
 /// The leaf cgroup that holds a container's processes on cgroup v2. The kernel does not allow
 /// processes in a cgroup whose children have limits.
-const LEAF: &str = "leaf";
+pub(super) const LEAF: &str = "leaf";
 
 /// The maximum number of cgroups that one container may have. A container with access to cgroups
 /// can create some of its own.
@@ -126,6 +127,15 @@ impl Directory {
     /// # Errors
     /// If it still contains a process.
     pub(crate) fn remove(&self) -> Result<(), String> {
+        let was_protected = self.version == Version::Two && memory::is_protected(&self.path);
+        self.remove_directories()?;
+        if was_protected {
+            memory::update_parent(&self.path);
+        }
+        Ok(())
+    }
+
+    fn remove_directories(&self) -> Result<(), String> {
         if self.version == Version::Two {
             // Fast path: most cgroups have no subdirectory except the leaf, so they need not be
             // listed. If this fails, the removal below reports the error.

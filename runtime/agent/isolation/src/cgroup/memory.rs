@@ -1,11 +1,12 @@
 //! Sets memory limits, and describes the failure of a container that has reached its limit.
 
-use super::directory::Directory;
+use super::directory::{Directory, LEAF, names};
 use super::files::{number, numbers, try_write, write, write_if_exists};
 use super::hierarchy::Version;
 use super::limits::Limits;
 use std::fs;
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
 /// The smallest memory limit that is applied to a container, as in Mesos. Many programs cannot even
 /// start with less.
@@ -14,6 +15,9 @@ const BYTES_MIN: u64 = 32 << 20;
 /// How far below its limit a container may run out of memory, because the kernel reserves memory in
 /// batches.
 const ALMOST_BYTES: u64 = 2 << 20;
+
+/// The file with the amount of memory that the kernel reclaims last, on cgroup v2.
+const LOW: &str = "memory.low";
 
 /// Why the kernel killed processes of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +71,9 @@ fn apply_2(directory: &Path, request: u64, most: Option<u64>, is_new: bool) -> R
     // request. If all of a host's memory were protected, the kernel could not reclaim any.
     let exceeds = most.is_none_or(|most| most > request);
     let protected = if exceeds { request } else { 0 };
-    write(&path("memory.low"), &protected.to_string())?;
+    if protected > 0 || !is_new {
+        protect(directory, protected)?;
+    }
     if is_new {
         write_if_exists(&path("memory.swap.max"), "0")?;
         write_if_exists(&path("memory.oom.group"), "1")?;
@@ -80,6 +86,48 @@ fn apply_2(directory: &Path, request: u64, most: Option<u64>, is_new: bool) -> R
         )?;
     }
     Ok(())
+}
+
+/// Protects this much of a container's memory from reclaim. The kernel limits a cgroup's protection
+/// to that of its parent, so each level down to the leaf with the processes needs a value.
+fn protect(directory: &Path, bytes: u64) -> Result<(), String> {
+    let low = directory.join(LOW);
+    if number(&low) == Some(bytes) {
+        return Ok(());
+    }
+    write(&low, &bytes.to_string())?;
+    // The leaf has this file only while the container has nested ones with limits of their own.
+    write_if_exists(&directory.join(LEAF).join(LOW), &bytes.to_string())?;
+    update_parent(directory);
+    Ok(())
+}
+
+/// Gives the leaf of a container the container's protection, once the leaf has its own controller.
+pub(super) fn protect_leaf(directory: &Path) -> Result<(), String> {
+    match number(&directory.join(LOW)) {
+        Some(bytes @ 1..) => write_if_exists(&directory.join(LEAF).join(LOW), &bytes.to_string()),
+        _ => Ok(()),
+    }
+}
+
+/// Whether any memory of this v2 cgroup is protected.
+pub(super) fn is_protected(directory: &Path) -> bool {
+    number(&directory.join(LOW)).is_some_and(|bytes| bytes > 0)
+}
+
+/// Sets the protection of a cgroup's parent to the sum of its children's. It must not be higher:
+/// with systemd's mount option `memory_recursiveprot`, the other children would share the rest.
+pub(super) fn update_parent(directory: &Path) {
+    static UPDATING: Mutex<()> = Mutex::new(());
+    let Some(parent) = directory.parent() else {
+        return;
+    };
+    let _turn = UPDATING.lock().unwrap_or_else(PoisonError::into_inner);
+    let children = names(parent).into_iter();
+    let amounts = children.filter_map(|name| number(&parent.join(name).join(LOW)));
+    let sum = amounts.fold(0, u64::saturating_add);
+    // Ignore errors: an unprivileged agent may not own the parent's files. Limits still apply.
+    let _ = try_write(&parent.join(LOW), &sum.to_string());
 }
 
 fn is_raised(limit: &Path, most: Option<u64>) -> bool {

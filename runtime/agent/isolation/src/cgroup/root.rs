@@ -3,6 +3,7 @@
 use super::directory::{Directory, make, names};
 use super::files::try_write;
 use super::hierarchy::{Controller, Hierarchy, Version};
+use super::memory::protect_leaf;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -152,6 +153,7 @@ pub(crate) fn enable_nested(outer: &Directory) -> Result<(), String> {
     let between = outer.between();
     make(&between).map_err(|error| format!("cannot create {}: {error}", between.display()))?;
     enable_children(&outer.path, &outer.controllers)?;
+    protect_leaf(&outer.path)?;
     enable_children(&between, &outer.controllers)
 }
 

@@ -154,6 +154,32 @@ fn memory_is_only_ever_raised() {
 }
 
 #[test]
+fn the_parent_protects_as_much_memory_as_its_containers() {
+    let Some(bed) = Bed::new("low", &[Controller::Memory]) else {
+        return;
+    };
+    let low = Path::new("/sys/fs/cgroup")
+        .join(&bed.name)
+        .join("memory.low");
+    if !low.exists() {
+        // Only cgroup v2 protects memory.
+        return;
+    }
+    let protected = || std::fs::read_to_string(&low).unwrap().trim().parse::<u64>();
+    let flexible = Limits {
+        memory_bytes: 64 * MIB,
+        memory_max_bytes: None,
+        ..limits()
+    };
+    let first = bed.groups.create("first", &flexible).unwrap();
+    bed.groups.create("second", &flexible).unwrap();
+    bed.groups.create("fixed", &limits()).unwrap();
+    assert_eq!(protected(), Ok(128 * MIB));
+    end(&first);
+    assert_eq!(protected(), Ok(64 * MIB));
+}
+
+#[test]
 fn a_fork_bomb_is_stopped_and_ended() {
     let Some(bed) = Bed::new("pids", &[Controller::Pids]) else {
         return;
