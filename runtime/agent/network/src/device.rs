@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
-use tepui_isolation::network::Children;
+use tepui_isolation::network::{Children, link_details};
 use tepui_network::{Subnet, Tunnel};
 
 /// Marks the route that outlives the device. No routing daemon has registered this number.
@@ -42,23 +42,23 @@ pub fn read(children: &dyn Children) -> Result<Option<Device>, Problem> {
     if !is_configured() {
         return Ok(None);
     }
-    let links = IP.json(children, &format!("-j -d address show dev {DEVICE}"))?;
+    let links = IP.json(children, &format!("-j address show dev {DEVICE}"))?;
     let link = &links[0];
-    let kind = link["linkinfo"]["info_kind"].as_str();
-    let tunnel = kind.and_then(Tunnel::parse);
-    let details = &link["linkinfo"]["info_data"];
+    // Do not ask `ip` for the details. For a VXLAN device, that of Ubuntu 24.04 crashes or prints
+    // invalid JSON on newer kernels.
+    let details = link_details(DEVICE).map_err(|error| Problem::Device(error.to_string()))?;
+    let tunnel = Tunnel::parse(&details.kind);
     let port = if tunnel == Some(Tunnel::WireGuard) {
         let text = WG.run(children, &format!("show {DEVICE} listen-port"), "")?;
         text.trim().parse().ok()
     } else {
-        details["port"].as_u64().map(|port| port as u16)
+        details.port
     };
-    let source = details["local"].as_str().or(details["local6"].as_str());
     let mut addresses = items(&link["addr_info"]).iter();
     Ok(Some(Device {
         tunnel,
         port,
-        source: source.and_then(|text| text.parse().ok()),
+        source: details.source,
         gateway: addresses.find_map(|entry| entry["local"].as_str()?.parse().ok()),
         mtu: link["mtu"].as_u64().unwrap_or_default() as u16,
         is_up: items(&link["flags"]).iter().any(|flag| flag == "UP"),

@@ -36,6 +36,9 @@ pub enum Problem {
         /// The error of `ip`.
         reason: String,
     },
+    /// The kernel does not describe the tunnel's device.
+    #[error("cannot read the settings of the device {device}: {0}", device = crate::DEVICE)]
+    Device(String),
     /// The kernel or `nft` lacks a feature that the rules use.
     #[error(
         "nftables rejects the network's rules ({0}): use nftables 1.0 or later, and a kernel with \

@@ -108,6 +108,7 @@ fn port_mapping(
         host_port,
         container_port: port(mapping.container_port)?,
         protocol: mapping.protocol.clone(),
+        internal: mapping.internal == Some(true),
     })
 }
 

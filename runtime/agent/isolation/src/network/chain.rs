@@ -52,7 +52,8 @@ impl Joined {
                 )
             })?;
         }
-        self.check_ports()
+        self.check_ports()?;
+        self.check_internal_ports()
     }
 
     /// Chooses the newest CNI version that the configuration file lists and all its plugins
@@ -87,6 +88,11 @@ impl Joined {
         if self.request.port_mappings.is_empty() {
             return Vec::new();
         }
+        self.addresses()
+    }
+
+    /// The container's addresses on the network.
+    pub fn addresses(&self) -> Vec<IpAddr> {
         self.result.as_ref().map(addresses).unwrap_or_default()
     }
 
@@ -207,6 +213,31 @@ impl Joined {
         ))
     }
 
+    /// Refuses internal ports that the agent's firewall rules might not cover.
+    fn check_internal_ports(&self) -> Result<(), String> {
+        let is_portmap = |plugin: &Map<String, Value>| {
+            maps_ports(plugin) && plugin.get("type").is_some_and(|kind| kind == "portmap")
+        };
+        let ports = self.request.port_mappings.iter();
+        for port in ports.filter(|port| port.internal) {
+            let protocol = port.protocol_name();
+            if !["tcp", "udp", "sctp"].contains(&protocol.as_str()) {
+                let protocol = protocol.escape_debug();
+                return Err(format!("invalid protocol '{protocol}': use tcp or udp"));
+            }
+            // Other plugins can forward packets in ways that bypass iptables.
+            if !self.config.plugins.iter().any(is_portmap) {
+                return Err(format!(
+                    "the network '{}' cannot have internal ports: add the plugin 'portmap' with \
+                     the capability 'portMappings' to {}",
+                    self.config.name,
+                    self.config.file.display()
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the network's CNI version is at least `major.minor`.
     fn has_version(&self, major: u32, minor: u32) -> bool {
         let version = self.config.version.as_deref().unwrap_or("0.1.0");
@@ -235,6 +266,7 @@ mod tests {
                 host_port: 31_000,
                 container_port: 80,
                 protocol: Some(String::from("TCP")),
+                internal: false,
             }],
             labels: Vec::new(),
         };
@@ -288,6 +320,15 @@ mod tests {
         );
         let other = joined("1.0.0", &json!({"type": "made-for-mesos"}));
         assert_eq!(other.check_ports(), Ok(()));
+    }
+
+    #[test]
+    fn internal_ports_need_the_standard_plugin() {
+        let mut other = joined("1.0.0", &json!({"type": "made-for-mesos"}));
+        assert_eq!(other.check_internal_ports(), Ok(()));
+        other.request.port_mappings[0].internal = true;
+        let error = other.check_internal_ports().unwrap_err();
+        assert!(error.contains("cannot have internal ports"), "{error}");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The configuration files of networks.
 
+use super::netlink::default_mtu;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -33,6 +34,12 @@ const BRIDGE: &str = r#"{ "cniVersion": "0.4.0", "name": "bridge", "plugins": [
     { "type": "firewall" }
 ] }"#;
 
+/// The device of the default `bridge` network.
+pub const BRIDGE_DEVICE: &str = "tepui0";
+
+/// The MTU that the `bridge` plugin uses by default.
+const USUAL_MTU: u32 = 1_500;
+
 /// A network and the plugins that attach containers to it, in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NetworkConfig {
@@ -63,7 +70,14 @@ impl Configurations {
     /// file overrides it.
     pub fn read(directory: &Path) -> Configurations {
         let mut found = Configurations::of_files(directory);
-        let bridge = parse(BRIDGE, Path::new("the agent")).expect("the constant is valid");
+        let mut bridge = parse(BRIDGE, Path::new("the agent")).expect("the constant is valid");
+        // A container with a larger MTU than the host's invites packets that get lost on their way
+        // in. Jumbo frames are not passed on, because they seldom work beyond the local network.
+        if let Some(mtu) = default_mtu()
+            && mtu < USUAL_MTU
+        {
+            bridge.plugins[0].insert(String::from("mtu"), mtu.into());
+        }
         found.networks.entry(bridge.name.clone()).or_insert(bridge);
         found
     }

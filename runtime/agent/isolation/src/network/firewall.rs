@@ -20,7 +20,7 @@ const SHARED: &str = "CNI-HOSTPORT-";
 /// operator's own rules.
 const OF_PLUGIN: &str = "CNI-FORWARD";
 
-fn call(
+pub(super) fn call(
     children: &dyn Children,
     program: &str,
     arguments: &[&str],
@@ -31,7 +31,11 @@ fn call(
     run(children, command, input, TIMEOUT)
 }
 
-fn restore(children: &dyn Children, family: &str, script: &str) -> Result<Output, String> {
+pub(super) fn restore(
+    children: &dyn Children,
+    family: &str,
+    script: &str,
+) -> Result<Output, String> {
     call(
         children,
         &format!("{family}-restore"),

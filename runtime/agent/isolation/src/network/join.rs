@@ -26,6 +26,16 @@ pub struct PortMapping {
     /// `tcp` or `udp`. `None` means `tcp`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<String>,
+    /// Whether only the cluster's hosts and containers may connect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub internal: bool,
+}
+
+impl PortMapping {
+    /// The protocol as plugins and iptables write it.
+    pub(super) fn protocol_name(&self) -> String {
+        self.protocol.as_deref().unwrap_or("tcp").to_lowercase()
+    }
 }
 
 /// A label of a network.
@@ -42,11 +52,10 @@ impl Join {
     /// The port mappings as the plugin `portmap` expects them.
     pub(super) fn runtime_port_mappings(&self) -> Value {
         let mappings = self.port_mappings.iter().map(|mapping| {
-            let protocol = mapping.protocol.as_deref().unwrap_or("tcp");
             json!({
                 "hostPort": mapping.host_port,
                 "containerPort": mapping.container_port,
-                "protocol": protocol.to_lowercase(),
+                "protocol": mapping.protocol_name(),
             })
         });
         mappings.collect()

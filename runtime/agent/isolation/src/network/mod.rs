@@ -11,6 +11,7 @@
 //!
 //! - [`Networks`]: attaches and detaches containers, and cleans up after an agent that died.
 //! - [`Join`]: the request to join one network. [`Attached`]: the container's addresses.
+//! - [`Guard`]: restricts internal ports to the cluster. [`open_ports`] finds the other ports.
 //! - [`EtcFiles`]: the container's `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
 //! - [`Children`]: how plugins are started.
 //!
@@ -18,13 +19,17 @@
 
 mod attached;
 mod chain;
+mod clients;
 mod config;
 mod error;
 mod etc;
+mod exposure;
 mod firewall;
+mod guard;
 mod join;
 pub(crate) mod loopback;
 mod namespace;
+mod netlink;
 mod networks;
 mod orphans;
 mod plugin;
@@ -34,10 +39,14 @@ mod socket;
 mod traffic;
 
 pub use attached::{Attached, Dns, Interface};
+pub use clients::{AddressRange, InvalidRange};
 pub use error::Error;
 pub use etc::{EtcFiles, host_dns, host_name_servers};
+pub use exposure::{OpenPort, open_ports};
+pub use guard::{CLIENTS_MAX, Guard, GuardError};
 pub use join::{Join, Label, PortMapping};
 pub use namespace::within;
+pub use netlink::{LinkDetails, link_details};
 pub use networks::{Detaching, Member, Networks, Settings};
 pub use plugin::search_path;
 pub use program::{Children, Output, OwnChildren, Running, run_program};

@@ -1,9 +1,10 @@
 //! Attaches containers to networks and detaches them, including those left by a crashed agent.
 
 use super::Error;
-use super::attached::{Attached, Interface, addresses};
+use super::attached::{Attached, Interface};
 use super::chain::Joined;
 use super::config::{self, Configurations, is_name};
+use super::guard::Guard;
 use super::join::Join;
 use super::plugin::{Plugins, Target};
 use super::program::Children;
@@ -50,6 +51,7 @@ pub struct Settings {
 pub struct Networks {
     settings: Settings,
     children: Arc<dyn Children>,
+    guard: Arc<Guard>,
     /// The containers that are being detached. Only one thread at a time may detach a container.
     detaching: Arc<(Mutex<BTreeSet<String>>, Condvar)>,
 }
@@ -115,9 +117,11 @@ impl Networks {
     /// Creates the network manager, without accessing the disk.
     #[must_use]
     pub fn new(settings: Settings, children: Arc<dyn Children>) -> Networks {
+        let guard = Guard::new(settings.state_dir.clone(), Arc::clone(&children));
         Networks {
             settings,
             children,
+            guard: Arc::new(guard),
             detaching: Arc::default(),
         }
     }
@@ -126,6 +130,12 @@ impl Networks {
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    /// The firewall of the containers' internal ports.
+    #[must_use]
+    pub fn guard(&self) -> &Arc<Guard> {
+        &self.guard
     }
 
     /// Creates a network namespace for a container, and attaches it to the requested networks as
@@ -247,6 +257,8 @@ impl Networks {
                 firewall::admit(&*self.children, container, address)?;
             }
         }
+        let guarded = self.guard.add(container, &record);
+        guarded.map_err(|error| error.to_string())?;
         Ok(attached(namespace, &record))
     }
 
@@ -270,19 +282,13 @@ impl Networks {
     #[must_use]
     pub fn members(&self, network: &str) -> Vec<Member> {
         let mut members = Vec::new();
-        let entries = fs::read_dir(&self.settings.state_dir);
-        for entry in entries.into_iter().flatten().flatten() {
-            let directory = entry.path();
-            if !namespace::exists(&directory.join(NAMESPACE)) {
-                continue;
-            }
-            let record = Record::read(&directory.join(RECORD)).unwrap_or_default();
+        for (container, record) in records(&self.settings.state_dir) {
             for joined in record.joined {
                 if joined.request.name == network {
                     members.push(Member {
-                        container: entry.file_name().to_string_lossy().into_owned(),
+                        container: container.clone(),
+                        addresses: joined.addresses(),
                         request: joined.request,
-                        addresses: joined.result.as_ref().map(addresses).unwrap_or_default(),
                     });
                 }
             }
@@ -367,6 +373,7 @@ impl Networks {
         if !errors.is_empty() {
             return Err(Error::Detach(errors));
         }
+        self.guard.remove(container);
         let removed = namespace::remove(&namespace).and_then(|()| fs::remove_dir_all(&directory));
         match removed {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::Directory {
@@ -416,6 +423,20 @@ impl Networks {
         }
         Ok(self.settings.state_dir.join(container))
     }
+}
+
+/// The records of the containers that were attached since the host's last reboot, with their IDs.
+pub(super) fn records(state_dir: &Path) -> Vec<(String, Record)> {
+    let mut records = Vec::new();
+    for entry in fs::read_dir(state_dir).into_iter().flatten().flatten() {
+        let directory = entry.path();
+        if namespace::exists(&directory.join(NAMESPACE))
+            && let Ok(record) = Record::read(&directory.join(RECORD))
+        {
+            records.push((entry.file_name().to_string_lossy().into_owned(), record));
+        }
+    }
+    records
 }
 
 fn attached(namespace: PathBuf, record: &Record) -> Attached {

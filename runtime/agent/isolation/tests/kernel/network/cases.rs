@@ -149,6 +149,7 @@ fn a_mapped_port_leads_to_the_container() {
         host_port: 31_080,
         container_port: 80,
         protocol: None,
+        internal: false,
     });
     let began = Instant::now();
     let web = bed.networks.attach("web", &requests).unwrap();
@@ -375,6 +376,7 @@ fn nothing_is_left_of_a_container_without_namespace() {
         host_port: 31_081,
         container_port: 80,
         protocol: Some(String::from("udp")),
+        internal: false,
     });
     let lost = bed.networks.attach("lost", &requests).unwrap();
     bed.join("other", &["front"]);
