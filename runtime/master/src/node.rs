@@ -6,6 +6,7 @@ use crate::http::leader::Leader;
 use crate::http::masters::Masters;
 use crate::http::operator::{Events, Requests};
 use crate::http::scheduler::Streams;
+use crate::http::ui::next_change::RegistryVersion;
 use crate::http::ui::{Mirror, Unexplained};
 use crate::listening;
 use crate::occupants::Occupants;
@@ -68,6 +69,8 @@ pub struct MasterPorts {
     pub access: crate::security::Replica,
     /// What the app scheduler asks hosts to run.
     pub assignment: AssignmentReader,
+    /// The registry's version, for commands that wait for a change.
+    pub registry_version: RegistryVersion,
     /// The open connections. When the state machine refuses an action, the refusal is passed here
     /// to be written to the audit log.
     pub connections: Connections,
@@ -211,6 +214,7 @@ impl Ports<MasterNode> for MasterPorts {
         self.access.observe(machine);
         self.assignment.observe(machine);
         self.leader.observe(machine);
+        self.registry_version.observe(machine);
         let membership = machine.log().membership();
         self.cluster.set(membership.cluster_id());
         if membership.epoch() > 0 {

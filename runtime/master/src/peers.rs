@@ -13,6 +13,7 @@ use tepui_core::ids::{MasterId, Peer};
 use tepui_core::master::{Input, MasterNode, Subscriber};
 use tepui_core::message::agent::ToMaster;
 use tepui_core::message::scheduler;
+use tepui_core::model::AgentInfo;
 use tepui_core::wire;
 use tepui_http::secure::{self, Arrival, Name};
 use tepui_node::access::{Caller, Credential, Denied, Gate, How, Identity};
@@ -66,6 +67,32 @@ struct Entry {
     cut: Arc<Notify>,
     /// The peer's version of the wire format.
     version: u16,
+    /// Set once the peer has sent an agent's registration.
+    agent: Option<AgentName>,
+}
+
+/// Tells agents apart before they have an ID.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AgentName {
+    hostname: String,
+    port: u16,
+}
+
+impl AgentName {
+    pub(crate) fn of(info: &AgentInfo) -> AgentName {
+        AgentName {
+            hostname: info.hostname.clone(),
+            port: info.port,
+        }
+    }
+}
+
+/// The addresses from which the cluster's nodes are connected.
+#[derive(Debug, Default)]
+pub(crate) struct Sources {
+    pub agents: BTreeMap<AgentName, BTreeSet<IpAddr>>,
+    /// Those of masters, and of schedulers that have a node's certificate.
+    pub servers: BTreeSet<IpAddr>,
 }
 
 impl Entry {
@@ -101,6 +128,20 @@ impl Connections {
         plain
             .map(|entry| format!("{} at {}", name(entry.kind), entry.from))
             .collect()
+    }
+
+    pub(crate) fn sources(&self) -> Sources {
+        let mut sources = Sources::default();
+        for entry in self.0.open.lock().values() {
+            let addresses = match (entry.kind, &entry.agent) {
+                (Kind::Agent, Some(name)) => sources.agents.entry(name.clone()).or_default(),
+                (Kind::Master(_), _) => &mut sources.servers,
+                (Kind::Scheduler, _) if entry.caller.node().is_some() => &mut sources.servers,
+                _ => continue,
+            };
+            addresses.insert(entry.from.ip().to_canonical());
+        }
+        sources
     }
 
     fn is_new_refusal(&self, caller: &Caller, why: &str) -> bool {
@@ -299,6 +340,7 @@ impl PeerGuard {
             caller: caller.clone(),
             cut: Arc::clone(&cut),
             version: wire::VERSION,
+            agent: None,
         };
         let mut open = self.connections.0.open.lock();
         // Check once before registering the connection: `run` may have handled a change after the
@@ -390,7 +432,7 @@ impl Admitted {
     }
 
     /// Overwrites the host that an agent claims in its registration with the connection's
-    /// authenticated host.
+    /// authenticated host. Also notes which agent uses the connection.
     pub(crate) fn stamped(&self, mut message: ToMaster) -> ToMaster {
         let info = match &mut message {
             ToMaster::Register { info, .. } => info,
@@ -398,6 +440,9 @@ impl Admitted {
             _ => return message,
         };
         Arc::make_mut(info).host = self.caller.host().map(|HostId(host)| host);
+        if let Some(entry) = self.guard.connections.0.open.lock().get_mut(&self.peer) {
+            entry.agent = Some(AgentName::of(info));
+        }
         message
     }
 

@@ -50,16 +50,20 @@ pub(super) fn read(
 
 /// Reads a task's output sequentially from an offset, for a download. The download's length is sent
 /// before its content. So if output is deleted before the client receives it, the reader fills the
-/// gap with a notice.
+/// gap with a notice, or fails if the client has asked for exact output.
 struct Reader {
     kept: Kept,
     offset: u64,
+    is_exact: bool,
 }
 
 impl Read for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = buffer.len() as u64;
-        let (Piece { bytes, .. }, _) = read(&mut self.kept, self.offset, length, false)?;
+        let (Piece { bytes, .. }, missed) = read(&mut self.kept, self.offset, length, false)?;
+        if missed > 0 && self.is_exact {
+            return Err(io::Error::other(sentence(missed)));
+        }
         buffer[..bytes.len()].copy_from_slice(&bytes);
         self.offset += bytes.len() as u64;
         Ok(bytes.len())
@@ -73,7 +77,12 @@ pub(super) fn download_from(kept: Kept, from: u64, is_exact: bool, name: &str) -
         return (StatusCode::GONE, kept.first().to_string()).into_response();
     }
     let bytes = kept.size().saturating_sub(from);
-    download::stream(Box::new(Reader { kept, offset: from }), bytes, name)
+    let reader = Reader {
+        kept,
+        offset: from,
+        is_exact,
+    };
+    download::stream(Box::new(reader), bytes, name)
 }
 
 /// Builds a response with all of the output that is still available, as a file download. If older
@@ -85,6 +94,10 @@ pub(super) fn download_all(kept: Kept, name: &str) -> Response {
         missed => format!("{}\n", sentence(missed)),
     };
     let bytes = line.len() as u64 + kept.size() - offset;
-    let all = Cursor::new(line).chain(Reader { kept, offset });
+    let all = Cursor::new(line).chain(Reader {
+        kept,
+        offset,
+        is_exact: false,
+    });
     download::stream(Box::new(all), bytes, name)
 }

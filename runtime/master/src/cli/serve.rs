@@ -10,6 +10,7 @@ use crate::http::operator::{Events, Requests};
 use crate::http::registry_size::RegistrySize;
 use crate::http::scheduler::libprocess::Translator;
 use crate::http::scheduler::{SchedulerHttp, Streams};
+use crate::http::ui::next_change::RegistryVersion;
 use crate::http::ui::{Mirror, Unexplained, absence};
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
 use crate::occupants::Occupants;
@@ -268,6 +269,7 @@ fn served(
         mirror: ports.mirror.clone(),
         clock,
         logging: Verbosity::default(),
+        registry_version: ports.registry_version.clone(),
         registry_size: RegistrySize::default(),
         absence: absence::Absence::default(),
         security: manager.clone(),
@@ -350,6 +352,7 @@ fn ports(
         leader: Leader::default(),
         access: Replica::default(),
         assignment: AssignmentReader::default(),
+        registry_version: RegistryVersion::default(),
         connections: Connections::default(),
         requests: Requests::default(),
         changes: Requests::default(),

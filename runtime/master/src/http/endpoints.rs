@@ -18,6 +18,7 @@ pub fn of_master(master: &MasterHttp) -> Routes {
         .merge(operator::router(master.clone()))
         .merge(classic::router(master))
         .merge(super::export::router(master.clone()))
+        .merge(super::host_addresses::router(master.clone()))
         .merge(masters::router(master.clone()))
         .merge(crate::security::router(master.clone()))
         .merge(crate::secrets::router(master.clone()))

@@ -6,6 +6,7 @@ use super::operator::events::Events;
 use super::operator::requests::Requests;
 use super::registry_size::RegistrySize;
 use super::ui::Mirror;
+use super::ui::next_change::RegistryVersion;
 use crate::counters::Counters;
 use axum::response::Response;
 use std::collections::BTreeMap;
@@ -63,6 +64,8 @@ pub struct MasterHttp {
     pub clock: Clock,
     /// The master's logging verbosity.
     pub logging: Verbosity,
+    /// The registry's version, for commands that wait for a change.
+    pub registry_version: RegistryVersion,
     /// How large the registry is.
     pub registry_size: RegistrySize,
     /// Hosts, principals, tokens and the cluster keys.

@@ -4,6 +4,7 @@ pub mod classic;
 pub mod cluster;
 pub mod endpoints;
 pub mod export;
+pub mod host_addresses;
 pub mod leader;
 pub mod master;
 pub mod masters;

@@ -16,6 +16,9 @@ pub fn need(head: &Parts) -> Option<Need> {
     if path.starts_with("/security/") {
         return crate::security::need(head);
     }
+    if path == super::host_addresses::PATH {
+        return Some(Need::Node);
+    }
     web_ui_need(path).or_else(|| mesos_need(&head.method, path))
 }
 
@@ -36,6 +39,7 @@ fn web_ui_need(path: &str) -> Option<Need> {
         "/tepui/v1/leads" => Need::Anybody,
         // Commands probe this without TLS, before they have chosen a master.
         "/tepui/v1/ready" => Need::Public,
+        super::ui::next_change::PATH => Need::Partly(Action::ViewCluster),
         // Each page checks its own permission, so that its refusal can offer a logout button.
         "/" | "/master/" => Need::Named,
         _ if path.starts_with("/ui/") || !routes::methods(path).is_empty() => Need::Named,

@@ -37,8 +37,9 @@ const FOR_ANY_NAME: [&str; 7] = [
 ];
 
 /// Routes that agents need. Other tests check what they return to which agent.
-const FOR_AGENTS: [&str; 5] = [
+const FOR_AGENTS: [&str; 6] = [
     "/backups/transfer",
+    "/hosts/addresses",
     "/security/hosts/update",
     "/security/whois",
     "/security/secrets/fetch",

@@ -188,18 +188,33 @@ pub(crate) async fn read(
 }
 
 /// Serves a whole file as a download, so that browsers save it and never render it.
-pub async fn download(mirror: &Mirror, caller: &Caller, place: &Place) -> Response {
+///
+/// With `from`, serves the bytes from that offset on with the status 206. If that output is no
+/// longer kept, the status is 410, and the body has the first offset that is.
+pub async fn download(
+    mirror: &Mirror,
+    caller: &Caller,
+    place: &Place,
+    from: Option<u64>,
+) -> Response {
     let (address, path) = match locate(mirror, place) {
         Ok(located) => located,
         Err(why) => return (StatusCode::NOT_FOUND, format!("{why}\n")).into_response(),
     };
-    let url = format!("/files/download?path={}", encoded(&path));
-    match get(&address, caller, &url).await {
+    let mut url = format!("/files/download?path={}", encoded(&path));
+    if let Some(from) = from {
+        url += &format!("&offset={from}&exact=true");
+    }
+    let answer = tokio::time::timeout(TIMEOUT, get(&address, caller, &url)).await;
+    match answer.unwrap_or_else(|_| Err(format!("{address} does not answer"))) {
         Err(why) => (StatusCode::BAD_GATEWAY, format!("{why}\n")).into_response(),
         Ok(answer) => {
             let (head, body) = answer.into_parts();
             let mut response = Response::new(body);
-            *response.status_mut() = head.status;
+            *response.status_mut() = match head.status {
+                StatusCode::OK if from.is_some() => StatusCode::PARTIAL_CONTENT,
+                status => status,
+            };
             let kept = [header::CONTENT_LENGTH, header::CONTENT_DISPOSITION];
             for name in kept {
                 if let Some(value) = head.headers.get(&name) {

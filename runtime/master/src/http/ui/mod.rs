@@ -13,6 +13,7 @@ mod files;
 mod forward;
 mod login;
 mod mirror;
+pub mod next_change;
 mod outputs;
 mod questions;
 mod reasons;
@@ -98,6 +99,7 @@ pub fn router(master: MasterHttp) -> Routes {
         .route(tepui_page::login::LOGOUT, any(login::answer))
         .route(timeline::HISTORY, get(history))
         .route(disks::PATH, get(disks::own))
+        .route(next_change::PATH, get(next_change::serve))
         .route("/tepui/v1/leads", get(leads))
         .route("/tepui/v1/ready", get(is_ready))
         .route("/tepui/v1", any(serve))
@@ -311,7 +313,12 @@ async fn lead(master: &MasterHttp, asked: &UiRequest) -> Response {
     let began = Instant::now();
     loop {
         let mut replies = Vec::new();
-        let answer = lead_once(master, asked, &mut replies).await;
+        let version = master.registry_version.get();
+        let mut answer = lead_once(master, asked, &mut replies).await;
+        if !replies.is_empty() {
+            let headers = answer.headers_mut();
+            headers.insert(next_change::VERSION, version.into());
+        }
         let is_lost = |reply: &Result<Reply, _>| reply.as_ref().map_or(true, |r| r.status == 503);
         let may_repeat = asked.method == routes::Method::Get
             && answer.status() == StatusCode::BAD_GATEWAY
@@ -360,7 +367,9 @@ async fn lead_once(
         given = Some(match need {
             Need::Stream { .. } => return stream::answer(&master.mirror),
             Need::Download(place) => {
-                return files::download(&master.mirror, &asked.caller, &place).await;
+                let parameters = Parameters::of(asked.head.uri.query());
+                let from = parameters.get("from").and_then(|text| text.parse().ok());
+                return files::download(&master.mirror, &asked.caller, &place, from).await;
             }
             Need::Directory(place) => {
                 Given::Directory(files::list(&master.mirror, &asked.caller, &place).await)
