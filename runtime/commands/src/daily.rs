@@ -2,9 +2,11 @@
 
 use super::exec::terminal::Raw;
 use crate::contexts::{self, To};
-use crate::session::{Session, TIMEOUT};
+use crate::pace::Pace;
+use crate::session::{API, Session, TIMEOUT};
 use crate::{Command, Environment, Reply, Request, Screen, Unreachable, World, answering};
 use http_body_util::BodyExt;
+use hyper::StatusCode;
 use hyper::body::{Bytes, Incoming};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, read};
@@ -30,8 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of bytes read from the terminal at once. Pasted text may need several reads.
 const KEYS_MAX: usize = 1024;
 
-/// How long the runtime may take to deliver a signal that has arrived.
-const SIGNAL_DELIVERY: Duration = Duration::from_millis(1);
+/// The header with the version of the masters' registry, in responses with a scheduler's data.
+const VERSION_HEADER: &str = "x-tepui-registry-version";
 
 /// The byte that Ctrl-C sends.
 const INTERRUPT: u8 = 3;
@@ -78,6 +80,8 @@ fn within<T>(
         latest: None,
         signals: Vec::new(),
         interrupts: 0,
+        version: None,
+        pace: None,
     };
     let out = io::stdout();
     let is_terminal = out.is_terminal();
@@ -122,6 +126,11 @@ struct Outside {
     /// The signals that are caught, and how many of them have arrived.
     signals: Vec<UnlessIgnored>,
     interrupts: usize,
+    /// The version of the registry that the latest data of a scheduler includes, and the master
+    /// that has sent it. Masters of 0.3.0 send none.
+    version: Option<(u64, String)>,
+    /// Set once the command follows changes.
+    pace: Option<Pace>,
 }
 
 impl World for Outside {
@@ -151,13 +160,15 @@ impl World for Outside {
                 let asked = async {
                     let found = found.map_err(|error| error.to_string())?;
                     let url = format!("http://{found}{}", request.path);
-                    let answer = client::follow_as(&url, json, login.as_deref()).await;
-                    answer.map_err(|error| error.to_string())
+                    match client::follow_as(&url, json, login.as_deref()).await {
+                        Ok(answer) => Ok((answer, found)),
+                        Err(error) => Err(error.to_string()),
+                    }
                 };
                 match tokio::time::timeout(start, asked).await {
                     // Status 421 means that this master did not forward the request to the leader,
                     // so it is safe to send the request again.
-                    Ok(Ok(answer)) if answer.status().as_u16() == 421 => {
+                    Ok(Ok((answer, _))) if answer.status().as_u16() == 421 => {
                         failures.push(format!("{address} is refused by the leader"));
                         continue;
                     }
@@ -171,7 +182,11 @@ impl World for Outside {
             }
             Err(Unreachable(failures.join("; ")))
         };
-        let answer = self.runtime.block_on(asking)?;
+        let (answer, master) = self.runtime.block_on(asking)?;
+        let version = answer.headers().get(VERSION_HEADER);
+        if let Some(version) = version.and_then(|text| text.to_str().ok()?.parse().ok()) {
+            self.version = Some((version, master));
+        }
         Ok(Reply {
             status: answer.status().as_u16(),
             body: Box::new(Body {
@@ -189,7 +204,36 @@ impl World for Outside {
     }
 
     fn sleep(&mut self, time: Duration) {
-        std::thread::sleep(time);
+        let Some(pace) = &mut self.pace else {
+            return std::thread::sleep(time);
+        };
+        let began = Instant::now();
+        let time = pace.shortened(time);
+        if let Some((version, master)) = self.version.take()
+            && pace.may_wake_early(began)
+        {
+            let millis = time.as_millis();
+            let url = format!("http://{master}{API}next-change?after={version}&millis={millis}");
+            let waiting = async { tokio::time::timeout(time, client::follow(&url, None)).await };
+            if let Ok(Ok(answer)) = self.runtime.block_on(waiting)
+                && answer.status() == StatusCode::OK
+            {
+                pace.woke_early();
+                return;
+            }
+        }
+        // Ignore errors: the next request reports them.
+        std::thread::sleep(time.saturating_sub(began.elapsed()));
+    }
+
+    fn follow_changes(&mut self) {
+        self.pace = Some(Pace::new(Instant::now()));
+    }
+
+    fn expect_output(&mut self) {
+        if let Some(pace) = &mut self.pace {
+            pace.expect_output(Instant::now());
+        }
     }
 
     fn ask(&mut self, question: &str) -> Option<String> {
@@ -240,8 +284,15 @@ impl World for Outside {
 
     fn interrupts(&mut self) -> usize {
         for signal in &mut self.signals {
-            let arrival = async { tokio::time::timeout(SIGNAL_DELIVERY, signal.next()).await };
-            if self.runtime.block_on(arrival).is_ok() {
+            let arrival = async {
+                tokio::select! {
+                    biased;
+                    () = signal.next() => true,
+                    // Before it resumes a task that yields, the runtime delivers pending signals.
+                    () = tokio::task::yield_now() => false,
+                }
+            };
+            if self.runtime.block_on(arrival) {
                 self.interrupts += 1;
             }
         }

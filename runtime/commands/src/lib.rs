@@ -47,6 +47,7 @@ mod leader;
 mod list;
 mod logs;
 mod output;
+mod pace;
 mod program;
 mod raw;
 mod recall;

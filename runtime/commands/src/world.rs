@@ -64,6 +64,14 @@ pub trait World {
 
     fn sleep(&mut self, time: Duration);
 
+    /// From now on, lets [`World::sleep`] return early once the latest response with a scheduler's
+    /// data is out of date. Only for commands that sleep between queries of a scheduler.
+    fn follow_changes(&mut self) {}
+
+    /// After [`World::follow_changes`], shortens the next sleeps, because a task is writing output.
+    /// Masters give no notice of that.
+    fn expect_output(&mut self) {}
+
     /// Prints a prompt and reads a line, without its newline. Returns `None` if standard input is
     /// not a terminal, or is closed.
     fn ask(&mut self, question: &str) -> Option<String>;

@@ -13,6 +13,7 @@ mod commands;
 mod company_ca;
 mod daily;
 mod first_start;
+mod following;
 mod gate;
 mod hosts;
 mod marked_hosts;

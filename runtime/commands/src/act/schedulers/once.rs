@@ -1,5 +1,6 @@
 //! `tepui run -- COMMAND`: runs a command as a temporary job, at most once.
 
+mod download;
 pub mod job;
 mod stream;
 
@@ -197,6 +198,7 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
         }
     };
     let waiting = flags.deploying.waiting;
+    session.around.world.follow_changes();
     let (run, framework) = match wait::run(session, of, job, done, waiting, &mut on_poll) {
         Ok(ended) => ended,
         // Deleting the job kills its task too.

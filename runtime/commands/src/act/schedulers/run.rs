@@ -158,6 +158,7 @@ fn follow(
     common: &Common,
     waiting: Waiting,
 ) -> Result<(), Failure> {
+    session.around.world.follow_changes();
     let (run, framework) = wait::run(session, &common.of, job, done, waiting, &mut |_, _, _| {})?;
     let last = run.attempts.last();
     if common.consent.json {

@@ -1,5 +1,6 @@
 //! Shows the output of a one-off command while it runs.
 
+use super::download::{Download, Progress, Stream, report_missed};
 use crate::failure::{Failure, code};
 use crate::files;
 use crate::logs::source::{Line, Source};
@@ -14,15 +15,31 @@ use tepui_page::view::TaskDetail;
 const READS_MAX: usize = 16;
 
 /// How much of a command's output has been shown.
-#[derive(Default)]
 pub struct Streams {
-    /// `None` until the leader lists the task.
+    /// Standard output and standard error.
+    downloads: [Download; 2],
+    /// Takes over if the downloads fail.
     task: Option<Task>,
+    /// Whether the task was seen running.
+    has_started: bool,
     /// Why standard output cannot be written. The command continues, because stopping it halfway
     /// could be worse than losing its output.
     write_failure: Option<Failure>,
 }
 
+impl Default for Streams {
+    fn default() -> Streams {
+        Streams {
+            downloads: [Stream::Stdout, Stream::Stderr].map(Download::new),
+            task: None,
+            has_started: false,
+            write_failure: None,
+        }
+    }
+}
+
+/// Reads output as text in small chunks. That is slow, but works with masters of 0.3.0, and its
+/// errors say why there is no output.
 struct Task {
     /// The API path of the task.
     path: String,
@@ -33,6 +50,10 @@ struct Task {
     copied: u64,
 }
 
+fn task_path(task_id: &str, framework: &str) -> String {
+    format!("tasks/{}/{}", encoded(framework), encoded(task_id))
+}
+
 impl Streams {
     /// Shows what the task has written since the last call. Failed reads are left to the next call.
     pub fn show_new(
@@ -41,22 +62,26 @@ impl Streams {
         task_id: Option<&str>,
         framework: &str,
     ) {
-        if self.write_failure.is_some() {
-            return;
-        }
-        let Ok(Some(task)) = self.task(session, task_id, framework) else {
+        let (Some(task_id), None) = (task_id, &self.write_failure) else {
             return;
         };
+        let path = task_path(task_id, framework);
+        let shown = self.shown();
         for _ in 0..READS_MAX {
-            match task.show_part(session) {
+            match self.show_part(session, &path) {
+                Ok(true) if session.around.world.interrupts() > 0 => break,
                 Ok(true) => {}
                 Err(failure) if failure.code == code::UNREAD => {
                     self.write_failure = Some(failure);
                     return;
                 }
-                Ok(false) | Err(_) => return,
+                Ok(false) | Err(_) => break,
             }
         }
+        if !self.has_started || self.shown() != shown {
+            session.around.world.expect_output();
+        }
+        self.has_started = true;
     }
 
     /// Shows the remaining output of a task that has ended.
@@ -72,12 +97,10 @@ impl Streams {
         if let Some(failure) = self.write_failure {
             return Err(failure);
         }
-        let shown = match self.task(session, task_id, framework) {
-            Ok(Some(task)) => task.show_rest(session),
-            Ok(None) => Ok(()),
-            Err(failure) => Err(failure),
+        let Some(task_id) = task_id else {
+            return Ok(());
         };
-        match shown {
+        match self.show_all(session, &task_path(task_id, framework)) {
             Err(failure) if failure.code == code::UNREAD => return Err(failure),
             Err(failure) => session.hint(format_args!("Output is missing: {}", failure.message)),
             Ok(()) => {}
@@ -85,25 +108,64 @@ impl Streams {
         Ok(())
     }
 
-    fn task(
-        &mut self,
-        session: &mut Session<'_, '_>,
-        task_id: Option<&str>,
-        framework: &str,
-    ) -> Result<Option<&mut Task>, Failure> {
-        if self.task.is_none()
-            && let Some(task_id) = task_id
-        {
-            let path = format!("tasks/{}/{}", encoded(framework), encoded(task_id));
-            let TaskDetail { row, .. } = session.view(&path)?;
-            self.task = Some(Task {
-                path,
-                stdout: Source::new(row.clone(), "stdout"),
-                stderr: Source::new(row, "stderr"),
-                copied: 0,
-            });
+    fn shown(&self) -> [u64; 2] {
+        self.downloads.each_ref().map(Download::shown)
+    }
+
+    fn show_all(&mut self, session: &mut Session<'_, '_>, path: &str) -> Result<(), Failure> {
+        while self.task.is_none() {
+            match self.download(session, path) {
+                Ok(Progress::HasMore) => {}
+                Ok(Progress::CaughtUp) => {
+                    let mut downloads = self.downloads.iter_mut();
+                    return downloads.try_for_each(|download| download.show_rest(session));
+                }
+                Err(failure) if failure.code == code::UNREAD => return Err(failure),
+                Ok(Progress::Unsupported) | Err(_) => break,
+            }
         }
-        Ok(self.task.as_mut())
+        self.task(session, path)?.show_rest(session)
+    }
+
+    /// Returns whether there is more.
+    fn show_part(&mut self, session: &mut Session<'_, '_>, path: &str) -> Result<bool, Failure> {
+        if self.task.is_none() {
+            match self.download(session, path)? {
+                Progress::Unsupported => {}
+                progress => return Ok(progress == Progress::HasMore),
+            }
+        }
+        self.task(session, path)?.show_part(session)
+    }
+
+    fn download(&mut self, session: &mut Session<'_, '_>, path: &str) -> Result<Progress, Failure> {
+        let mut overall = Progress::CaughtUp;
+        for download in &mut self.downloads {
+            match download.show_new(session, path)? {
+                Progress::CaughtUp => {}
+                Progress::HasMore => overall = Progress::HasMore,
+                Progress::Unsupported => return Ok(Progress::Unsupported),
+            }
+        }
+        Ok(overall)
+    }
+
+    /// Switches to reading text, from where the downloads have stopped.
+    fn task(&mut self, session: &mut Session<'_, '_>, path: &str) -> Result<&mut Task, Failure> {
+        let task = match self.task.take() {
+            Some(task) => task,
+            None => {
+                let TaskDetail { row, .. } = session.view(path)?;
+                let [stdout, stderr] = self.shown();
+                Task {
+                    path: path.to_owned(),
+                    stdout: Source::new(row.clone(), "stdout").starting_at(stdout),
+                    stderr: Source::new(row, "stderr").starting_at(stderr),
+                    copied: stdout,
+                }
+            }
+        };
+        Ok(self.task.insert(task))
     }
 }
 
@@ -179,13 +241,6 @@ impl Task {
         io::copy(&mut shown, &mut io::sink()).map_err(|error| session.broken(&error))?;
         files::copy(session, Box::new(body), true)
     }
-}
-
-fn report_missed(session: &mut Session<'_, '_>, bytes: u64) {
-    session.hint(format_args!(
-        "tepui: missed {bytes} bytes of output that are no longer kept. To keep all, add --env \
-         TEPUI_OUTPUT_FILE_SIZE=0"
-    ));
 }
 
 fn say(

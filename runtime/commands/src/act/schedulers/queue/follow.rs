@@ -67,6 +67,7 @@ fn until_ended(
     let mut progress = String::new();
     let mut progress_at = began;
     let mut output = Output::default();
+    session.around.world.follow_changes();
     loop {
         let view: SubmissionDetail = watch.read(session, &path)?;
         let now = session.now();
