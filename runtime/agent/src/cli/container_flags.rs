@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tepui_docker::Logins;
 use tepui_http::BlockedAddresses;
 use tepui_images::{Credentials, Options, Reference};
-use tepui_isolation::network::{Networks, Settings};
+use tepui_isolation::network::{AddressRange, Networks, Settings};
 
 const USUAL_PLUGINS: &str = "/usr/lib/cni:/opt/cni/bin";
 
@@ -150,6 +150,10 @@ pub(crate) struct ContainerFlags {
     /// 10.0.0.2,10.0.0.3, or Mesos' JSON format [default: the host's DNS servers].
     #[arg(long, env = "TEPUI_DEFAULT_CONTAINER_DNS")]
     pub(super) default_container_dns: Option<String>,
+    /// Addresses and subnets that may connect to internal ports besides the cluster's hosts, such
+    /// as those of an outside load balancer: for example 203.0.113.7,10.1.0.0/16 [default: none].
+    #[arg(long, env = "TEPUI_INTERNAL_PORT_CLIENTS", value_delimiter = ',')]
+    pub(super) internal_port_clients: Vec<AddressRange>,
     /// Accepted for compatibility with Mesos: Docker images are always supported, if the host
     /// allows it.
     #[arg(long, env = "TEPUI_IMAGE_PROVIDERS", hide_short_help = true)]

@@ -6,7 +6,8 @@ use crate::container::name_servers::NameServers;
 use crate::container::networks::AgentChildren;
 use crate::container::run_dir::RunDir;
 use crate::host_services::{
-    Assignments, BalancerOptions, ClusterNetwork, Companions, Host, HostServices, NetworkOptions,
+    Assignments, BalancerOptions, ClusterNetwork, Companions, Host, HostServices,
+    InternalPortOptions, NetworkOptions, follow_hosts,
 };
 use std::io;
 use std::sync::Arc;
@@ -70,6 +71,12 @@ impl Flags {
             agent_port: self.port,
             task_ports,
         };
+        tokio::spawn(follow_hosts(InternalPortOptions {
+            guard: Arc::clone(settings.networks.guard()),
+            masters: self.master.clone(),
+            further_clients: self.containers.internal_port_clients.clone(),
+            file: settings.work_dir.root().join("meta/cluster-hosts.json"),
+        }));
         let network = settings.cluster_network.clone();
         Ok(HostServices::start(host, assignments, network, balancer))
     }

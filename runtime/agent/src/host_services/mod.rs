@@ -10,11 +10,13 @@ mod balancer;
 mod client;
 mod companion;
 mod follower;
+mod internal_ports;
 mod network;
 
 pub use balancer::Options as BalancerOptions;
 pub use companion::Companions;
 pub use follower::Host;
+pub use internal_ports::{Options as InternalPortOptions, follow_hosts};
 pub use network::{ClusterNetwork, Membership, Options as NetworkOptions};
 
 use balancer::Balancer;

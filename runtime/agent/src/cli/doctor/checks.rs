@@ -14,7 +14,7 @@ use tepui_docker::Engine;
 use tepui_host_network::{CNI_PLUGINS, check_firewall, check_peers, check_support};
 use tepui_isolation::cgroup::{Controller, Groups};
 use tepui_isolation::launch::{Part, Support, nearest_directory};
-use tepui_isolation::network::{OwnChildren, host_name_servers};
+use tepui_isolation::network::{OwnChildren, host_name_servers, open_ports};
 use tepui_isolation::spec::kernel;
 use tepui_network::Tunnel;
 
@@ -158,6 +158,12 @@ pub(super) fn cluster_network(survey: &Survey<'_>) -> Result<(), String> {
 
 pub(super) fn firewall() -> Result<(), String> {
     check_firewall(&OwnChildren).map_err(|problem| problem.to_string())
+}
+
+pub(super) fn mapped_ports() -> Result<(), String> {
+    let ports = Vec::from_iter(open_ports(&OwnChildren).iter().map(ToString::to_string));
+    let found = format!("open to everyone: {}", ports.join(", "));
+    require(ports.is_empty(), found)
 }
 
 pub(super) fn tunnel() -> Result<(), String> {

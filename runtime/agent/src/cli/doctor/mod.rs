@@ -7,7 +7,7 @@ use super::container_flags::ContainerFlags;
 use super::isolation_flags::IsolationFlags;
 use checks::Survey;
 use clap::Args;
-use needs::{NEEDS, Need, TUNNEL};
+use needs::{MAPPED_PORTS, NEEDS, Need, TUNNEL};
 use rustix::process::geteuid;
 use std::io::{Write, stdout};
 use std::path::PathBuf;
@@ -45,6 +45,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             let word = match found {
                 _ if is_off(need, flags) => "off",
                 Ok(()) => "ok",
+                Err(_) if need.name == MAPPED_PORTS => "WARNING",
                 Err(_) if need.is_optional => "absent",
                 Err(_) => {
                     missing.push(need.name);
@@ -75,6 +76,10 @@ fn is_off(need: &Need, flags: &Flags) -> bool {
     if need.name == TUNNEL {
         // Only root can send the probes.
         return !tepui_host_network::is_configured() || !geteuid().is_root();
+    }
+    if need.name == MAPPED_PORTS {
+        // Only root can read the firewall's rules.
+        return !geteuid().is_root();
     }
     let mut off = flags.isolation.no_isolation.iter();
     off.any(|isolator| isolator.to_string() == need.name)

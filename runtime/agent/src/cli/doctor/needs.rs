@@ -22,13 +22,16 @@ pub(super) struct Need {
 /// The requirement that applies only while the host is on the cluster network.
 pub(super) const TUNNEL: &str = "tunnel";
 
+/// The check of the running containers. It warns, because a port may be public on purpose.
+pub(super) const MAPPED_PORTS: &str = "mapped_ports";
+
 const FIX_FOR_CGROUPS: &str = "run the agent as root, or on cgroup v2 with `Delegate=yes`. In a \
     container, make `/sys/fs/cgroup` writable. Remove `cgroup_disable=` from the kernel's \
     arguments";
 
 const FIX_FOR_NAMESPACES: &str = "run the agent as root; in a container, with `--privileged`";
 
-pub(super) const NEEDS: [Need; 25] = [
+pub(super) const NEEDS: [Need; 26] = [
     Need {
         name: "linux",
         is_optional: false,
@@ -169,6 +172,16 @@ pub(super) const NEEDS: [Need; 25] = [
         fix: "accept the tunnel's UDP port and the network's subnet. With firewalld, add the \
                  subnet to the zone `trusted`",
         check: |_| checks::firewall(),
+    },
+    Need {
+        name: MAPPED_PORTS,
+        is_optional: true,
+        what: "no mapped port that bypasses the host's firewall",
+        lost: "every machine that reaches this host can connect to those ports, even if ufw denies \
+               them",
+        fix: "unless a port must be public, set `internal: true` in its port mapping, or block it \
+              in your provider's firewall",
+        check: |_| checks::mapped_ports(),
     },
     Need {
         name: TUNNEL,
