@@ -28,7 +28,7 @@ pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
         enforces_volume_size,
     } = options;
     set(json, "entrypoint", entrypoint, self::entrypoint);
-    set(json, "command", command, self::words);
+    set(json, "command", command, words);
     set(json, "workdir", workdir, |field| Some(path(&field.name()?)));
     set(json, "tmpfs", tmpfs, |field| {
         one_or_many(field).iter().filter_map(directory).collect()
@@ -41,10 +41,14 @@ pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
     set(json, "capAdd", cap_add, capabilities);
     set(json, "capDrop", cap_drop, capabilities);
     set(json, "stopSignal", stop_signal, signal);
-    set(json, "hostname", hostname, |field| field.name());
+    set(json, "hostname", hostname, self::hostname);
     set(json, "extraHosts", extra_hosts, self::extra_hosts);
     set(json, "files", files, self::files);
     set(json, "enforceVolumeSize", enforces_volume_size, flag);
+}
+
+fn hostname(field: &Field<'_>) -> Option<String> {
+    field.name()
 }
 
 fn set<T: Default>(json: &Field<'_>, key: &str, option: &mut T, read: fn(&Field<'_>) -> T) {

@@ -5,7 +5,7 @@ message! {
     VolumeOptions {
         // Whether a new volume starts with the owner, mode and files of the image's directory.
         optional seed_from_image: bool = 1;
-        // Whether a volume may outgrow its size while its disk has room.
+        // Whether a volume may outgrow its size while its disk has free space.
         optional soft_size: bool = 2;
     }
 

@@ -311,7 +311,12 @@ impl App {
                 image: own.image.clone(),
                 force_pull: own.force_pull,
                 volumes,
-                options: own.options.clone(),
+                options: ContainerOptions {
+                    // The volumes belong to the whole pod.
+                    enforces_volume_size: (self.container.iter())
+                        .any(|whole| whole.options.enforces_volume_size),
+                    ..own.options.clone()
+                },
                 ..Container::default()
             }),
             network: self.network.clone(),

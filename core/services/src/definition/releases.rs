@@ -24,6 +24,16 @@ impl App {
                 "a health check without a shell",
                 self.pod.is_none() && self.health_checks.iter().any(has_arguments),
             ),
+            ("stableIdentity", self.naming.has_identity),
+            ("aliases", !self.naming.aliases.is_empty()),
+            (
+                "redirect",
+                self.routing.sites().any(|site| site.redirect.is_some()),
+            ),
+            (
+                "stripPrefix",
+                self.routing.sites().any(|site| site.strips_prefix),
+            ),
             ("an internal port", self.has_internal_port()),
         ];
         let used = settings.into_iter().filter(|(_, is_used)| *is_used);

@@ -85,7 +85,7 @@ impl ExtraHost {
     pub const OWN_ADDRESS: &str = "self";
 }
 
-/// A configuration file. It is not a secret: whoever may view the definition can read it.
+/// A configuration file. It is not a secret: all who may view the definition can read it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigFile {
     /// The file's text.

@@ -35,6 +35,7 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         Network::Host | Network::None => Vec::new(),
     };
     let mut out = Box::<v1::ContainerInfo>::default();
+    out.hostname.clone_from(&container.options.hostname);
     if *kind == ContainerKind::Docker {
         out.r#type = Some(Type::Docker);
         out.docker = Some(docker(container, &spec.network, mapped(0)));

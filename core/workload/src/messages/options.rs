@@ -25,13 +25,13 @@ pub(super) fn add(spec: &TaskSpec, container: &Container, out: &mut v1::Containe
         cap_add,
         cap_drop,
         stop_signal,
-        hostname,
         extra_hosts,
         files,
+        // The caller sets it, because Docker Engine takes it too.
+        hostname: _,
         // This one belongs to `ContainerInfo::volume_options`.
         enforces_volume_size: _,
     } = &container.options;
-    out.hostname.clone_from(hostname);
     out.rlimit_info = rlimits(ulimits);
     let words = |words: &[String]| container_options::Words {
         words: words.to_vec(),

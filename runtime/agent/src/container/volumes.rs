@@ -7,6 +7,7 @@ mod directories;
 pub mod dump;
 mod ledger;
 mod removal;
+mod seeds;
 pub mod transfer;
 
 pub use directories::Directories;
@@ -23,6 +24,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::slice;
 use tepui_core::resources::{Disk, DiskSourceKind, Resource, Resources, Volume};
+use tepui_isolation::spec::{Mount, Persistent};
 
 /// The directory that contains a disk's persistent volumes, relative to that disk's root directory.
 const VOLUMES: &str = "volumes/roles";
@@ -124,6 +126,14 @@ pub struct VolumeMount<'a> {
 }
 
 impl VolumeMount<'_> {
+    /// How an image uses this volume. `member` is the container's name in its group, if it has one.
+    pub(super) fn persistent(&self, member: Option<&str>) -> Persistent {
+        Persistent {
+            member: member.map(str::to_owned),
+            staging: seeds::staging_of(&self.directory).ok(),
+        }
+    }
+
     /// If the sandbox path `path` is inside this volume, returns it relative to the volume.
     #[must_use]
     pub fn rest_of<'p>(&self, path: &'p str) -> Option<&'p Path> {
@@ -136,6 +146,22 @@ impl VolumeMount<'_> {
         }
         plain(path).strip_prefix(plain(self.path)).ok()
     }
+}
+
+/// Makes the volumes in `resources` that have never been used start with the files of an image.
+///
+/// # Errors
+/// As for [`find`].
+pub(super) fn request_seeds(
+    directories: &Directories,
+    resources: &Resources,
+) -> Result<(), String> {
+    for item in resources {
+        if let Some(volume) = item.kind.volume() {
+            directories.request_seed(&required_directory(directories.root(), item, volume)?)?;
+        }
+    }
+    Ok(())
 }
 
 /// The volumes in `resources`. Creates the directory of each volume on first use.
@@ -221,6 +247,21 @@ pub(crate) fn add(
         link_at(sandbox, path, &directory, is_needed, user).map_err(failed)?;
     }
     Ok(())
+}
+
+/// The paths among an image's `declared` volumes that are not at or below one of `mounts`.
+pub(super) fn uncovered(declared: &[String], mounts: &[Mount]) -> Vec<String> {
+    let is_covered = |path: &String| {
+        let path = Path::new("/").join(path);
+        mounts.iter().any(|mount| match mount {
+            Mount::Bind(bind) => path.starts_with(&bind.target),
+            // An author who mounts a tmpfs there has chosen not to keep the files.
+            Mount::Tmpfs(tmpfs) => path.starts_with(&tmpfs.target),
+            _ => false,
+        })
+    };
+    let paths = declared.iter().filter(|path| !is_covered(path));
+    paths.cloned().collect()
 }
 
 /// Whether two paths refer to the same place in a sandbox, as `data`, `./data` and `data/` do.

@@ -346,7 +346,9 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         "load",
         lines(progress.autoscale.iter().map(Autoscale::text)),
     );
-    let instances = view.instances.iter().map(|one| {
+    let mut instances = Vec::from_iter(&view.instances);
+    instances.sort_by_key(|one| one.service.identity.as_ref().map(|own| own.number));
+    let instances = instances.into_iter().map(|one| {
         let endpoints = one.service.endpoints.join(" ");
         let place = if endpoints.is_empty() {
             &one.host
@@ -361,7 +363,14 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
             .collect::<Vec<_>>()
             .join(", ");
         let id = shown_id(session, &one.id);
-        joined(&[&id, &one.status(), place, &containers, one.note()])
+        joined(&[
+            one.name(),
+            &id,
+            &one.status(),
+            place,
+            &containers,
+            one.note(),
+        ])
     });
     facts.add("instances", lines(instances));
     if view.instance_count > SHOWN {
@@ -437,6 +446,7 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
     let mut sentences: Vec<String> = Vec::new();
     let mut not_reachable = None;
     if let Some(view) = find::<AppDetail>(session, "apps", name) {
+        let forced_stop = crate::act::schedulers::notices::why(session, &view);
         let AppDetail {
             app, last_failure, ..
         } = view;
@@ -476,6 +486,7 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
                 last.host, last.message
             )
         }));
+        sentences.extend(forced_stop);
     } else if let Some(view) = find::<JobDetail>(session, "jobs", name) {
         let job = view.row;
         sentences.push(format!("Job {}: {}.", job.name, job.word()));

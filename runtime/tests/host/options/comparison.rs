@@ -18,7 +18,7 @@ use tepui_testkit::docker::Engine;
 const CASES_PER_IMAGE: u64 = 4;
 
 /// The observations that may differ, by the start of their names, each with its row in the manual.
-const DOCUMENTED: [(&str, &str); 13] = [
+const DOCUMENTED: [(&str, &str); 14] = [
     ("pid", "Process ID"),
     ("variable MESOS_", "Further variables"),
     ("variable MARATHON_", "Further variables"),
@@ -29,6 +29,10 @@ const DOCUMENTED: [(&str, &str); 13] = [
     ("variable PORT_", "`PORT`"),
     ("NoNewPrivs", "Setuid programs"),
     ("raw socket", "Raw sockets"),
+    (
+        "volume /not/in/image",
+        "A new volume at a path that the image lacks",
+    ),
     ("mknod", "Device files"),
     ("device /dev/mqueue", "`/dev/mqueue`"),
     ("/etc/resolv.conf", "Name servers"),

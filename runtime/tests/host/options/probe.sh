@@ -49,10 +49,12 @@ done
 [ -z "$PROBE_SIZED" ] || say "size of $PROBE_SIZED" "$(stat -f -c '%b %S' "$PROBE_SIZED")"
 
 if [ -n "$PROBE_VOLUME" ]; then
+  say "mode of the volume" "$(stat -c %a "$PROBE_VOLUME")"
   find "$PROBE_VOLUME" -exec stat -c 'volume %n=%u:%g %a %F' {} + 2>/dev/null
-  say "writes volume" "$(works touch "$PROBE_VOLUME/written")"
+  say "volume $PROBE_VOLUME is writable" "$(works touch "$PROBE_VOLUME/written")"
   # As the entry points of many official images do, before they switch to their own user.
-  [ -z "$PROBE_CHOWNS" ] || say "chowns volume" "$(works chown -R 33:34 "$PROBE_VOLUME")"
+  [ -z "$PROBE_CHOWNS" ] ||
+    say "volume $PROBE_VOLUME changes its owner" "$(works chown -R 33:34 "$PROBE_VOLUME")"
 fi
 
 signals="TERM INT HUP USR1 USR2"

@@ -1,4 +1,4 @@
-//! Reads the options of an app's container, from their keys and from the label that stands for them.
+//! Reads the options of an app's container, from their keys or from their label.
 
 use super::{Field, from_label};
 use crate::options;

@@ -26,7 +26,8 @@ const PATH_BYTES_MAX: usize = 4095;
 
 /// The signals that can ask a program to stop, without `SIG`.
 const SIGNALS: &str = "ABRT ALRM BUS CHLD CONT FPE HUP ILL INT IO KILL PIPE PROF PWR QUIT SEGV \
-                       STKFLT STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ";
+                       STKFLT STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH \
+                       XCPU XFSZ";
 
 /// The parts of a definition that decide which options its container can have.
 #[derive(Clone, Copy, Debug)]

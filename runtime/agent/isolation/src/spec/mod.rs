@@ -18,7 +18,7 @@ pub use docker::DockerProfile;
 pub use error::Error;
 pub use identity::{IdMap, Ids, User};
 pub use limits::Rlimit;
-pub use mount::{Bind, Mount, Root, Secret, Tmpfs};
+pub use mount::{Bind, Mount, Persistent, Root, Secret, Tmpfs};
 pub use seccomp::Seccomp;
 
 use serde::{Deserialize, Serialize};
@@ -64,8 +64,8 @@ pub struct ContainerSpec {
     pub id_map: Option<IdMap>,
     /// The program's user.
     pub user: User,
-    /// Whether an image's user has its own group among its supplementary groups, and `/` as its home
-    /// directory if the image names none. Docker does both.
+    /// Whether an image's user has its own group among its supplementary groups, and `/` as its
+    /// home directory if the image names none. Docker does both.
     pub completes_user: bool,
     /// The program's capabilities. `None` keeps all capabilities of the user.
     pub capabilities: Option<Capabilities>,

@@ -1,6 +1,6 @@
 //! Waits for a deployment or a run, and reports progress on standard error.
 
-use super::Waiting;
+use super::{Waiting, notices};
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
 use crate::text::command;
@@ -167,7 +167,11 @@ pub fn deployment(
         return Ok(false);
     };
     let mut watch = Watch::new(session.now(), waiting.timeout);
-    if let Some(app) = until_ended(session, of, id, &mut watch)? {
+    session.around.world.follow_changes(true);
+    let ended = until_ended(session, of, id, &mut watch);
+    // What follows may need its full pause, such as the wait for the load balancers' verdict.
+    session.around.world.follow_changes(false);
+    if let Some(app) = ended? {
         let [promote, back] = ["promote", "rollback"].map(|verb| of.command(verb, &app));
         let text = format!(
             "The canaries are ready. Continue with `{promote}`, or roll back with `{back}`."
@@ -219,6 +223,7 @@ pub fn deployment(
             } else {
                 session.hint(format_args!("Done. {state}."));
             }
+            notices::warn(session, of, &app, id);
             continue;
         };
         let text = format!("{problem} ({state}): see `{}`", of.command("apps", name));

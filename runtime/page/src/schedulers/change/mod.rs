@@ -26,7 +26,8 @@ use tepui_formats::short::{self, Expanded};
 const NAMED: usize = 10;
 
 /// Settings that have no default, and so are absent unless a definition sets them.
-const WITHOUT_DEFAULT: [&str; 21] = [
+const WITHOUT_DEFAULT: [&str; 23] = [
+    "aliases",
     "allowFrom",
     "args",
     "autoscale",
@@ -46,6 +47,7 @@ const WITHOUT_DEFAULT: [&str; 21] = [
     "resourceLimits",
     "rollout",
     "secrets",
+    "stableIdentity",
     "timeouts",
     "volumes",
 ];
