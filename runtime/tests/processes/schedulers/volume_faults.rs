@@ -175,7 +175,8 @@ fn a_volume_that_fills_up_is_shown_before_its_task_is_killed() {
         site.run(&["apps"]).status.success().then_some(())
     });
     let path = site.path("db.json");
-    let app = app("head -c 19000000 /dev/urandom > data/file; exec sleep 600");
+    let mut app = app("head -c 19000000 /dev/urandom > data/file; exec sleep 600");
+    app["enforceVolumeSize"] = json!(true);
     fs::write(&path, app.to_string()).unwrap();
     site.says(&["run", path.to_str().unwrap(), "--yes"]);
     let volume = until("the volume is measured", || {
