@@ -116,7 +116,7 @@ fn server(mesh: &Mesh, id: &str, host: usize, text: &str) -> Value {
 
 /// Deploys all apps, and returns the clients in `/shop` and in `/blog`.
 fn deploy(mesh: &Mesh) -> (Instance, Instance) {
-    let mut web = server(mesh, "/shop/web", 0, "web-$HOST");
+    let mut web = server(mesh, "/shop/web", 0, "web-$MESOS_HOSTNAME");
     web["instances"] = json!(2);
     web["constraints"] = json!([
         ["hostname", "UNIQUE"],
