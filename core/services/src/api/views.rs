@@ -46,7 +46,7 @@ impl AppView {
     }
 
     /// The paths that the app's current images declare as `VOLUME`, and that no volume covers.
-    /// `None` if there are none, or no task has reported them.
+    /// `None` if all such paths are covered, or if no task has reported them yet.
     #[must_use]
     pub fn uncovered_volumes(&self) -> Option<&BTreeSet<String>> {
         let notices = self.notices.as_ref()?;

@@ -36,7 +36,7 @@ pub(crate) fn volume_options<'a>(
     })
 }
 
-/// Adds `options` to a container's description, which is created if there is none.
+/// Adds `options` to a task's `ContainerInfo`, and creates that if it is missing.
 pub(super) fn add_options(
     container: &mut Option<Box<v1::ContainerInfo>>,
     options: Option<v1::VolumeOptions>,

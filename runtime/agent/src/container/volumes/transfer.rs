@@ -159,7 +159,7 @@ impl Staged {
                 continue;
             }
             volume.directory.parent().map_or(Ok(()), create_passable)?;
-            // Restored data is never mixed with an image's files, even if there is none.
+            // A restored volume is never filled from an image, even if it is empty.
             seeds::unmark(&volume.directory)?;
             // `rename` replaces a directory only if it is empty, so this cannot overwrite any data.
             fs::rename(staging_dir.join(DATA), &volume.directory)?;
