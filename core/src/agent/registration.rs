@@ -10,6 +10,7 @@ use crate::log::Ballot;
 use crate::message::agent::{Reregistration, TaskReport, ToAgent, ToMaster};
 use crate::model::{AgentInfo, MasterInfo, TaskStatus};
 use crate::time::Now;
+use crate::wire;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -116,6 +117,7 @@ impl AgentNode {
                     .expect("the nonce is generated before the first write"),
                 kept: self.checkpoint.kept.clone(),
                 work_dir: Some(self.work_dir_report()),
+                version: wire::VERSION,
             },
             Some(_) => ToMaster::Reregister(Arc::new(self.reregistration())),
         };
@@ -169,6 +171,7 @@ impl AgentNode {
             kept: self.checkpoint.kept.clone(),
             operations: self.checkpoint.operations.values().cloned().collect(),
             work_dir: Some(self.work_dir_report()),
+            version: wire::VERSION,
         }
     }
 

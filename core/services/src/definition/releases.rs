@@ -1,15 +1,18 @@
-//! The settings of an app that an earlier release cannot store.
+//! The settings of an app that an earlier release cannot store or follow.
 
 use super::{App, HealthCheck};
 use alloc::vec::Vec;
+use tepui_workload::Defaults;
 
 impl App {
-    /// The names of the settings that this app uses, and that release 0.3.0 would drop.
+    /// The names of the settings that this app uses, and that release 0.3.0 would drop or ignore.
     #[must_use]
-    pub fn settings_of_0_4(&self) -> Vec<&'static str> {
+    pub fn settings_of_0_4(&self, defaults: Defaults) -> Vec<&'static str> {
         let members = self.pod.iter().flat_map(|pod| &pod.containers);
         let own = self.container.iter().map(|container| &container.options);
         let mut options = own.chain(members.map(|member| &member.options));
+        let mut members = self.pod.iter().flat_map(|pod| &pod.containers);
+        let has_image = self.image().is_some() || members.any(|member| member.image.is_some());
         let has_arguments = |check: &HealthCheck| !check.arguments.is_empty();
         let settings = [
             (
@@ -35,6 +38,10 @@ impl App {
                 self.routing.sites().any(|site| site.strips_prefix),
             ),
             ("an internal port", self.has_internal_port()),
+            (
+                "a volume that starts with its image's files",
+                defaults.has_0_4() && self.is_resident() && has_image,
+            ),
         ];
         let used = settings.into_iter().filter(|(_, is_used)| *is_used);
         used.map(|(name, _)| name).collect()

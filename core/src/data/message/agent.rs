@@ -104,6 +104,9 @@ pub struct Reregistration {
     /// The agent's report about its work directory. Absent before version 7 of the wire format.
     #[serde(default)]
     pub work_dir: Option<WorkDirReport>,
+    /// The agent's [`wire::VERSION`](crate::wire::VERSION); 0 before version 8.
+    #[serde(default)]
+    pub version: u16,
 }
 
 /// A message from an agent to a master.
@@ -125,6 +128,9 @@ pub enum ToMaster {
         /// The agent's report on its work directory. Absent before version 7 of the wire format.
         #[serde(default)]
         work_dir: Option<WorkDirReport>,
+        /// The agent's [`wire::VERSION`](crate::wire::VERSION); 0 before version 8.
+        #[serde(default)]
+        version: u16,
     },
     /// An agent that has an id registers again.
     Reregister(Arc<Reregistration>),

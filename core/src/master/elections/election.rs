@@ -196,12 +196,13 @@ impl Election {
         let records = cx.registry().schedulers().iter();
         let others = records.filter(|(name, _)| **name != self.name);
         let other_bytes = others.map(|(_, record)| record.bytes()).sum();
+        let of_agents = cx.leading.oldest_agent_version();
         cx.send(
             peer,
             ToInstance::Pong {
                 number,
                 other_bytes,
-                oldest_version: self.members.oldest_version(),
+                oldest_version: self.members.oldest_version().min(of_agents),
             },
         );
     }

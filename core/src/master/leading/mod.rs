@@ -261,6 +261,11 @@ impl Leading {
         &self.config
     }
 
+    /// The oldest wire version among the registered agents, as far as they report it.
+    pub(super) fn oldest_agent_version(&self) -> u16 {
+        self.agents.oldest_version()
+    }
+
     /// When this leader was elected.
     #[must_use]
     pub const fn elected_at(&self) -> Wall {

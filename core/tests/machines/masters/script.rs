@@ -28,6 +28,7 @@ pub fn register(nonce: u64) -> ToMaster {
         nonce,
         kept: Resources::EMPTY,
         work_dir: None,
+        version: tepui_core::wire::VERSION,
     }
 }
 
@@ -45,6 +46,7 @@ pub fn reregister(nonce: u64, id: &AgentId) -> ToMaster {
         kept: Resources::EMPTY,
         operations: Vec::new(),
         work_dir: None,
+        version: tepui_core::wire::VERSION,
     }))
 }
 

@@ -43,7 +43,7 @@ pub async fn answer(
         Change::Check => {
             let post = one(api, body, &hints).await?;
             post.job.validate()?;
-            check_newest_settings(api, std::slice::from_ref(&post))?;
+            check_newest_settings(api, [&*post.job])?;
             // Hints reveal which secrets exist, so they require the permission to view those
             // secrets.
             let sees = |name| api.caller.may(Action::ViewSecrets, &Object::secret(name));
@@ -80,7 +80,7 @@ pub async fn answer(
         },
     };
     if let Request::Post(posts) = &request {
-        check_newest_settings(api, posts)?;
+        check_newest_settings(api, posts.iter().map(|post| &*post.job))?;
         check_secrets(api, posts, &hints).await?;
     }
     api.check(&request).await?;
@@ -126,13 +126,15 @@ fn newest_setting(job: &Job) -> Option<&'static str> {
     }
 }
 
-/// Refuses the settings that an earlier release would ignore, while a master or scheduler instance
-/// runs that release.
-fn check_newest_settings(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
+/// Refuses the settings that an earlier release would ignore, while a node runs that release.
+pub fn check_newest_settings<'a>(
+    api: &Api,
+    jobs: impl IntoIterator<Item = &'a Job>,
+) -> Result<(), Refusal> {
     if !api.instance.status().has_nodes_before(wire::OF_0_4) {
         return Ok(());
     }
-    for Post { job, .. } in posts {
+    for job in jobs {
         let setting = if job.container.iter().any(|own| !own.options.is_empty()) {
             "options of its container, such as workdir"
         } else if let Some(setting) = newest_setting(job)
@@ -143,8 +145,8 @@ fn check_newest_settings(api: &Api, posts: &[Post]) -> Result<(), Refusal> {
             continue;
         };
         return Err(Refusal::from(format!(
-            "job '{}' cannot have {setting} until the masters and all instances of `tepui cron` \
-             are upgraded, because an earlier release would ignore it",
+            "job '{}' cannot have {setting} until all masters, agents and instances of \
+             `tepui cron` are upgraded, because an earlier release would ignore it",
             job.name
         )));
     }

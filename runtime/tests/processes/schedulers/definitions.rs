@@ -5,7 +5,7 @@ use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::needs::is_root;
 use crate::support::until;
-use serde_json::json;
+use serde_json::{Value, json};
 
 fn find_schedulers(site: &Cluster) {
     for path in ["/tepui/v1/apps", "/tepui/v1/jobs"] {
@@ -193,6 +193,44 @@ fn a_backup_and_a_further_volume_are_refused_during_the_upgrade() {
         let (code, _, errors) = run(&site, &["run", &file(&site, &definition), "--yes"]);
         assert!(code == 1 && errors.contains("are upgraded"), "{errors}");
     }
+}
+
+#[test]
+fn options_are_refused_until_the_last_agent_is_upgraded() {
+    let mut site = Cluster::start(1, 1);
+    let service = site.service(&["--defaults=0.4", "--mesos_role=apps"]);
+    let cron = site.cron(&["--defaults=0.4"]);
+    find_schedulers(&site);
+    let app = |key: &str, value: Value| json!({ "image": "nginx", "instances": 0, key: value });
+    let with_options = app("workdir", json!("/srv"));
+    let preview = |app: &Value| service.api.put("/v2/apps/web?dryRun=true", app);
+    let until_status = |wanted: u16| {
+        until("the scheduler learns the agents' releases", || {
+            (preview(&with_options).status / 100 == wanted / 100).then_some(())
+        });
+    };
+    until_status(200);
+
+    let resources = "--resources=cpus:1;mem:64;disk:64";
+    site.add_agent(&[resources, "--wire_version=7"]);
+    until_status(422);
+    let with_volume = app("volumes", json!([{ "path": "/data", "size": 1 }]));
+    for refused in [with_volume, app("port", json!(80))] {
+        let text = preview(&refused).expect(422).text();
+        assert!(text.contains("until all masters, agents and"), "{text}");
+    }
+    assert!(preview(&app("cmd", json!("true"))).status < 300);
+    let work = json!({ "name": "a", "image": "nginx", "command": "true", "workdir": "/srv" });
+    for path in ["/scheduler/queue?dryRun=true", "/scheduler/check"] {
+        until("the scheduler of jobs refuses the option", || {
+            let text = cron.api.post(path, &work).text();
+            text.contains("until all masters, agents and").then_some(())
+        });
+    }
+
+    site.agents[1].kill();
+    site.start_agent(1, &[resources]);
+    until_status(200);
 }
 
 #[test]

@@ -103,6 +103,7 @@ fn reregistration(info: Arc<AgentInfo>) -> agent::ToMaster {
         kept: Resources::EMPTY,
         operations: Vec::new(),
         work_dir: None,
+        version: tepui_core::wire::VERSION,
     };
     agent::ToMaster::Reregister(Arc::new(report))
 }
@@ -165,6 +166,7 @@ fn a_stolen_host_can_be_only_its_own_agent_until_it_is_revoked() {
         nonce: 1,
         kept: Resources::EMPTY,
         work_dir: None,
+        version: tepui_core::wire::VERSION,
     };
     for (host, hello, why) in [
         (

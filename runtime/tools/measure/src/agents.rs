@@ -64,6 +64,7 @@ impl Agent {
             kept: Resources::default(),
             operations: Vec::new(),
             work_dir: None,
+            version: tepui_core::wire::VERSION,
         }))
     }
 }

@@ -22,8 +22,13 @@ impl Leading {
                 nonce,
                 kept,
                 work_dir,
+                version,
             } => {
-                let attempt = RegisterAttempt { run, nonce };
+                let attempt = RegisterAttempt {
+                    run,
+                    nonce,
+                    version,
+                };
                 self.on_register(peer, &info, attempt, &kept, work_dir, out);
             }
             M::Reregister(report) => self.on_reregister(peer, report, out),

@@ -11,6 +11,7 @@ use crate::model::AgentInfo;
 use crate::registry::{Admission, REMOVED_AGENTS_MAX, Registry, Tombstones, Unreachable};
 use crate::resources::Resources;
 use crate::time::Wall;
+use crate::wire;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -48,6 +49,9 @@ pub struct Agents {
     prefix: Arc<str>,
     /// The number that goes into the id of the next new agent.
     next: u64,
+    /// The agents of a release before 0.4.0 that have registered with this leader.
+    #[serde(default)]
+    outdated: BTreeSet<AgentId>,
 }
 
 impl Agents {
@@ -190,7 +194,27 @@ impl Agents {
         self.nonces.insert(id.clone(), nonce);
     }
 
+    /// Records the wire version with which an agent has registered.
+    pub fn note_version(&mut self, id: &AgentId, version: u16) {
+        if version < wire::OF_0_4 {
+            self.outdated.insert(id.clone());
+        } else {
+            self.outdated.remove(id);
+        }
+    }
+
+    /// The highest wire version that all registered agents may have. Those before 0.4.0 report
+    /// none, and count as agents of 0.3.0.
+    pub fn oldest_version(&self) -> u16 {
+        if self.outdated.is_empty() {
+            wire::VERSION
+        } else {
+            wire::OF_0_3
+        }
+    }
+
     pub fn forget_nonce(&mut self, id: &AgentId) {
+        self.outdated.remove(id);
         if let Some(nonce) = self.nonces.remove(id) {
             self.registrations.remove(&nonce);
         }
@@ -228,6 +252,7 @@ impl Agents {
         let agent = agent.expect("the caller has found the agent");
         self.by_id.remove(&agent.id);
         self.unconfirmed.remove(&agent.id);
+        self.outdated.remove(&agent.id);
         agent
     }
 

@@ -21,6 +21,7 @@ use alloc::vec::Vec;
 pub(super) struct RegisterAttempt {
     pub(super) run: AgentRun,
     pub(super) nonce: u64,
+    pub(super) version: u16,
 }
 
 impl Leading {
@@ -35,7 +36,11 @@ impl Leading {
         work_dir: Option<WorkDirReport>,
         out: &mut Out<'_>,
     ) {
-        let RegisterAttempt { run, nonce } = attempt;
+        let RegisterAttempt {
+            run,
+            nonce,
+            version,
+        } = attempt;
         if let Err(error) = info.resources.unallocated().with_stored_changes(kept) {
             let why = alloc::format!("its reservations and volumes: {error}");
             return self.refuse_agent(peer, None, &why, out);
@@ -55,7 +60,7 @@ impl Leading {
         }
         if let Some(id) = self.agents.registered_with(nonce).cloned() {
             out.probe(Probe::DuplicateRegistration);
-            let report = first_report(info, run, kept, work_dir);
+            let report = first_report(info, attempt, kept, work_dir);
             return self.on_duplicate_registration(peer, &id, report, out);
         }
         let claimant = Claimant {
@@ -78,6 +83,7 @@ impl Leading {
         admitted.id = Some(id.clone());
         let info = Arc::new(admitted);
         self.agents.remember_nonce(&id, nonce);
+        self.agents.note_version(&id, version);
         let peer = Some(peer);
         let kept = kept.clone();
         let pending = Pending::Admit { run, kept, peer };
@@ -376,13 +382,13 @@ pub(super) fn total_of(info: &AgentInfo, kept: &Resources) -> Resources {
 /// nothing to report but the reservations and volumes that it already had.
 fn first_report(
     info: &Arc<AgentInfo>,
-    run: AgentRun,
+    attempt: RegisterAttempt,
     kept: &Resources,
     work_dir: Option<WorkDirReport>,
 ) -> Reregistration {
     Reregistration {
         info: info.clone(),
-        run,
+        run: attempt.run,
         nonce: None,
         cluster: 0,
         tasks: Vec::new(),
@@ -391,5 +397,6 @@ fn first_report(
         kept: kept.clone(),
         operations: Vec::new(),
         work_dir,
+        version: attempt.version,
     }
 }

@@ -55,6 +55,7 @@ impl Leading {
         let at = out.now.wall;
         self.agents.on_reregistered(index, report.run, at);
         let agent_id = self.agents[index].id.clone();
+        self.agents.note_version(&agent_id, report.version);
         self.duplicates
             .on_accepted(&agent_id, &report.info, report.work_dir.as_ref());
         self.update_total(index, report, out);

@@ -29,6 +29,7 @@ fn register(nonce: u64, run: u64) -> ToMaster {
         nonce,
         kept: crate::resources::Resources::EMPTY,
         work_dir: None,
+        version: crate::wire::VERSION,
     }
 }
 

@@ -17,6 +17,7 @@ fn register(harness: &mut Harness, from: u64, info: AgentInfo) {
         nonce: from,
         kept: Resources::EMPTY,
         work_dir: None,
+        version: crate::wire::VERSION,
     };
     harness.agent(from, message);
     harness.take();

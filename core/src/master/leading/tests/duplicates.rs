@@ -88,6 +88,7 @@ impl Host {
                 former_id: Some(id.clone()),
                 ..self.work_dir()
             }),
+            version: crate::wire::VERSION,
         };
         answer(harness, from, message)
     }

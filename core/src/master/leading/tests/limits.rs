@@ -69,6 +69,7 @@ fn what_a_new_agent_brings_with_it_counts_at_once() {
             nonce: 2,
             kept: reserved("cpus:1"),
             work_dir: None,
+            version: crate::wire::VERSION,
         },
     );
     assert_eq!(standing(&harness), 0, "four of four were offered");

@@ -445,6 +445,7 @@ fn what_cannot_be_counted_is_not_offered() {
             nonce: number,
             kept: crate::resources::Resources::EMPTY,
             work_dir: None,
+            version: crate::wire::VERSION,
         };
         let now = harness.at();
         let leading = &mut harness.leading;

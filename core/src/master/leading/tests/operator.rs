@@ -405,6 +405,7 @@ fn machines_go_down_with_their_agents_and_come_up_again() {
         nonce: 99,
         kept: crate::resources::Resources::EMPTY,
         work_dir: None,
+        version: crate::wire::VERSION,
     };
     harness.agent(2, register.clone());
     let told = harness.take();

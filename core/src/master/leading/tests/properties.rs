@@ -204,6 +204,7 @@ impl World {
             nonce,
             kept: crate::resources::Resources::EMPTY,
             work_dir: None,
+            version: crate::wire::VERSION,
         };
         self.harness.agent(self.peers[peer], message);
     }

@@ -446,6 +446,7 @@ fn an_agent_without_an_id_cannot_return_nor_one_with_an_id_register() {
         kept: Resources::EMPTY,
         operations: Vec::new(),
         work_dir: None,
+        version: crate::wire::VERSION,
     };
     harness.agent(1, ToMaster::Reregister(Arc::new(report)));
     harness.agent(
@@ -456,6 +457,7 @@ fn an_agent_without_an_id_cannot_return_nor_one_with_an_id_register() {
             nonce: 1,
             kept: Resources::EMPTY,
             work_dir: None,
+            version: crate::wire::VERSION,
         },
     );
     let close = |n| Effect::Close {
@@ -481,6 +483,7 @@ fn what_an_agent_was_given_before_it_knew_its_id_is_over() {
         nonce: 1,
         kept: Resources::EMPTY,
         work_dir: None,
+        version: crate::wire::VERSION,
     };
     harness.agent(3, again);
     let kill = ToAgent::Kill {

@@ -46,6 +46,7 @@ fn registration(host: Option<u64>, nonce: u64) -> ToMaster {
         nonce,
         kept: Resources::EMPTY,
         work_dir: None,
+        version: crate::wire::VERSION,
     }
 }
 

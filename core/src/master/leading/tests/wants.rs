@@ -20,6 +20,7 @@ fn add_agent(harness: &mut Harness, number: u64, hostname: &str) {
         nonce: number,
         kept: Resources::EMPTY,
         work_dir: None,
+        version: crate::wire::VERSION,
     };
     harness.agent(number, message);
     harness.store_all();

@@ -249,15 +249,15 @@ impl Call {
             if status.has_nodes_before(wire::OF_0_3) {
                 name = name.or(setting_added_in_0_3(before, after));
             }
-            let name = name.or(setting_added_in_0_4(before, after));
+            let name = name.or(setting_added_in_0_4(before, after, self.defaults()));
             Some((&app.id, name?))
         });
         let Some((id, name)) = added.next() else {
             return Ok(());
         };
         let text = format!(
-            "{id} cannot have {name} until the masters and all instances of `tepui service` are \
-             upgraded, because an earlier release would not follow it"
+            "{id} cannot have {name} until all masters, agents and instances of `tepui service` \
+             are upgraded, because an earlier release would not follow it"
         );
         Err(Error::invalid_at("/", text))
     }
@@ -385,9 +385,14 @@ pub async fn aside<T: Send + 'static>(
 }
 
 /// Returns a setting that the change adds and that release 0.3.0 does not support.
-fn setting_added_in_0_4(before: Option<&App>, after: &App) -> Option<&'static str> {
-    let present = before.map(App::settings_of_0_4).unwrap_or_default();
-    let mut wanted = after.settings_of_0_4().into_iter();
+fn setting_added_in_0_4(
+    before: Option<&App>,
+    after: &App,
+    defaults: Defaults,
+) -> Option<&'static str> {
+    let settings = |app: &App| app.settings_of_0_4(defaults);
+    let present = before.map(settings).unwrap_or_default();
+    let mut wanted = settings(after).into_iter();
     wanted.find(|name| !present.contains(name))
 }
 

@@ -60,6 +60,7 @@ pub(super) fn large(agents: u64, tasks_on: impl Fn(usize, &AgentId) -> Vec<TaskI
             nonce: number,
             kept: Resources::EMPTY,
             work_dir: None,
+            version: crate::wire::VERSION,
         };
         let peer = peer(number);
         handle(&mut harness, Input::FromAgent { peer, message });

@@ -141,6 +141,7 @@ pub(in super::super) fn reregistration(
         kept: Resources::EMPTY,
         operations: Vec::new(),
         work_dir: None,
+        version: crate::wire::VERSION,
     }
 }
 

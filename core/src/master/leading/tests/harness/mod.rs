@@ -253,6 +253,7 @@ impl Harness {
                 nonce: from,
                 kept: Resources::EMPTY,
                 work_dir: None,
+                version: crate::wire::VERSION,
             },
         );
         self.store_all();

@@ -127,6 +127,7 @@ fn register(harness: &mut Harness, described: crate::model::AgentInfo) -> AgentI
         nonce: 1,
         kept: Resources::EMPTY,
         work_dir: None,
+        version: crate::wire::VERSION,
     };
     harness.agent(1, message);
     let told = harness.take().into_iter().find_map(|effect| match effect {

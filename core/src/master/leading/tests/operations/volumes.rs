@@ -194,6 +194,7 @@ fn an_agent_brings_its_volumes_with_it_and_cannot_invent_any() {
         nonce,
         kept,
         work_dir: None,
+        version: crate::wire::VERSION,
     };
     harness.agent(1, register(volume(40, "v", false), 1));
     harness.agent(3, register(volume(4000, "v", false), 2));
