@@ -12,6 +12,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::process::Output;
+use tepui_testkit::docker::Engine;
 use tepui_testkit::node::Node;
 
 /// Keeps the state of the CNI plugins away from the host.
@@ -51,17 +52,21 @@ fn busybox() -> Builder {
 /// A cluster whose tasks can write their observations to a directory of the host.
 struct Site {
     service: Node,
-    _cron: Node,
+    cron: Node,
     host: Host,
     shared: tempfile::TempDir,
 }
 
 impl Site {
     fn start(defaults: &str) -> Site {
+        Site::with_agent(defaults, "--containerizers=mesos")
+    }
+
+    fn with_agent(defaults: &str, flag: &str) -> Site {
         let shared = tempfile::tempdir().unwrap();
         fs::set_permissions(shared.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let allowed = format!("--host_path_volumes={}", shared.path().display());
-        let host = Host::start(&[&allowed, "--containerizers=mesos", "--task_users=ordinary"]);
+        let host = Host::start(&[&allowed, flag, "--task_users=ordinary"]);
         let defaults = format!("--defaults={defaults}");
         let fast = [
             "--mesos_role=services",
@@ -70,7 +75,7 @@ impl Site {
         ];
         Site {
             service: host.service(&[&fast[..], &[&defaults]].concat()),
-            _cron: host.cron(&[&defaults]),
+            cron: host.cron(&[&defaults]),
             host,
             shared,
         }
@@ -132,18 +137,78 @@ fn server_image(registry: &Registry) -> String {
     registry.push(&builder, "lib/server:1", &[])
 }
 
+/// Runs the test `name` in a new cluster, with the image of [`SERVER`].
+fn with_server(name: &str, test: impl FnOnce(&Site, &str, &Registry)) {
+    if is_apart(module_path!(), name) {
+        let registry = Registry::start();
+        let image = server_image(&registry);
+        test(&Site::start("0.4"), &image, &registry);
+    }
+}
+
 #[test]
-fn apps_pods_and_jobs_get_what_docker_gives() {
-    if !is_apart(module_path!(), "apps_pods_and_jobs_get_what_docker_gives") {
+fn images_keep_their_variables_and_their_directory() {
+    let name = "images_keep_their_variables_and_their_directory";
+    with_server(name, |site, image, _| {
+        a_server_listens_where_its_image_says(site, image);
+        type_docker_keeps_the_images_variables(site, image);
+        queued_work_keeps_the_images_variables(site, image);
+    });
+}
+
+#[test]
+fn docker_engine_keeps_the_images_variables() {
+    let name = "docker_engine_keeps_the_images_variables";
+    if available(&["dockerd"]) && is_apart(module_path!(), name) {
+        let registry = Registry::start();
+        let image = server_image(&registry);
+        let engine = Engine::start(true).unwrap();
+        let site = Site::with_agent("0.4", &format!("--docker_socket={}", engine.socket()));
+        type_docker_keeps_the_images_variables(&site, &image);
+        assert!(engine.is_empty().is_none(), "the engine runs the task");
+    }
+}
+
+#[test]
+fn checks_are_those_of_docker() {
+    with_server(
+        "checks_are_those_of_docker",
+        checks_need_no_shell_and_can_be_the_images,
+    );
+}
+
+#[test]
+fn files_and_secrets_can_be_executable() {
+    with_server("files_and_secrets_can_be_executable", |site, image, _| {
+        a_secret_can_be_executable(site, image);
+        files_are_readable_and_can_be_executable(site, image);
+    });
+}
+
+#[test]
+fn pods_and_jobs_get_what_docker_gives() {
+    with_server("pods_and_jobs_get_what_docker_gives", |site, image, _| {
+        pods_and_jobs_have_options(site, image);
+    });
+}
+
+#[test]
+fn the_bridge_has_the_mtu_of_the_default_route() {
+    let name = "the_bridge_has_the_mtu_of_the_default_route";
+    if !is_apart(module_path!(), name) {
         return;
     }
+    let uplink = "ip link add uplink mtu 1400 type veth peer name router
+        ip link set router up; ip link set uplink up; ip route add default dev uplink";
+    super::installed::run("sh", &["-ec", uplink]);
     let registry = Registry::start();
     let image = server_image(&registry);
     let site = Site::start("0.4");
-    a_server_listens_where_its_image_says(&site, &image);
-    checks_need_no_shell_and_can_be_the_images(&site, &image, &registry);
-    files_are_readable_and_can_be_executable(&site, &image);
-    pods_and_jobs_have_options(&site, &image);
+    let out = site.output("mtu");
+    let keys = json!({ "port": 3000, "cmd": "ip -o link show eth0 > /out/log; sleep 600" });
+    site.deploy(&small("/mtu", &image, &out, &keys));
+    let device = logged(&out);
+    assert!(device.contains(" mtu 1400 "), "{device}");
 }
 
 fn small(id: &str, image: &str, out: &std::path::Path, more: &Value) -> Value {
@@ -186,6 +251,42 @@ fn a_server_listens_where_its_image_says(site: &Site, image: &str) {
         again.contains("unchanged") && !again.contains("Changes"),
         "{again}"
     );
+}
+
+fn type_docker_keeps_the_images_variables(site: &Site, image: &str) {
+    let out = site.output("docker");
+    site.deploy(&json!({
+        "id": "/docker", "cpus": 0.1, "mem": 32, "networks": [{ "mode": "container/bridge" }],
+        "container": {
+            "type": "DOCKER", "docker": { "image": image },
+            "portMappings": [{ "containerPort": 3000 }],
+            "volumes": [{ "hostPath": out, "containerPath": "/out", "mode": "RW" }],
+        },
+    }));
+    assert_eq!(logged(&out), "0.0.0.0 3000 / \n");
+}
+
+fn queued_work_keeps_the_images_variables(site: &Site, image: &str) {
+    let out = site.output("queued");
+    let keys = json!({ "name": "queued", "command": "echo $HOST $(pwd) > /out/log" });
+    let mut work = small("", image, &out, &keys);
+    work.as_object_mut().unwrap().remove("id");
+    site.cron.api.post("/scheduler/queue", &work).expect(201);
+    assert_eq!(logged(&out), "0.0.0.0 /\n");
+}
+
+fn a_secret_can_be_executable(site: &Site, image: &str) {
+    let file = site.host.path("script").display().to_string();
+    fs::write(&file, "#!/bin/sh\necho executed\n").unwrap();
+    site.host
+        .says(0, &["secret", "set", "script", "--file", &file]);
+    let out = site.output("secret");
+    let keys = json!({ "cmd": "/script > /out/log 2>&1; sleep 600" });
+    let mut app = small("/secret", image, &out, &keys);
+    let secret = json!({ "path": "/script", "secret": "script", "mode": "0755" });
+    app["volumes"].as_array_mut().unwrap().push(secret);
+    site.deploy(&app);
+    assert_eq!(logged(&out), "executed\n");
 }
 
 fn checks_need_no_shell_and_can_be_the_images(site: &Site, image: &str, registry: &Registry) {
@@ -279,6 +380,7 @@ fn an_existing_cluster_keeps_its_behaviour() {
         printed.contains("workdir is ignored: it needs `defaults"),
         "{printed}"
     );
+    assert!(printed.contains("are open to every machine"), "{printed}");
     let shown = site.service.api.get("/v2/apps/old?embed=tepui").json();
     let task = &shown["app"]["tasks"][0];
     let host = task["host"].as_str().unwrap();

@@ -58,7 +58,8 @@ impl Script {
             Duration::from_secs(limit).min(Submission::TIME_LIMIT_MAX)
         });
         let owner = format!("user-{}", job.user);
-        let mut submission = Submission::new("logged", &owner, definition.template());
+        let template = definition.template(Config::default().defaults);
+        let mut submission = Submission::new("logged", &owner, template);
         submission.hosts = hosts;
         submission
     }

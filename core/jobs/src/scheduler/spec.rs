@@ -62,8 +62,10 @@ impl Job {
 
     /// The job's task, for a submission to the queue.
     #[must_use]
-    pub fn template(&self) -> Template {
+    pub fn template(&self, defaults: Defaults) -> Template {
         let mut spec = self.outline();
+        spec.defaults = defaults;
+        spec.kill_grace = defaults.kill_grace(false, self.has_image());
         set_network(self, &mut spec);
         spec.command = CommandInfo {
             user: self.user.clone(),
@@ -135,7 +137,7 @@ pub(super) fn of(
     };
     spec.command.user.clone_from(&job.user);
     let mut fixed = Vec::from(fixed_variables(job, run, task_id, hostname));
-    if defaults.has_0_4() && job.has_image() {
+    if spec.follows_docker() {
         // Images have their own meaning for `HOST`, so the job's value wins, and then the image's.
         let is_set = job.environment.iter().any(|(name, _)| name == "HOST")
             || job.secrets.variables.contains_key("HOST");

@@ -101,6 +101,13 @@ impl TaskSpec {
         }
     }
 
+    /// Whether the task has an image, which gets what Docker would give it.
+    #[must_use]
+    pub fn follows_docker(&self) -> bool {
+        let has_image = self.container.iter().any(|own| own.image.is_some());
+        has_image && self.defaults.has_0_4()
+    }
+
     /// Builds the `TaskInfo` that is sent to the master to launch this task at `placement`.
     #[must_use]
     pub fn into_task(self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {

@@ -1,7 +1,9 @@
 //! Builds the description of a task's container, including its networks.
 
 use super::{labels, options, pairs, secrets, text, volume};
-use crate::{Container, ContainerKind, LinuxInfo, Network, Port, Protocol, TaskSpec, VolumeSource};
+use crate::{
+    Container, ContainerKind, LinuxInfo, Network, Port, Protocol, TaskSpec, Volume, VolumeSource,
+};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use tepui_mesos_v1::v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
@@ -39,6 +41,7 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
     if *kind == ContainerKind::Docker {
         out.r#type = Some(Type::Docker);
         out.docker = Some(docker(container, &spec.network, mapped(0)));
+        out.options = options::of_docker(spec, container);
     } else {
         out.r#type = Some(Type::Mesos);
         out.mesos = image(container);
@@ -69,10 +72,15 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         Network::Host | Network::Bridge | Network::None => {}
     }
     for own in volumes {
-        match &own.source {
+        let Volume {
+            container_path,
+            read_only,
+            source,
+        } = own;
+        match source {
             VolumeSource::Host(path) => out.volumes.push(v1::Volume {
                 host_path: text(path),
-                ..volume(&own.container_path, own.read_only)
+                ..volume(container_path, *read_only)
             }),
             // Persistent volumes are among the task's resources.
             VolumeSource::Persistent(_) => {}

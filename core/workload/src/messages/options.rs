@@ -36,9 +36,7 @@ pub(super) fn add(spec: &TaskSpec, container: &Container, out: &mut v1::Containe
     let words = |words: &[String]| container_options::Words {
         words: words.to_vec(),
     };
-    let has_image = container.image.is_some();
-    let follows_docker = has_image && spec.defaults.has_0_4();
-    let starts_in_root = follows_docker && !uses_sandbox(spec, container);
+    let follows_docker = spec.follows_docker();
     let checks_as_image = spec
         .health_check
         .as_ref()
@@ -47,7 +45,7 @@ pub(super) fn add(spec: &TaskSpec, container: &Container, out: &mut v1::Containe
         entrypoint: entrypoint.as_deref().map(words),
         command: (!command.is_empty()).then(|| words(command)),
         working_dir: workdir.clone(),
-        default_working_dir: starts_in_root.then(|| String::from("/")),
+        default_working_dir: default_working_dir(spec, container),
         tmpfs: tmpfs.iter().map(directory).collect(),
         read_only: read_only.then_some(true),
         cap_add: cap_add.iter().cloned().collect(),
@@ -59,10 +57,29 @@ pub(super) fn add(spec: &TaskSpec, container: &Container, out: &mut v1::Containe
         checks_as_image: checks_as_image.then_some(true),
         follows_docker: follows_docker.then_some(true),
     };
-    // Leave an empty message out, so that the launches of existing clusters do not change.
-    if options != v1::ContainerOptions::default() {
-        out.options = Some(Box::new(options));
-    }
+    out.options = unless_empty(options);
+}
+
+/// The options of a container of type `DOCKER`, which Docker Engine or the built-in runtime runs.
+pub(super) fn of_docker(
+    spec: &TaskSpec,
+    container: &Container,
+) -> Option<Box<v1::ContainerOptions>> {
+    unless_empty(v1::ContainerOptions {
+        default_working_dir: default_working_dir(spec, container),
+        default_variables: spec.default_variables.clone(),
+        ..v1::ContainerOptions::default()
+    })
+}
+
+/// Leaves an empty message out, so that the launches of existing clusters do not change.
+fn unless_empty(options: v1::ContainerOptions) -> Option<Box<v1::ContainerOptions>> {
+    (options != v1::ContainerOptions::default()).then(|| Box::new(options))
+}
+
+fn default_working_dir(spec: &TaskSpec, container: &Container) -> Option<String> {
+    let starts_in_root = spec.follows_docker() && !uses_sandbox(spec, container);
+    starts_in_root.then(|| String::from("/"))
 }
 
 /// Whether the definition puts anything into the sandbox, which its command may then refer to by a

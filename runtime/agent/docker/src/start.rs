@@ -51,6 +51,9 @@ impl Engine {
         mut container: Container,
         sandbox: Sandbox,
     ) -> Result<Running, Error> {
+        if !container.default_variables.is_empty() {
+            self.prefer_variables_of_image(&mut container).await;
+        }
         if !container.is_init_chosen {
             self.choose_init(&mut container.body).await;
         }
@@ -64,6 +67,27 @@ impl Engine {
         // If the removal panics, the next agent process removes the remaining pins.
         let _ = tokio::task::spawn_blocking(move || pins.remove()).await;
         started
+    }
+
+    /// Removes the container's default variables for which its image has a value.
+    async fn prefer_variables_of_image(&self, container: &mut Container) {
+        let name = &container.image;
+        let found = self.call("look at an image", async |client| {
+            client.inspect_image(name).await
+        });
+        // If the image is missing, creating the container fails with a better message.
+        let config = found.await.ok().and_then(|found| found.config);
+        let of_image = config.and_then(|config| config.env).unwrap_or_default();
+        let variables = container.body.env.get_or_insert_default();
+        for name in &container.default_variables {
+            let has_name = |variable: &String| variable.split('=').next() == Some(name);
+            // The first entry is the default. A later one comes from the parameter `env`.
+            if of_image.iter().any(has_name)
+                && let Some(index) = variables.iter().position(has_name)
+            {
+                variables.remove(index);
+            }
+        }
     }
 
     /// Pins the container's host mounts, and returns the creation request with the pinned paths,

@@ -454,11 +454,23 @@ fn logins_in(prepared: &Prepared, kind: &Kind) -> Result<Option<Credentials>, St
 
 /// Rejects the fields that Docker Engine cannot apply. Mesos ignores these fields.
 fn check(info: &v1::ContainerInfo) -> Result<(), String> {
+    // The engine starts a program in `/` by itself, and `Container` applies the variables.
+    let is_unsupported = |options: &v1::ContainerOptions| {
+        *options
+            != v1::ContainerOptions {
+                default_working_dir: options.default_working_dir.clone(),
+                default_variables: options.default_variables.clone(),
+                ..v1::ContainerOptions::default()
+            }
+    };
     let unsupported = [
         ("linux_info", info.linux_info.is_some()),
         ("rlimit_info", info.rlimit_info.is_some()),
         ("tty_info", info.tty_info.is_some()),
-        ("options", info.options.is_some()),
+        (
+            "options",
+            info.options.as_deref().is_some_and(is_unsupported),
+        ),
     ];
     if let Some((field, _)) = unsupported.iter().find(|(_, is_set)| *is_set) {
         return Err(format!(

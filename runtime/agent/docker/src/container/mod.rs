@@ -97,6 +97,8 @@ pub struct Container {
     pub(crate) force_pull: bool,
     /// Whether the task sets the `init` parameter explicitly.
     pub(crate) is_init_chosen: bool,
+    /// The names of the task's variables that the image overrides with values of its own.
+    pub(crate) default_variables: Vec<String>,
     pub(crate) body: ContainerCreateBody,
     /// The host mounts, by index in the request's mount list. Their paths are filled in when the
     /// container starts.
@@ -184,6 +186,7 @@ impl Container {
             confine(&mut draft.host);
         }
         draft.body.host_config = Some(draft.host);
+        let options = task.container.options.as_deref();
         Ok(Container {
             name,
             image,
@@ -192,6 +195,7 @@ impl Container {
                 .parameters
                 .iter()
                 .any(|one| one.key.as_deref() == Some("init")),
+            default_variables: options.map_or_else(Vec::new, |own| own.default_variables.clone()),
             body: draft.body,
             sources,
         })

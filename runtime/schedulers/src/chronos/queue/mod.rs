@@ -119,7 +119,8 @@ async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Re
         api.caller.audit_only_refusals();
     }
     checked?;
-    let submission = posted.submission(owner(&api.caller, &posted)?);
+    changes::check_newest_settings(api, [&*posted.job])?;
+    let submission = posted.submission(owner(&api.caller, &posted)?, defaults.release);
     submission.validate()?;
     warn_of_missing_secrets(api, &submission, &hints).await?;
     if is_dry_run {

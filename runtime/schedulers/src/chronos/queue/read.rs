@@ -24,14 +24,15 @@ pub struct Posted {
 }
 
 impl Posted {
-    pub fn submission(&self, owner: &str) -> Submission {
+    pub fn submission(&self, owner: &str, release: tepui_workload::Defaults) -> Submission {
+        let template = self.job.template(release);
         Submission {
             key: self.key.clone(),
             array: self.array.clone(),
             running_max: self.running_max,
             hosts: self.hosts,
             retries: self.job.retries,
-            ..Submission::new(self.job.name.as_str(), owner, self.job.template())
+            ..Submission::new(self.job.name.as_str(), owner, template)
         }
     }
 }
