@@ -29,11 +29,15 @@ use tepui_core::resources::Resources;
 use tepui_isolation::cgroup::Group;
 use tepui_isolation::launch::{Inherited, Report, Started as Launched, Waiting};
 use tepui_isolation::network::Attached;
+use tepui_isolation::spec::Mount;
 use tepui_mesos::v1;
 
 /// The timeout for starting a container. It is needed because the host's network file systems may
 /// hang.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Replaces [`START_TIMEOUT`] if the image's files are copied into a new volume first.
+const SEEDING_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// How often the thread that starts a container checks whether the start has been cancelled.
 const STOP_POLL: Timespec = Timespec {
@@ -255,6 +259,11 @@ impl Containers {
                 limits,
             );
         }
+        let timeout = if spec.mounts.iter().any(is_new_volume) {
+            SEEDING_TIMEOUT
+        } else {
+            START_TIMEOUT
+        };
         let report = supervisor
             .waiting
             .send(&spec, supervisor.stdin)
@@ -266,7 +275,7 @@ impl Containers {
             marker: mark(order.id),
             group: parts.group.clone(),
         };
-        let started = wait(report, order.stop);
+        let started = wait_for(report, order.stop, timeout);
         let connected = started.and_then(|started| match started.terminal {
             Some(terminal) if !supervisor.for_client => {
                 let log = open_output(&order.inside.join("stdout"), order.user)?;
@@ -311,7 +320,22 @@ impl Containers {
 
 /// Waits until `report` says that the container's program has started, or that it could not be
 /// started.
-pub(super) fn wait(mut report: Report, stop: &Stop) -> Result<Launched, String> {
+pub(super) fn wait(report: Report, stop: &Stop) -> Result<Launched, String> {
+    wait_for(report, stop, START_TIMEOUT)
+}
+
+fn is_new_volume(mount: &Mount) -> bool {
+    let Mount::Bind(bind) = mount else {
+        return false;
+    };
+    let staging = bind
+        .persistent
+        .as_ref()
+        .and_then(|own| own.staging.as_ref());
+    staging.is_some_and(|directory| directory.exists())
+}
+
+fn wait_for(mut report: Report, stop: &Stop, timeout: Duration) -> Result<Launched, String> {
     let began = Instant::now();
     let failed = |error: std::io::Error| format!("cannot observe its start: {error}");
     report.set_nonblocking().map_err(failed)?;
@@ -322,10 +346,8 @@ pub(super) fn wait(mut report: Report, stop: &Stop) -> Result<Launched, String> 
         if stop.is_requested() {
             return Err(String::from("the container was destroyed meanwhile"));
         }
-        if began.elapsed() > START_TIMEOUT {
-            return Err(format!(
-                "the host did not start it within {START_TIMEOUT:?}"
-            ));
+        if began.elapsed() > timeout {
+            return Err(format!("the host did not start it within {timeout:?}"));
         }
         // Wait only for the socket to close. The report is short, and is complete only then.
         let mut waiting = [PollFd::new(&report, PollFlags::RDHUP)];

@@ -19,6 +19,7 @@ impl Rules<'_> {
     /// Validates the app's container, if it has one: its image, the settings that only one type of
     /// container supports, and its volumes.
     pub(super) fn container(&mut self) {
+        self.check_of_image();
         let Some(container) = &self.app.container else {
             return;
         };
@@ -96,10 +97,18 @@ impl Rules<'_> {
             "/container/portMappings",
             "can be internal only in the built-in runtime: set container.type to MESOS",
         );
+    }
+
+    fn check_of_image(&mut self) {
+        let app = self.app;
+        let is_suitable = |container: &Container| {
+            let is_engine = container.kind == ContainerKind::Docker && !app.network.is_cluster();
+            container.image.is_some() && !is_engine
+        };
         // A pod's checks are validated with their containers.
         if app.pod.is_none() && app.health_checks.iter().any(|check| check.is_of_image) {
             self.require(
-                container.image.is_some() && !is_engine,
+                app.container.as_ref().is_some_and(is_suitable),
                 "/healthChecks",
                 "can use the image's own check only with an image in the built-in runtime",
             );

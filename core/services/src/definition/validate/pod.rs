@@ -208,6 +208,12 @@ impl Rules<'_> {
                 &path("mountPath"),
                 "must not be empty",
             );
+            let target = mount.path.trim_end_matches('/');
+            self.require(
+                !own.options.tmpfs.contains_key(target) && !own.options.files.contains_key(target),
+                &path("mountPath"),
+                "must not be a path in tmpfs or files",
+            );
         }
     }
 }

@@ -96,7 +96,8 @@ pub(super) fn short_disks(policy: &Policy, volumes: Vec<Oversized>) -> BTreeMap<
     disks
 }
 
-/// The short disks for which a task was killed, by their device numbers.
+/// The disks for which a task was killed, by their device numbers. An entry stays while the task
+/// restarts, so that a task that no longer writes is not killed again.
 #[derive(Debug, Default)]
 pub(super) struct Kills(BTreeMap<u64, AfterKill>);
 
@@ -115,11 +116,10 @@ impl Kills {
         &mut self,
         disks: BTreeMap<u64, ShortDisk>,
     ) -> Vec<(ContainerId, Termination)> {
-        let before = std::mem::take(&mut self.0);
         let mut chosen = Vec::new();
         for (device, disk) in disks {
             let free = disk.free_bytes;
-            let after = match before.get(&device) {
+            let after = match self.0.get(&device) {
                 Some(AfterKill::Unmeasured) => AfterKill::Free(free),
                 Some(AfterKill::Free(most)) if most.saturating_sub(free) < SHRINK_BYTES => {
                     AfterKill::Free(free.max(*most))
@@ -189,5 +189,15 @@ mod tests {
             assert!(killed(kills, free, &both[..1]).is_empty());
         }
         assert_eq!(killed(kills, 93, &both[..1]), ["large"]);
+    }
+
+    #[test]
+    fn a_restarted_task_that_writes_nothing_is_not_killed_again() {
+        let kills = &mut Kills::default();
+        let only = [("only", 60, 10)];
+        assert_eq!(killed(kills, 100, &only), ["only"]);
+        assert!(kills.choose(BTreeMap::new()).is_empty());
+        assert!(killed(kills, 100, &only).is_empty());
+        assert!(killed(kills, 100, &only).is_empty());
     }
 }

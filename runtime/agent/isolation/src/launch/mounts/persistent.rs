@@ -44,6 +44,8 @@ struct History {
     /// The number of other containers that have used the volume.
     others: usize,
     is_seeded: bool,
+    /// Whether the container belongs to a group, whose other members may not have started yet.
+    is_of_member: bool,
 }
 
 /// A volume's directory, with the ids that the container sees.
@@ -87,6 +89,8 @@ fn decide(user: u32, top: Top, history: History) -> Change {
         // first must not lock it out.
         None if history.others > 0 && owner == 0 && !top.is_writable => Change::FilesOf(0),
         None if history.others > 0 || history.is_seeded => Change::Nothing,
+        // The owner may be a member that starts later.
+        None if history.is_of_member && owner != 0 => Change::Nothing,
         // The volume is new, or comes from release 0.3.0 or from a backup's command. In each case
         // its directory belongs to the last user, unless that was root.
         None if owner == user => Change::Nothing,
@@ -181,7 +185,10 @@ fn read_history(volume: &OwnedFd, attribute: &str) -> Result<History, Errno> {
         Err(Errno::OPNOTSUPP) => 0,
         length => length?,
     };
-    let mut history = History::default();
+    let mut history = History {
+        is_of_member: attribute != USER,
+        ..History::default()
+    };
     for name in names[..length].split(|byte| *byte == 0) {
         if name == attribute.as_bytes() {
             let mut value = [0; 16];
@@ -223,7 +230,7 @@ mod tests {
         let history = History {
             previous,
             others,
-            is_seeded: false,
+            ..History::default()
         };
         decide(user, top, history)
     }
@@ -244,6 +251,20 @@ mod tests {
         assert_eq!(change(7, Some(33), None, 1), Change::Nothing);
         assert_eq!(change(7, Some(0), None, 1), Change::FilesOf(0));
         assert_eq!(change(8, Some(33), Some(7), 1), Change::FilesOf(7));
+    }
+
+    #[test]
+    fn the_first_member_leaves_files_from_an_earlier_release_to_their_owner() {
+        let history = History {
+            is_of_member: true,
+            ..History::default()
+        };
+        let top = |owner| Top {
+            owner: Some(owner),
+            is_writable: false,
+        };
+        assert_eq!(decide(1000, top(999), history), Change::Nothing);
+        assert_eq!(decide(1000, top(0), history), Change::All);
     }
 
     #[test]
