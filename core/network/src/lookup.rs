@@ -132,7 +132,12 @@ impl View {
         found.extend(self.with_alias(name).map(|id| (id, Target::Alias)));
         if let Some((app, number)) = split_instance_name(name) {
             let numbered = self.with_name(&app);
-            let numbered = numbered.filter(|id| self.apps()[*id].names.has_identity);
+            // Instances keep their names until an update that removes the identity replaces them.
+            let numbered = numbered.filter(|id| {
+                let mut instances = self.instances_of(id);
+                self.apps()[*id].names.has_identity
+                    || instances.any(|(_, instance)| instance.number == Some(number))
+            });
             found.extend(numbered.map(|id| (id, Target::Instance(number))));
         }
         if let Some((ALL_INSTANCES, app)) = name.split_once('.') {

@@ -68,6 +68,14 @@ impl App {
         self.every_agent || self.is_resident() || self.naming.has_identity
     }
 
+    /// The app's DNS name, and the full forms of its aliases.
+    pub(crate) fn full_names(&self) -> impl Iterator<Item = String> {
+        let zone = Zone::of_app(self.id.as_str());
+        let aliases = self.naming.aliases.iter();
+        let aliases = aliases.map(move |alias| zone.full_name(alias));
+        aliases.chain([self.id.reversed()])
+    }
+
     /// Returns a full DNS name that this app and `other` would both have, because of an alias or
     /// an identity. Both must be in the same zone.
     pub(crate) fn name_shared_with(&self, other: &App) -> Option<String> {
@@ -78,16 +86,13 @@ impl App {
     /// Returns a name of this app that is an alias of `other`, or the name of one of its instances.
     fn name_taken_by(&self, other: &App) -> Option<String> {
         let zone = Zone::of_app(self.id.as_str());
-        let full_aliases = |app: &App| -> BTreeSet<String> {
-            let aliases = app.naming.aliases.iter();
-            aliases.map(|alias| zone.full_name(alias)).collect()
-        };
-        let taken = full_aliases(other);
+        let aliases = other.naming.aliases.iter();
+        let taken = BTreeSet::from_iter(aliases.map(|alias| zone.full_name(alias)));
         let is_of_instance = |name: &str| {
             other.naming.has_identity
                 && split_instance_name(name).is_some_and(|(app, _)| app == other.id.reversed())
         };
-        let mut own = full_aliases(self).into_iter().chain([self.id.reversed()]);
+        let mut own = self.full_names();
         own.find(|name| taken.contains(name) || is_of_instance(name))
     }
 }

@@ -103,7 +103,7 @@ impl Service {
         }
         let kept = self.tasks.count(is_kept);
         let old = self.tasks.count(|c| c.is_instance() && is_old(c));
-        let ending = self.tasks.count(|c| c.condition == Condition::Ending);
+        let ending = self.awaited_ends();
         let pending = self
             .tasks
             .count(|c| is_kept(c) && c.condition != Condition::Ready);
@@ -134,6 +134,18 @@ impl Service {
         let has_enough_ready = kept - pending + moving >= wanted;
         let has_leftovers = kept > wanted || ending > 0 || self.tasks.count(is_unwanted) > 0;
         has_enough_ready && !has_leftovers
+    }
+
+    /// The number of stopping tasks for which a deployment waits.
+    fn awaited_ends(&self) -> usize {
+        let is_ending = |class: Class| class.condition == Condition::Ending;
+        if !self.has_identity() {
+            return self.tasks.count(is_ending);
+        }
+        let ending = self.tasks.members(is_ending);
+        ending
+            .filter(|task| !self.holds_number_in_absence(task))
+            .count()
     }
 
     /// Returns how many tasks must stay ready while tasks are replaced: normally `min_healthy`. A
@@ -185,7 +197,7 @@ impl Service {
         let is_not_running =
             |c: Class| c.condition > Condition::Ending && c.condition < Condition::Running;
         limit -= self.kill_some(limit, |c| is_old(c) && is_not_running(c), order, cause, cx);
-        limit -= self.kill_never_ready(is_old, limit, cx);
+        limit -= self.kill_without_quorum(is_old, limit, cx);
         // An old task that is not healthy may still handle some requests, so it is kept until a new
         // one is ready in its place.
         let is_failing = |c: Class| is_old(c) && c.condition == Condition::Running;

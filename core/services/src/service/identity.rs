@@ -35,6 +35,10 @@ fn was_ever_ready(task: &Task) -> bool {
     task.passed_readiness_check && checks.all(|health| health.first_success.is_some())
 }
 
+fn is_unhealthy(task: &Task) -> bool {
+    task.health.iter().any(|health| health.alive == Some(false))
+}
+
 impl Service {
     pub(super) fn has_identity(&self) -> bool {
         let active = self.active.as_ref();
@@ -75,6 +79,15 @@ impl Service {
             );
         }
         held
+    }
+
+    /// Whether a scale-down has removed this task, but cannot reach it. It may still be running, so
+    /// it keeps its number until it returns or a user kills it. A volume would keep the number too.
+    pub(super) fn holds_number_in_absence(&self, task: &Task) -> bool {
+        self.has_identity()
+            && task.kill == Some(KillCause::Scaled)
+            && task.unreachable_since.is_some()
+            && task.reservation.is_none()
     }
 
     /// Whether the app has an identity, and no instance with this number.
@@ -269,10 +282,12 @@ impl Service {
         highest_first(tasks).into_iter().next()
     }
 
-    /// For an app with an identity: kills up to `limit` of the old tasks that have never been
-    /// ready, and returns their number. They may be waiting for a quorum that their version cannot
-    /// form, and a single new task could not form one either.
-    pub(super) fn kill_never_ready(
+    /// For an app with an identity: kills up to `limit` of the old tasks that may be waiting for a
+    /// quorum, and returns their number. A single new task could not form one either.
+    ///
+    /// These are the tasks that have never been ready, or all tasks if each one is unhealthy before
+    /// the first is replaced. Later, the others may fail their checks just during an election.
+    pub(super) fn kill_without_quorum(
         &mut self,
         is_old: impl Fn(Class) -> bool,
         limit: usize,
@@ -282,8 +297,13 @@ impl Service {
             return 0;
         }
         let is_running = |c: Class| is_old(c) && c.condition == Condition::Running;
+        let is_down = self.tasks.count(is_running) == self.tasks.all().len()
+            && self
+                .tasks
+                .members(is_running)
+                .all(|task| is_unhealthy(task));
         let running = self.tasks.members(is_running);
-        let mut victims = highest_first(running.filter(|task| !was_ever_ready(task)));
+        let mut victims = highest_first(running.filter(|task| is_down || !was_ever_ready(task)));
         victims.truncate(limit.min(*cx.budget));
         for task_id in &victims {
             self.kill(task_id, KillCause::Replaced, cx);
@@ -291,11 +311,11 @@ impl Service {
         victims.len()
     }
 
-    /// Whether the instances can get the numbers below `instances` and keep their data. They cannot
-    /// if a volume is unused, or has a higher number in its host name.
-    pub fn can_gain_identity(&self, instances: u32) -> bool {
-        self.reservations().count() <= instances as usize
-            && self.numbers_of_volumes().all(|number| number < instances)
+    /// The fewest instances with which the app can gain an identity. With fewer, a volume would be
+    /// unused, or have a higher number in its host name than any instance.
+    pub fn instances_for_identity(&self) -> u32 {
+        let counts = self.numbers_of_volumes().map(|number| number + 1);
+        counts.fold(self.reservations().count() as u32, u32::max)
     }
 
     /// Checks that no two tasks and no two volumes have the same number, and that each task has

@@ -279,8 +279,14 @@ impl Service {
         let before = Arc::clone(self.tasks.get(task_id)?);
         // A task that is already being killed keeps its first cause, unless only the new cause is
         // final. A final cause, such as a scale-down, lets the scheduler drop an unreachable task.
+        let frees_number = is_final(cause)
+            && cause != KillCause::Scaled
+            && before.number.is_some()
+            && before.kill == Some(KillCause::Scaled)
+            && before.unreachable_since.is_some();
         if let Some(first) = before.kill
             && (is_final(first) || !is_final(cause))
+            && !frees_number
         {
             return Some(before);
         }
@@ -333,6 +339,9 @@ impl Service {
     /// is reachable, or is never replaced.
     fn next_stage(&self, task: &Task, now: Now) -> Option<(Stage, Duration)> {
         let passed = elapsed(task.unreachable_since?, now);
+        if self.holds_number_in_absence(task) {
+            return None;
+        }
         // An unreachable task that is no longer wanted is forgotten at once, because a kill cannot
         // reach it. If the task returns, it is killed as an unknown task.
         let is_unwanted = task

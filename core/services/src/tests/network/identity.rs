@@ -93,6 +93,39 @@ fn instances_that_never_formed_a_quorum_are_replaced_together() {
 }
 
 #[test]
+fn instances_that_have_all_lost_their_quorum_are_replaced_together() {
+    let mut bench = Bench::new();
+    let ring = with_health_check(numbered(app("/ring", 0), 3));
+    bench.change(put(&ring));
+    bench.start();
+    for is_healthy in [true, false] {
+        (0..3).for_each(|number| set_health(&mut bench, number, is_healthy));
+    }
+    bench.change(put(&with_cmd(&ring, "fixed")));
+    assert_eq!(stopping(&bench, "/ring"), [0, 1, 2]);
+}
+
+#[test]
+fn an_unreachable_instance_keeps_its_number_through_a_scale_down_until_it_is_killed() {
+    let mut bench = Bench::new();
+    let ring = |instances| numbered(app("/ring", 0), instances);
+    bench.deploy(&ring(3));
+    let absent = tasks(&bench, "/ring")[&2].id.clone();
+    bench.report(&absent, TaskState::Unreachable);
+    bench.change(put(&ring(2)));
+    bench.wait(Duration::from_secs(1));
+    assert_eq!(bench.services.deployments(), []);
+    bench.change(put(&ring(3)));
+    bench.wait(Duration::from_secs(1));
+    assert_eq!(bench.start(), []);
+    let tasks = Selection::Tasks(vec![absent]);
+    let kill = Request::Kill { tasks, wipe: false };
+    bench.request(kill).expect("accepted");
+    bench.wait(Duration::from_secs(1));
+    assert_eq!(bench.start().len(), 1);
+}
+
+#[test]
 fn a_canary_has_the_highest_number() {
     let mut bench = Bench::new();
     let mut ring = numbered(app("/ring", 0), 3);
