@@ -31,6 +31,7 @@ mod launches;
 mod libmesos;
 mod mapped_ports;
 mod mesos_cli;
+mod names;
 mod nested;
 mod networks;
 mod options;

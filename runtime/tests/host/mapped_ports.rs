@@ -172,3 +172,26 @@ fn on_the_cluster_network(mesh: &mut Mesh) {
     assert!(!connects(hub, ip, internal));
     until_connects(&mesh.instances("/client")[0].namespace, ip, internal);
 }
+
+#[test]
+fn the_short_port_is_internal_in_a_new_cluster() {
+    let name = "the_short_port_is_internal_in_a_new_cluster";
+    if is_root()
+        && mesh::is_supported()
+        && available(&["/usr/lib/cni/bridge", "busybox", "ufw"])
+        && apart(module_path!(), name, PRIVATE_FILES)
+    {
+        Mesh::run(1, |mesh| {
+            let mut app = mesh.app("/web", 0, "exec busybox httpd -f -p 3000");
+            app["networks"] = json!([{ "mode": "container/bridge" }]);
+            app["port"] = json!(3000);
+            mesh.deploy(&[app]);
+            let tasks = mesh.get("/v2/apps/web/tasks");
+            let port = tasks["tasks"][0]["ports"][0].as_u64().unwrap() as u16;
+            let ip = &mesh.cluster.hosts[0].ip;
+            until_connects(&namespace(&mesh.cluster, 0), ip, port);
+            let stranger = mesh.cluster.network.as_ref().unwrap().hub();
+            assert!(!connects(stranger, ip, port));
+        });
+    }
+}

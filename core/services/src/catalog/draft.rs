@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::resources::Scalar;
-use tepui_workload::Constraint;
+use tepui_workload::{Constraint, Defaults};
 
 /// The maximum number of problems in one response.
 const PROBLEMS_MAX: usize = 1_000;
@@ -135,7 +135,16 @@ impl<'a> Draft<'a> {
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
         // The short key `port` expands to an internal port before anyone knows the cluster's
         // defaults. In an older cluster, it must keep its meaning.
-        if !self.config.defaults.has_0_4() && !before.is_some_and(App::has_internal_port) {
+        if !self.config.defaults.has_0_4()
+            && app.has_internal_port()
+            && !before.is_some_and(App::has_internal_port)
+        {
+            self.hints.push(format!(
+                "{}: its mapped ports are open to every machine that reaches their host. To admit \
+                 only the cluster's hosts, {}.",
+                app.id,
+                Defaults::HOW_TO_ENABLE
+            ));
             app.ports
                 .iter_mut()
                 .for_each(|port| port.is_internal = false);

@@ -14,15 +14,17 @@ use serde::{Deserialize, Serialize};
 const RANGES_MAX: usize = 100;
 
 /// The ports of HTTP and HTTPS, and those above the system ports. The gaps are the default ports of
-/// Chronos' API, masters, agents, the cluster network's DNS server and Marathon's API.
-const NOT_OF_HOSTS: [RangeInclusive<u16>; 7] = [
+/// Chronos' API, masters, agents, the cluster network's DNS server and Marathon's API, and those
+/// that agents offer to tasks.
+const NOT_OF_HOSTS: [RangeInclusive<u16>; 8] = [
     80..=80,
     443..=443,
     1024..=4399,
     4401..=5049,
     5052..=5353,
     5355..=8079,
-    8081..=u16::MAX,
+    8081..=30_999,
+    32_001..=u16::MAX,
 ];
 
 /// A set of ports, written as `25,1024-65535` or `none`.

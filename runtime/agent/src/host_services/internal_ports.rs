@@ -166,7 +166,9 @@ async fn follow_while_needed(options: &Options) {
         let has_changed = hosts != previous;
         if has_changed || Instant::now() >= repair_at {
             let mut clients = hosts.clients();
-            clients.extend(&options.further_clients);
+            let further = &options.further_clients;
+            clients.retain(|host| !further.iter().any(|range| range.covers(*host)));
+            clients.extend(further);
             let guard = Arc::clone(&options.guard);
             let admitted = blocking(move || guard.admit(clients)).await;
             of_rules.set(admitted.err().map(|error| error.to_string()));

@@ -25,6 +25,21 @@ impl AddressRange {
         self.address.is_ipv4()
     }
 
+    /// Whether this range contains all of `other`.
+    #[must_use]
+    pub fn covers(self, other: AddressRange) -> bool {
+        let network = |address: IpAddr| {
+            let number = match address {
+                IpAddr::V4(address) => u128::from(address.to_bits()),
+                IpAddr::V6(address) => address.to_bits(),
+            };
+            number.unbounded_shr(u32::from(bits(address) - self.prefix))
+        };
+        self.is_ipv4() == other.is_ipv4()
+            && self.prefix <= other.prefix
+            && network(self.address) == network(other.address)
+    }
+
     /// The last byte of a single address. `None` for a subnet.
     pub(super) const fn last_byte(self) -> Option<u8> {
         match self.address {
@@ -70,6 +85,16 @@ impl fmt::Display for AddressRange {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_subnet_covers_its_addresses_and_no_others() {
+        let range = |text: &str| text.parse::<AddressRange>().unwrap();
+        assert!(range("10.1.0.0/16").covers(range("10.1.255.7")));
+        assert!(range("::/0").covers(range("2001:db8::1")));
+        for other in ["10.2.0.7", "10.0.0.0/8", "::a01:7"] {
+            assert!(!range("10.1.0.0/16").covers(range(other)), "{other}");
+        }
+    }
 
     #[test]
     fn addresses_and_subnets_of_both_families_are_read() {

@@ -2,8 +2,11 @@
 //! the host's own ports, such as those of `ufw allow` and `ufw deny`, do not apply to them.
 
 use super::guard::{CLIENTS_CHAIN, Family, PORTS_CHAIN};
+use super::plugin::search_path;
 use super::program::Children;
+use rustix::process::geteuid;
 use std::collections::BTreeSet;
+use std::env::split_paths;
 use std::fmt;
 
 /// The iptables chains in which the `portmap` plugin translates ports start with this.
@@ -28,16 +31,31 @@ impl fmt::Display for OpenPort {
     }
 }
 
+/// iptables failed to list its rules.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot tell which ports are open, because iptables failed: {0}")]
+pub struct UnreadableRules(String);
+
 /// The open ports of all CNI networks and of Docker Engine, even if Tepui did not open them.
 /// Without root or iptables, none are found.
-#[must_use]
-pub fn open_ports(children: &dyn Children) -> BTreeSet<OpenPort> {
+///
+/// # Errors
+/// If the rules of IPv4 cannot be read. Many hosts have no `nat` table for IPv6.
+pub fn open_ports(children: &dyn Children) -> Result<BTreeSet<OpenPort>, UnreadableRules> {
+    let has_iptables = split_paths(&search_path()).any(|path| path.join("iptables").exists());
+    let must_be_readable = has_iptables && geteuid().is_root();
     let mut ports = BTreeSet::new();
     for family in Family::ALL {
         let [nat, mangle] = ["nat", "mangle"].map(|table| family.list(children, table));
-        ports.extend(find(&nat.unwrap_or_default(), &mangle.unwrap_or_default()));
+        match nat {
+            Ok(nat) => ports.extend(find(&nat, &mangle.unwrap_or_default())),
+            Err(why) if family == Family::V4 && must_be_readable => {
+                return Err(UnreadableRules(why));
+            }
+            Err(_) => {}
+        }
     }
-    ports
+    Ok(ports)
 }
 
 /// The value of an option in a rule, unless the option is negated.

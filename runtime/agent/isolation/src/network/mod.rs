@@ -42,7 +42,7 @@ pub use attached::{Attached, Dns, Interface};
 pub use clients::{AddressRange, InvalidRange};
 pub use error::Error;
 pub use etc::{EtcFiles, host_dns, host_name_servers};
-pub use exposure::{OpenPort, open_ports};
+pub use exposure::{OpenPort, UnreadableRules, open_ports};
 pub use guard::{CLIENTS_MAX, Guard, GuardError};
 pub use join::{Join, Label, PortMapping};
 pub use namespace::within;

@@ -161,7 +161,8 @@ pub(super) fn firewall() -> Result<(), String> {
 }
 
 pub(super) fn mapped_ports() -> Result<(), String> {
-    let ports = Vec::from_iter(open_ports(&OwnChildren).iter().map(ToString::to_string));
+    let open = open_ports(&OwnChildren).map_err(|error| error.to_string())?;
+    let ports = Vec::from_iter(open.iter().map(ToString::to_string));
     let found = format!("open to everyone: {}", ports.join(", "));
     require(ports.is_empty(), found)
 }

@@ -179,8 +179,9 @@ pub(super) const NEEDS: [Need; 26] = [
         what: "no mapped port that bypasses the host's firewall",
         lost: "every machine that reaches this host can connect to those ports, even if ufw denies \
                them",
-        fix: "unless a port must be public, set `internal: true` in its port mapping, or block it \
-              in your provider's firewall",
+        fix: "unless a port must be public, block it in your provider's firewall, or set \
+              `internal: true` in the app's port mapping. That needs `defaults = \"0.4\"`, and \
+              does not work in pods or Docker Engine",
         check: |_| checks::mapped_ports(),
     },
     Need {

@@ -155,7 +155,7 @@ fn an_internal_port_admits_only_the_given_clients() {
         }
     };
     assert_open(false);
-    assert!(open_ports(&OwnChildren).is_empty());
+    assert!(open_ports(&OwnChildren).unwrap().is_empty());
     TcpStream::connect("10.77.9.1:31084").unwrap();
     for network in ["front", "bridge"] {
         let client = bed.join("client", &[network]);
@@ -190,7 +190,7 @@ fn an_internal_port_admits_only_the_given_clients() {
     next.attach("late", &requests).unwrap();
     assert_open(true);
     output("iptables", &["-t", "mangle", "-F"]);
-    assert_eq!(open_ports(&OwnChildren).len(), 3);
+    assert_eq!(open_ports(&OwnChildren).unwrap().len(), 3);
     next.guard().admit(BTreeSet::new()).unwrap();
     assert!(!is_reachable(other, targets[0], false));
 
