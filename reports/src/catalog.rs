@@ -69,6 +69,7 @@ pub(crate) const REPORTS: &[Entry] = &[
     entry("fuzz", 80, &[]),
     entry(MUTANTS, 120, &[]),
     entry("nomad", 4, &[Script("reports/nomad/compare.py")]),
+    entry("docker", 3, &[Script("reports/docker/run_images.py")]),
     entry("lost-host", 3, &[Script("reports/lost-host/trial")]),
     entry(
         "network",
@@ -137,6 +138,7 @@ pub(crate) fn own_inputs(report: &str) -> &'static [&'static str] {
             "runtime/deploy/trials/hosts.sh",
             "runtime/deploy/trials/network",
         ],
+        "docker" => &["reports/docker", "reports/nomad"],
         "nomad" => &["reports/nomad"],
         "queue-cost" => &["reports/nomad", "reports/queue-cost"],
         "swarm" => &["scenarios", "sim/schedulers/scenarios"],

@@ -14,6 +14,7 @@ const UNMEASURED: [&str; 17] = [
     ".ci",
     // This one is compared package by package.
     "Cargo.lock",
+    "reports/docker",
     "reports/lost-host",
     "reports/nomad",
     "reports/published",
