@@ -8,7 +8,7 @@ use serde_json::Value;
 use tepui_core::time::Wall;
 use tepui_jobs::{DefaultSize, Job};
 use tepui_services::{App, AppChange, Change, GroupUpdate, PathId};
-use tepui_workload::ContainerOptions;
+use tepui_workload::{ContainerOptions, Defaults};
 
 /// Whether a definition is that of a job: it has a name and no id.
 #[must_use]
@@ -41,7 +41,18 @@ pub fn definitions(document: &Value) -> &[Value] {
 /// # Errors
 /// Each invalid field, with its path.
 pub fn app_or_group(definition: &Value) -> Result<(Change, Vec<String>), marathon::Error> {
-    let (change, hints) = marathon::read::definition(definition)?;
+    app_or_group_with(definition, Defaults::NEWEST)
+}
+
+/// As [`app_or_group`], for a cluster with these defaults.
+///
+/// # Errors
+/// Each invalid field, with its path.
+pub fn app_or_group_with(
+    definition: &Value,
+    defaults: Defaults,
+) -> Result<(Change, Vec<String>), marathon::Error> {
+    let (change, hints) = marathon::read::definition(definition, defaults)?;
     Ok((change, hints.into_list()))
 }
 
@@ -53,7 +64,7 @@ pub fn app_or_group(definition: &Value) -> Result<(Change, Vec<String>), maratho
 pub fn apps(document: &Value) -> Result<Vec<App>, marathon::Error> {
     let mut all = Vec::new();
     for definition in definitions(document) {
-        match marathon::read::definition(definition)?.0 {
+        match marathon::read::definition(definition, Defaults::NEWEST)?.0 {
             Change::Group { group, .. } => add_members(group, &mut all),
             Change::Apps { apps, .. } => {
                 for (_, change) in apps {

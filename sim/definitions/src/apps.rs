@@ -18,7 +18,7 @@ use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply,
 use tepui_sim_schedulers::own::{
     AppOrder, AppScript, AppSettings, ExistingInstances, NetworkHosts,
 };
-use tepui_workload::SecretVersions;
+use tepui_workload::{Defaults, SecretVersions};
 
 /// Parses an app, a pod, a group or a list of them.
 ///
@@ -31,6 +31,8 @@ pub fn apps(json: &Value) -> Result<Vec<App>, DefinitionError> {
 /// Reads and validates the definitions of one scenario, in the order in which they are listed.
 struct Reader {
     validator: Services,
+    /// Decides which keys take effect.
+    defaults: Defaults,
     /// The ids of all apps that were read so far.
     names: Vec<String>,
     secrets: BTreeMap<String, u64>,
@@ -49,7 +51,7 @@ impl Reader {
         let mut apps = Vec::new();
         let mut singles = Vec::new();
         for source in sources {
-            let read = marathon::read::definition(&source.json);
+            let read = marathon::read::definition(&source.json, self.defaults);
             let (mut change, mut hints) = read.map_err(|why| source.error(&why.to_string()))?;
             change.each_app(&mut |app| {
                 hints.extend(app.autoscale.map(|_| {
@@ -138,17 +140,24 @@ fn validator_with_network(config: &Config) -> Services {
 
 fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScript, String> {
     let copy = Copy::of(scenario)?;
-    let config = match copy.as_ref().and_then(Copy::config) {
+    let copied_config = copy.as_ref().and_then(Copy::config);
+    let defaults = match &entry.defaults {
+        Some(text) => Some(text.parse().map_err(|why| format!("defaults: {why}"))?),
+        None => copied_config.as_ref().map(|config| config.defaults),
+    };
+    let mut config = match copied_config {
         Some(config) => config,
         None => Config {
             role: Role::new(&entry.role).map_err(|why| format!("role: {why}"))?,
             ..Config::default()
         },
     };
+    config.defaults = defaults.unwrap_or_default();
     let copied = copy.as_ref().and_then(|copy| copy.services.clone());
     let copied_ids = copy.as_ref().map_or_else(Vec::new, Copy::ids);
     let mut reader = Reader {
         validator: copied.unwrap_or_else(|| validator_with_network(&config)),
+        defaults: defaults.unwrap_or(Defaults::NEWEST),
         names: copied_ids.iter().map(PathId::to_string).collect(),
         secrets: BTreeMap::new(),
         hints: Vec::new(),

@@ -31,6 +31,9 @@ pub struct Apps {
     /// The node from which clients connect. An instance that is cut off from this node does not
     /// count as ready. By default, instances count as ready even behind a partition.
     pub clients_at: Option<String>,
+    /// The cluster's `defaults`, `"0.3"` or `"0.4"`. The default is that of the snapshot. Without
+    /// one, all keys take effect, and apps otherwise behave as with `"0.3"`.
+    pub defaults: Option<String>,
     /// Overrides for the scheduler's `min_uptime`, `drain` and `launch_timeout`.
     pub settings: Settings,
 }
@@ -46,6 +49,7 @@ impl Default for Apps {
             behave: BTreeMap::new(),
             placed: BTreeMap::new(),
             clients_at: None,
+            defaults: None,
             settings: Settings::default(),
         }
     }

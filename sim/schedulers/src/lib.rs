@@ -26,3 +26,12 @@ pub fn schedulers() -> Schedulers {
         .with_replicated::<services::Deployers>("services")
         .with_replicated::<sharing::AppOwners>("sharing")
 }
+
+/// The defaults of a simulated cluster: those of a new one in half of the runs.
+fn draw_defaults(rng: &tepui_core::rng::Rng) -> tepui_workload::Defaults {
+    if rng.fork("defaults").chance(1, 2) {
+        tepui_workload::Defaults::NEWEST
+    } else {
+        tepui_workload::Defaults::default()
+    }
+}

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict};
 use tepui_core::ids::{AgentId, FrameworkId};
-use tepui_export::{Export, Gap, Jobs, Task};
+use tepui_export::{Export, Framework, Gap, Jobs, Task};
 use tepui_jobs::Job;
 use tepui_services::{AppChange, Change, Mode, PathId};
 
@@ -165,7 +165,7 @@ impl RoomQuestion {
                     .iter()
                     .map(|id| PathId::parse(id))
                     .collect::<Result<Vec<_>, _>>()?;
-                let mut change = read_change(definition)?;
+                let mut change = read_change(export, &scheduler, definition)?;
                 capacity.keep_programs(&scheduler, &mut change, &replaced);
                 of_change(capacity, &scheduler, &change, lacks_room_for_member)
             }
@@ -180,7 +180,7 @@ impl RoomQuestion {
                     let is_job = tepui_formats::is_job(definition);
                     let scheduler = question.scheduler(export, is_job)?;
                     if !is_job {
-                        let mut change = read_change(definition)?;
+                        let mut change = read_change(export, &scheduler, definition)?;
                         // The earlier definition's rolling update is not checked here. Only the
                         // capacity that it uses once it is deployed matters.
                         capacity.keep_programs(&scheduler, &mut change, &[]);
@@ -229,10 +229,13 @@ fn runs_at_once(job: &Value) -> bool {
         .any(is_set)
 }
 
-fn jobs_of<'a>(export: &'a Export, scheduler: &FrameworkId) -> Option<&'a Jobs> {
+fn framework_of<'a>(export: &'a Export, scheduler: &FrameworkId) -> Option<&'a Framework> {
     let mut frameworks = export.frameworks.iter();
-    let own = frameworks.find(|one| one.info.id.as_ref() == Some(scheduler));
-    own?.jobs()
+    frameworks.find(|one| one.info.id.as_ref() == Some(scheduler))
+}
+
+fn jobs_of<'a>(export: &'a Export, scheduler: &FrameworkId) -> Option<&'a Jobs> {
+    framework_of(export, scheduler)?.jobs()
 }
 
 fn read_job(export: &Export, scheduler: &FrameworkId, definition: &Value) -> Option<Job> {
@@ -265,8 +268,14 @@ fn of_run(
     Ok(RoomAnswer::of(capacity.run(scheduler, &job)?, fits, waits))
 }
 
-fn read_change(definition: &Value) -> Result<Change, Failure> {
-    match tepui_formats::app_or_group(definition) {
+fn read_change(
+    export: &Export,
+    scheduler: &FrameworkId,
+    definition: &Value,
+) -> Result<Change, Failure> {
+    let apps = framework_of(export, scheduler).and_then(Framework::apps);
+    let defaults = apps.map(|apps| apps.config.defaults).unwrap_or_default();
+    match tepui_formats::app_or_group_with(definition, defaults) {
         Ok((change, _)) => Ok(change),
         Err(_) => Err("the definition cannot be read".into()),
     }

@@ -122,6 +122,7 @@ fn of_apps(plan: &Plan, apps: &Apps) -> Vec<String> {
     let Apps {
         placed, clients_at,
         name: _, schedulers: _, role: _, files: _, definitions: _, behave: _, settings: _,
+        defaults: _,
     } = apps;
     let cluster = &scenario.cluster;
     let names = scenario.cluster.agent_names();

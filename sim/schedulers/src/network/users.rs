@@ -43,6 +43,7 @@ impl Default for Settings {
 #[derive(Debug)]
 pub(crate) struct NetworkUsers {
     every: Duration,
+    defaults: tepui_workload::Defaults,
     rng: Rng,
     hosts: Vec<Host>,
     addresses: Addresses,
@@ -188,6 +189,7 @@ impl Users for NetworkUsers {
             ca: Ca::new(rng.fork("ca")),
             checks: Checks::default(),
             ready_at: BTreeMap::new(),
+            defaults: crate::draw_defaults(&rng),
             rng,
         }
     }
@@ -199,6 +201,7 @@ impl Users for NetworkUsers {
             min_uptime: Duration::ZERO,
             launch_timeout: Duration::from_secs(30),
             service_ports: 10_000..=10_099,
+            defaults: self.defaults,
             ..Config::default()
         }
     }

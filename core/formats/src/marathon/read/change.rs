@@ -17,10 +17,9 @@ use tepui_workload::Defaults;
 ///
 /// # Errors
 /// Each invalid field.
-pub fn definition(json: &Value) -> Result<(Change, Hints), Error> {
+pub fn definition(json: &Value, defaults: Defaults) -> Result<(Change, Hints), Error> {
     let mut hints = Hints::default();
     let mode = Mode::Put;
-    let defaults = Defaults::NEWEST;
     if ["apps", "groups", "pods"]
         .iter()
         .any(|key| json.get(key).is_some())
