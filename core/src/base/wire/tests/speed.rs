@@ -101,7 +101,7 @@ fn reregistration() -> ToMaster {
         kept: Resources::EMPTY,
         operations: Vec::new(),
         work_dir: None,
-        version: crate::wire::VERSION,
+        version: wire::VERSION,
     }))
 }
 
