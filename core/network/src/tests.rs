@@ -193,7 +193,9 @@ fn instances_and_aliases_have_names() {
         /blog my_db.shop outside";
     assert_lookups(&view, table);
     view.apply(&app("/shop/eu/db", 1, &[]));
-    assert_lookups(&view, "/shop my_db unknown\n/shop/eu db-0 unknown");
+    assert_lookups(&view, "/shop my_db unknown\n/shop/eu db-0 10");
+    view.apply(&Change::Instance(10, None));
+    assert_lookups(&view, "/shop/eu db-0 unknown");
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn each_permitted_difference_is_in_the_manual() {
 
 #[test]
 fn a_few_containers_behave_as_in_docker() {
-    compare("a_few_containers_behave_as_in_docker", 0..8);
+    compare("a_few_containers_behave_as_in_docker", 0..8, 1);
 }
 
 #[test]
@@ -59,10 +59,11 @@ fn a_few_containers_behave_as_in_docker() {
 fn five_hundred_containers_behave_as_in_docker() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let seeds = number("TEPUI_FIRST_SEED", 0)..number("TEPUI_END_SEED", 500);
-    compare("five_hundred_containers_behave_as_in_docker", seeds);
+    compare("five_hundred_containers_behave_as_in_docker", seeds, 3);
 }
 
-fn compare(test: &str, seeds: Range<u64>) {
+/// The cases of `images_at_once` images run together, because they mostly wait for SIGKILL.
+fn compare(test: &str, seeds: Range<u64>, images_at_once: usize) {
     if !available(&["dockerd", "docker"]) || !is_apart(module_path!(), test) {
         return;
     }
@@ -71,15 +72,19 @@ fn compare(test: &str, seeds: Range<u64>) {
     let site = Site::start("0.4");
     let mut differences = Vec::new();
     let seeds = Vec::from_iter(seeds);
-    for batch in seeds.chunk_by(|one, next| one / CASES_PER_IMAGE == next / CASES_PER_IMAGE) {
-        let image = case::image(&registry, batch[0] / CASES_PER_IMAGE);
-        docker(&engine, &["pull", &image]);
+    for batch in seeds.chunks(images_at_once * CASES_PER_IMAGE as usize) {
+        let mut images = BTreeMap::new();
+        for number in BTreeSet::from_iter(batch.iter().map(|seed| seed / CASES_PER_IMAGE)) {
+            let image = case::image(&registry, number);
+            docker(&engine, &["pull", &image]);
+            images.insert(number, image);
+        }
         thread::scope(|scope| {
             let start = |&seed: &u64| {
                 let trial = Trial {
                     site: &site,
                     engine: &engine,
-                    image: &image,
+                    image: &images[&(seed / CASES_PER_IMAGE)],
                     seed,
                     case: Case::draw(seed),
                 };

@@ -34,3 +34,18 @@ operations: [{ at: 9s, deploy: {
     let why = plan(text).unwrap_err().to_string();
     assert!(why.contains("belongs to another top-level group"), "{why}");
 }
+
+#[test]
+fn the_defaults_of_a_scenario_decide_which_keys_take_effect() {
+    let with = |defaults: &str| {
+        plan(&format!(
+            "cluster: {{ agents: 1 }}
+workload: [apps: {{ defaults: '{defaults}', definitions: [{{ id: /a, cmd: x, aliases: 7 }}] }}]"
+        ))
+    };
+    assert!(with("0.3").is_ok());
+    for (defaults, wanted) in [("0.4", "aliases"), ("1", "must be 0.3 or 0.4")] {
+        let why = with(defaults).unwrap_err().to_string();
+        assert!(why.contains(wanted), "{why}");
+    }
+}

@@ -179,9 +179,8 @@ pub(super) const NEEDS: [Need; 26] = [
         what: "no mapped port that bypasses the host's firewall",
         lost: "every machine that reaches this host can connect to those ports, even if ufw denies \
                them",
-        fix: "unless a port must be public, block it in your provider's firewall, or set \
-              `internal: true` in the app's port mapping. That needs `defaults = \"0.4\"`, and \
-              does not work in pods or Docker Engine",
+        fix: "block it in your provider's firewall. With `defaults = \"0.4\"`, apps in the \
+              built-in runtime can set `internal: true` in the port mapping",
         check: |_| checks::mapped_ports(),
     },
     Need {
