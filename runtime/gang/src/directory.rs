@@ -73,8 +73,9 @@ impl Directory {
             command.env("TMPDIR", self.file("tmp"));
         }
         if std::env::var_os("HOME").is_none() {
-            // Open MPI 5 does not start without it. Only images set it.
-            let home = std::env::home_dir().filter(|home| home.is_absolute());
+            // Open MPI 5 does not start without it, and enters it on the other hosts. Only images
+            // set it.
+            let home = std::env::home_dir().filter(|home| home.is_absolute() && home.is_dir());
             command.env("HOME", home.as_ref().unwrap_or(&self.sandbox));
         }
         if self.starts_in_sandbox {
