@@ -6,6 +6,7 @@ use crate::installed::Registry;
 use crate::support::cluster::Cluster;
 use crate::support::until;
 use serde_json::json;
+use std::os::unix::fs::MetadataExt;
 
 #[test]
 fn owners_survive_restarts_restores_and_moves() {
@@ -66,4 +67,27 @@ fn owners_survive_restarts_restores_and_moves() {
         site.deploy(&app);
         assert_eq!(found(), [7, 7, 7], "{user}");
     }
+}
+
+#[test]
+fn a_backup_by_a_command_keeps_the_owner_of_its_volume() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    let mut cluster = Cluster::start(1, 0);
+    for name in ["--hostname=localhost", "--hostname=127.0.0.1"] {
+        cluster.add_agent(&[name, "--containerizers=mesos"]);
+    }
+    let site = Site::of(cluster, "0.4");
+    let line = format!("cd {DATA}; test -e dump || {{ busybox chown -R 33:33 .; touch ready; }}");
+    let mut app = app("/site", &database_image(&registry), &line);
+    app["backup"] = json!({ "every": "daily", "command": "echo rows > $TEPUI_BACKUP_DIR/dump" });
+    site.deploy(&app);
+    until_exists(&site.directory("/site").join("ready"));
+    site.says(&["volumes", "backup", "/site"]);
+    site.says(&["volumes", "restore", "/site", "--yes"]);
+    let restored = site.directory("/site");
+    assert_eq!(owners(&restored, [".", "dump"]), [33, 33]);
+    assert_eq!(restored.metadata().unwrap().mode() & 0o7777, 0o1777);
 }

@@ -4,12 +4,13 @@ use super::removal::{DOOMED, create_numbered, delete_later};
 use super::{directory_of, disk_root, seeds};
 use crate::container::sandbox::create_passable;
 use rustix::fs::syncfs;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tepui_core::resources::{Resource, Value};
-use tepui_images::volume::{Target, pack, unpack};
+use tepui_images::volume::{Target, pack_copies, unpack};
 
 /// The number of wipes that are queued or running. A new volume is wiped after its creation, and
 /// that must not delete data that was restored into it in the meantime.
@@ -39,6 +40,8 @@ pub struct VolumeLocation {
     name: String,
     id: String,
     directory: PathBuf,
+    /// The volume's own directory, if `directory` is a copy of it.
+    original: Option<PathBuf>,
     disk: PathBuf,
     bytes: u64,
 }
@@ -62,6 +65,7 @@ impl VolumeLocation {
             name,
             id: item.kind.volume()?.id.to_string(),
             directory: directory_of(root, item)?,
+            original: None,
             disk: disk_root(root, item.kind.disk.as_ref())?,
             bytes: (mebibytes.to_f64() * f64::from(1 << 20)) as u64,
         })
@@ -81,7 +85,7 @@ impl VolumeLocation {
 
     /// Makes [`save`] archive the files in `directory` under this volume's name.
     pub fn read_from(&mut self, directory: PathBuf) {
-        self.directory = directory;
+        self.original = Some(std::mem::replace(&mut self.directory, directory));
     }
 
     /// Whether the volume has no files.
@@ -102,7 +106,14 @@ pub fn save(volumes: &[VolumeLocation], sink: impl Write) -> io::Result<()> {
     let directories = volumes
         .iter()
         .map(|one| (one.name.clone(), one.directory.clone()));
-    pack(&Vec::from_iter(directories), sink)
+    let originals = volumes
+        .iter()
+        .filter_map(|one| Some((one.name.clone(), one.original.clone()?)));
+    pack_copies(
+        &Vec::from_iter(directories),
+        &BTreeMap::from_iter(originals),
+        sink,
+    )
 }
 
 /// An archive that is fully unpacked on disk, but not yet moved into its volumes. It is staged

@@ -9,7 +9,7 @@
 mod pack;
 mod unpack;
 
-pub use pack::pack;
+pub use pack::{pack, pack_copies};
 pub use unpack::{Target, unpack};
 
 use crate::digest::Hasher;

@@ -40,15 +40,40 @@ const ID_MAX: u32 = 0o777_7777;
 /// # Errors
 /// If a file cannot be read, something is mounted in a volume, or `sink` fails.
 pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
+    pack_copies(volumes, &BTreeMap::new(), sink)
+}
+
+/// As [`pack`], where some directories are copies that a backup's command has made. `originals` has
+/// the volume's own directory for the name of each such copy.
+///
+/// The command may have run as root, unlike the program. So the copy gets the owner and the mode of
+/// the original, and that owner also gets the files of the command's user.
+///
+/// # Errors
+/// As [`pack`].
+pub fn pack_copies(
+    volumes: &[(String, PathBuf)],
+    originals: &BTreeMap<String, PathBuf>,
+    sink: impl Write,
+) -> io::Result<()> {
     let hasher = Hasher::new();
     let mut packer = Packer {
         out: Hashing { sink, hasher },
         name: Vec::new(),
         links: BTreeMap::new(),
         links_bytes: 0,
+        original: None,
         buffer: vec![0; 2 * ATTRIBUTE_BYTES_MAX],
     };
     for (name, directory) in volumes {
+        packer.original = match originals.get(name) {
+            Some(original) => Some(Original {
+                found: original.metadata()?,
+                copied_by: directory.metadata()?.uid(),
+                name: format!("{name}/").into_bytes(),
+            }),
+            None => None,
+        };
         // A volume's directory is created only when its first task starts. Archive an unused volume
         // as an empty directory.
         if !directory.try_exists()? {
@@ -102,7 +127,17 @@ impl Records {
     }
 }
 
+/// The volume's directory, while a copy of it is packed.
+struct Original {
+    found: Metadata,
+    /// The user who has created the copy.
+    copied_by: u32,
+    /// The directory's name in the archive.
+    name: Vec<u8>,
+}
+
 struct Packer<W> {
+    original: Option<Original>,
     out: Hashing<W>,
     /// The name of the current file in the archive.
     name: Vec<u8>,
@@ -249,9 +284,19 @@ impl<W: Write> Packer<W> {
         let mut own = header(&self.name, kind, size);
         let short = &link[..link.len().min(NAME_BYTES)];
         own.as_old_mut().linkname[..short.len()].copy_from_slice(short);
-        own.set_mode(found.mode() & 0o7777);
-        own.set_uid(found.uid().into());
-        own.set_gid(found.gid().into());
+        let (mode, uid, gid) = match &self.original {
+            Some(original) if original.name == self.name => {
+                let top = &original.found;
+                (top.mode(), top.uid(), top.gid())
+            }
+            Some(original) if original.copied_by == found.uid() => {
+                (found.mode(), original.found.uid(), original.found.gid())
+            }
+            _ => (found.mode(), found.uid(), found.gid()),
+        };
+        own.set_mode(mode & 0o7777);
+        own.set_uid(uid.into());
+        own.set_gid(gid.into());
         own.set_mtime(found.mtime().try_into().unwrap_or(0));
         own.set_cksum();
         for (key, text) in [("path", &self.name[..]), ("linkpath", link)] {
@@ -259,7 +304,7 @@ impl<W: Write> Packer<W> {
                 records.add(key, text);
             }
         }
-        for (key, id) in [("uid", found.uid()), ("gid", found.gid())] {
+        for (key, id) in [("uid", uid), ("gid", gid)] {
             if id > ID_MAX {
                 records.add(key, id.to_string());
             }
