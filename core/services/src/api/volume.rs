@@ -33,6 +33,8 @@ pub struct VolumeView {
     pub definition: Arc<Definition>,
     /// The actual sizes of the volumes, in MiB. Empty until a task has used them.
     pub sizes: Vec<Scalar>,
+    /// The number of the instance that has or had these volumes, if it had one.
+    pub number: Option<u32>,
     /// Whether the volumes are attached, kept, replaced or spare.
     pub state: VolumeState,
     /// The agent that has the volumes.

@@ -150,10 +150,12 @@ impl Backups {
     /// Names the newest backup of the app's earlier volumes, if `chosen` is of an attached one. An
     /// app that has started empty soon has a backup of its own, which lacks the earlier data.
     pub fn earlier_data(&self, chosen: &Backup, now: Moment) -> Option<String> {
-        if !self.is_of_attached_volume(chosen) {
+        let app = &chosen.app_id;
+        // With several instances, an earlier volume may have belonged to another one.
+        let attached = self.volumes.iter().filter(|one| one.app_id == *app);
+        if !self.is_of_attached_volume(chosen) || attached.count() > 1 {
             return None;
         }
-        let app = &chosen.app_id;
         let earlier = (self.of_app(app)).filter(|one| !self.is_of_attached_volume(one));
         let newest = earlier.max_by_key(|one| one.taken_at)?;
         Some(format!(

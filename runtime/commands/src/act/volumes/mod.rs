@@ -154,6 +154,9 @@ struct Steps {
 struct Volume {
     id: String,
     app_id: String,
+    /// The instance's number, if its app has an identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    number: Option<u32>,
     /// `used`, `idle`, `kept`, `replaced`, `lost`, `unknown`, `creating` or `spare`.
     state: String,
     agent_id: String,
@@ -461,11 +464,15 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
     }
     let head = |title| Head {
         title,
-        is_number: matches!(title, "SIZE" | "USED"),
+        is_number: matches!(title, "SIZE" | "USED" | "NUMBER"),
     };
-    let heads = ["APP", "STATE", "AGENT", "SIZE", "USED", "KEPT UNTIL", "ID"].map(head);
+    let has_numbers = all.iter().any(|one| one.number.is_some());
+    let mut heads = vec!["APP", "STATE", "AGENT", "SIZE", "USED", "KEPT UNTIL"];
+    heads.extend(has_numbers.then_some("NUMBER"));
+    heads.push("ID");
+    let heads = heads.into_iter().map(head).collect();
     // Do not fit the table to the terminal, since a truncated id would be useless.
-    let mut table = Table::new(heads.to_vec(), None, session.around.has_colour);
+    let mut table = Table::new(heads, None, session.around.has_colour);
     let now = session.now();
     let names = host_names(session);
     let rows = all.iter().map(|one| {
@@ -478,16 +485,18 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
         let app = one.app_id.clone();
         let id = one.id.clone();
         let name = names.get(&one.agent_id).cloned();
-        let texts = [
+        let number = one.number.map_or("-".into(), |number| number.to_string());
+        let mut texts = vec![
             app,
             one.state.clone(),
             name.unwrap_or_else(|| one.place()),
             mib(size * 1000),
             one.used(),
             until,
-            id,
         ];
-        texts.map(|text| Cell::new(text, tone)).to_vec()
+        texts.extend(has_numbers.then_some(number));
+        texts.push(id);
+        Vec::from_iter(texts.into_iter().map(|text| Cell::new(text, tone)))
     });
     Ok(table.write(session.around.out, rows.collect())?)
 }

@@ -62,6 +62,7 @@ fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role, measured: &Meas
     };
     json.put("id", &*view.key);
     json.put("appId", app.id.as_str());
+    json.put_some("number", view.number.filter(|_| app.naming.has_identity));
     json.put("state", state);
     json.put("agentId", view.agent_id.as_str());
     json.put("host", agent.map(|agent| &agent.hostname));

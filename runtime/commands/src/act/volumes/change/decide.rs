@@ -80,9 +80,14 @@ impl<'c> Changer<'c, '_, '_> {
         let is_unknown = taken[0].state == "unknown";
         // If a volume in the state `unknown` is recovered for an app that has an instance without a
         // volume, replace nothing. The app's existing volumes may belong to its other instances.
-        let replaced = match is_unknown && named.is_empty() && self.lacks_volume(app) {
-            true => Vec::new(),
-            false => self.replaced(app, named, taken.len())?,
+        let replaced = if named.is_empty() && is_unknown && self.lacks_volume(app) {
+            Vec::new()
+        } else if named.is_empty() && taken.iter().all(|one| one.number.is_some()) {
+            let mut own = attached(self.all, app);
+            own.retain(|current| taken.iter().any(|one| one.number == current.number));
+            own
+        } else {
+            self.replaced(app, named, taken.len())?
         };
         if replaced.iter().any(|one| one.task_id.is_some()) {
             self.require_agents_of(&taken)?;
@@ -91,6 +96,14 @@ impl<'c> Changer<'c, '_, '_> {
         let mut effects = Vec::from_iter(taken.iter().map(returns));
         if is_unknown {
             effects.push(format!("The other unknown volumes of {app} are kept."));
+            let is_numbered = |one: &Volume| one.app_id == *app && one.number.is_some();
+            if replaced.is_empty() && taken[0].number.is_none() && self.all.iter().any(is_numbered)
+            {
+                effects.push(String::from(
+                    "Its number is unknown, so it gets the lowest free one. Recover such volumes \
+                     in the order of their numbers.",
+                ));
+            }
         } else if let Some(latest) = taken[0].kept_since {
             let since = latest.near(self.session.now());
             effects.push(if taken[0].state == "lost" {
