@@ -16,7 +16,7 @@ use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
 use tepui_export::{Agent, AgentState, Apps, Export, Framework, Scheduler};
 use tepui_services::{Config, Reclaim};
-use tepui_workload::{Defaults, SecretVersions};
+use tepui_workload::SecretVersions;
 
 /// The simulated time, in seconds, at which the history begins. The initial apps have started by
 /// then.
@@ -130,7 +130,6 @@ fn scheduler(rng: &mut Rng) -> Framework {
         framework: Some(info.clone()),
         keep_volumes: Duration::from_secs(pick(rng, &[0, 86_400, 86_400])),
         reclaim: pick(rng, &[Reclaim::Always, Reclaim::Never]),
-        defaults: pick(&mut rng.fork("defaults"), &[Defaults::V0_3, Defaults::V0_4]),
         ..Config::default()
     };
     info.id = FrameworkId::new("marathon").ok();

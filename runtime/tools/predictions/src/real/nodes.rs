@@ -100,7 +100,6 @@ impl Nodes {
             format!("--mesos_role={ROLE}"),
             format!("--keep_volumes={}secs", config.keep_volumes.as_secs()),
             format!("--reclaim_volumes={}", config.reclaim == Reclaim::Always),
-            format!("--defaults={}", config.defaults),
             "--mesos_user=root".into(),
         ]);
         nodes.spawn(&mut service, "service");
