@@ -1,31 +1,36 @@
 //! Instances with an identity, and the names on the cluster network. The clustered programs run
 //! from the definitions in their guide.
 
+mod power;
+
 use crate::support::needs::{apart, available, is_root};
 use crate::support::until;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use tepui_testkit::support::mesh::{self, Mesh};
 
 const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/apps/clustered.md");
 
-/// Makes the rerun in new namespaces include a test that runs only on demand.
-const ON_DEMAND: &str = r#"set -- "$@" --include-ignored"#;
-
-/// A clustered program, with the shell commands of its client.
+/// A clustered program, with shell commands for its client and its members.
 struct Program {
     id: &'static str,
     /// Stores the number `$n`, and succeeds only if the program has confirmed that.
     write: &'static str,
     /// Prints all stored numbers.
     list: &'static str,
+    /// In a member, prints the numbers in that member's own copy of the data.
+    list_own: &'static str,
+    /// In a member, succeeds if that member is the leader.
+    leads: &'static str,
 }
 
 const ETCD: Program = Program {
     id: "/shop/etcd",
     write: "etcdctl --endpoints etcd:2379 put $n $n",
     list: "etcdctl --endpoints etcd.shop.tepui.internal:2379 get --prefix '' --keys-only",
+    list_own: "etcdctl get --consistency=s --prefix '' --keys-only",
+    leads: "curl -s 127.0.0.1:2379/metrics | grep -qx 'etcd_server_is_leader 1'",
 };
 
 const RABBITMQ: Program = Program {
@@ -34,10 +39,14 @@ const RABBITMQ: Program = Program {
 channel = pika.BlockingConnection(pika.URLParameters('amqp://shop:test@mq')).channel()
 channel.queue_declare('q', durable=True, arguments={'x-queue-type': 'quorum'})
 channel.confirm_delivery()
-channel.basic_publish('', 'q', '$n', mandatory=True)""#,
+channel.basic_publish('', 'q', 'number=$n;', mandatory=True)""#,
     list: r#"timeout 60 /usr/bin/python3 -c "import pika
 channel = pika.BlockingConnection(pika.URLParameters('amqp://shop:test@mq')).channel()
-while body := channel.basic_get('q')[2]: print(body.decode())""#,
+while body := channel.basic_get('q')[2]: print(body.decode()[7:-1])""#,
+    // Every member forwards reads to the leader, so search the member's files instead.
+    list_own: r"grep -rahoE 'number=[0-9]+;' data/ | tr -dc '0-9\n'",
+    leads: "HOME=$PWD /usr/lib/rabbitmq/bin/rabbitmqctl -q list_queues leader | \
+        grep -qx $RABBITMQ_NODENAME",
 };
 
 const PATRONI: Program = Program {
@@ -45,6 +54,8 @@ const PATRONI: Program = Program {
     write: r#"timeout 20 psql "$PG" -c "create table if not exists t (n int);
 insert into t values ($n)""#,
     list: r#"psql "$PG" -Atc "select n from t""#,
+    list_own: "PGPASSWORD=test psql -h 127.0.0.1 -U postgres -Atc 'select n from t'",
+    leads: "curl -sf 127.0.0.1:8008/primary",
 };
 
 #[test]
@@ -62,13 +73,23 @@ fn tasks_see_their_own_names() {
 }
 
 #[test]
-fn etcd_keeps_its_writes() {
+fn a_number_follows_its_volume() {
     if is_root()
         && mesh::is_supported()
-        && available(&["etcd", "etcdctl", "getent"])
+        && available(&["getent"])
+        && apart(module_path!(), "a_number_follows_its_volume", "")
+    {
+        Mesh::run(2, |mesh| move_and_restore_the_lowest_number(mesh));
+    }
+}
+
+#[test]
+fn etcd_keeps_its_writes() {
+    if power::is_possible()
+        && available(&["etcd", "etcdctl", "getent", "curl"])
         && apart(module_path!(), "etcd_keeps_its_writes", "")
     {
-        Mesh::run(3, |mesh| {
+        power::run_mesh(|mesh| {
             deploy_from_guide(mesh, &ETCD);
             each_instance_has_dns_names(mesh);
             no_confirmed_write_is_lost(mesh, &ETCD);
@@ -79,8 +100,8 @@ fn etcd_keeps_its_writes() {
 #[test]
 #[ignore = "takes minutes, and needs rabbitmq-server and python3-pika"]
 fn rabbitmq_keeps_its_messages() {
-    if apart(module_path!(), "rabbitmq_keeps_its_messages", ON_DEMAND) {
-        Mesh::run(3, |mesh| {
+    if power::is_possible() && apart(module_path!(), "rabbitmq_keeps_its_messages", "") {
+        power::run_mesh(|mesh| {
             set_secret(mesh, "shop/mq-cookie");
             set_secret(mesh, "shop/mq-password");
             deploy_from_guide(mesh, &RABBITMQ);
@@ -92,8 +113,8 @@ fn rabbitmq_keeps_its_messages() {
 #[test]
 #[ignore = "takes minutes, and needs etcd-server, postgresql and patroni"]
 fn patroni_keeps_its_rows() {
-    if apart(module_path!(), "patroni_keeps_its_rows", ON_DEMAND) {
-        Mesh::run(3, |mesh| {
+    if power::is_possible() && apart(module_path!(), "patroni_keeps_its_rows", "") {
+        power::run_mesh(|mesh| {
             set_secret(mesh, "shop/pg-password");
             deploy_from_guide(mesh, &ETCD);
             deploy_from_guide(mesh, &PATRONI);
@@ -178,7 +199,85 @@ fn a_volume_alone_gives_a_stable_host_name(mesh: &Mesh) {
     assert_eq!(found.unwrap(), own.to_string());
 }
 
-/// Writes throughout a rolling update and the loss of a host.
+/// A running instance of an app with an identity and a volume.
+#[derive(Debug, PartialEq)]
+struct Member {
+    task: String,
+    host: usize,
+    volume: String,
+}
+
+/// Waits until the app has `N` healthy instances and no deployment. Returns them by number.
+fn members<const N: usize>(mesh: &Mesh, id: &str) -> [Member; N] {
+    until("each number has a healthy instance", || {
+        let app = mesh.get(&format!("/v2/apps{id}?embed=apps.tasks&embed=tepui"));
+        let tasks = app["app"]["tasks"].as_array()?;
+        if tasks.len() != N || app["app"]["deployments"] != json!([]) {
+            return None;
+        }
+        let volumes = mesh.get("/v2/volumes");
+        let member = |number: usize| {
+            let has_number = |task: &&Value| task["tepui"]["identity"]["number"] == number;
+            let task = tasks.iter().find(has_number)?;
+            if task["state"] != "TASK_RUNNING" || task["healthCheckResults"][0]["alive"] != true {
+                return None;
+            }
+            let mut volumes = volumes["volumes"].as_array()?.iter();
+            let volume = volumes.find(|volume| volume["taskId"] == task["id"])?;
+            let mut hosts = mesh.cluster.hosts.iter();
+            Some(Member {
+                task: task["id"].as_str()?.to_owned(),
+                host: hosts.position(|host| task["host"] == *host.ip)?,
+                volume: volume["id"].as_str()?.to_owned(),
+            })
+        };
+        let all: Option<Vec<Member>> = (0..N).map(member).collect();
+        all?.try_into().ok()
+    })
+}
+
+/// The lowest number is the hard case, because a plain scale-down would stop the highest.
+fn move_and_restore_the_lowest_number(mesh: &Mesh) {
+    let id = "/shop/kv";
+    let command = "echo $TEPUI_INSTANCE_NAME >> data/starts; touch started; exec sleep 600";
+    let mut app = mesh.app(id, 0, command);
+    app["constraints"] = json!([]);
+    app["instances"] = json!(2);
+    app["stableIdentity"] = json!(true);
+    app["volumes"] = json!([{ "path": "data", "size": 10 }]);
+    app["healthChecks"] = json!([{
+        "protocol": "COMMAND", "command": { "value": "test -e started" },
+        "delaySeconds": 0, "intervalSeconds": 1,
+    }]);
+    deploy(mesh, &app.to_string());
+    let [original, bystander] = members(mesh, id);
+    let run = |member: &Member, command| inside(mesh, &member.task, command).unwrap();
+
+    let target = 1 - original.host;
+    let to = format!("--to={}", mesh.cluster.hosts[target].ip);
+    let cluster = &mesh.cluster;
+    cluster.says(&["volumes", "move", &original.volume, &to, "--yes"]);
+    let [moved, other] = members(mesh, id);
+    assert_eq!(other, bystander);
+    assert_eq!(moved.host, target);
+    assert_eq!(run(&moved, "cat data/starts"), "kv-0\nkv-0");
+    let lookup = "getent hosts kv-0 | cut -d ' ' -f 1";
+    let address = run(&moved, lookup);
+    until("the name leads to the moved instance", || {
+        (run(&bystander, lookup) == address).then_some(())
+    });
+
+    cluster.says(&["volumes", "backup", id]);
+    run(&moved, "echo damaged > data/starts");
+    let replace = format!("--replace={}", moved.volume);
+    cluster.says(&["volumes", "restore", id, &replace, "--yes"]);
+    let [restored, other] = members(mesh, id);
+    assert_eq!(other, bystander);
+    assert_ne!(restored.volume, moved.volume);
+    assert_eq!(run(&restored, "cat data/starts"), "kv-0\nkv-0\nkv-0");
+}
+
+/// Writes throughout a rolling update, a power cut of the leader's host, and that host's return.
 fn no_confirmed_write_is_lost(mesh: &mut Mesh, program: &Program) {
     let write = program.write;
     let command = format!(
@@ -195,14 +294,40 @@ fn no_confirmed_write_is_lost(mesh: &mut Mesh, program: &Program) {
     mesh.cluster
         .says(&["restart", program.id, "--yes", "--timeout=6m"]);
     until_more_is_confirmed(mesh);
-    mesh.cut_off(2);
-    let confirmed = until_more_is_confirmed(mesh);
-    let stored = until("the program lists its data", || {
-        inside(mesh, "/shop/client", program.list)
+
+    let before: [Member; 3] = members(mesh, program.id);
+    let leader = until("a member leads", || {
+        let leads = |member: &Member| inside(mesh, &member.task, program.leads).is_some();
+        before.iter().position(leads)
     });
-    let stored: BTreeSet<&str> = stored.lines().collect();
-    let lost = confirmed.iter().filter(|n| !stored.contains(n.as_str()));
-    assert_eq!(Vec::from_iter(lost), Vec::<&String>::new());
+    power::cut(&mut mesh.cluster, before[leader].host);
+    let confirmed = until_more_is_confirmed(mesh);
+    assert_stored(mesh, "/shop/client", program.list, &confirmed);
+
+    power::restore(&mut mesh.cluster, before[leader].host);
+    let after: [Member; 3] = until("the instance is replaced", || {
+        let now = members(mesh, program.id);
+        (now[leader].task != before[leader].task).then_some(now)
+    });
+    let confirmed = until_more_is_confirmed(mesh);
+    for (number, (old, new)) in before.iter().zip(&after).enumerate() {
+        assert_eq!((old.host, &old.volume), (new.host, &new.volume));
+        assert_eq!(old.task == new.task, number != leader, "{old:?} {new:?}");
+        assert_stored(mesh, &new.task, program.list_own, &confirmed);
+    }
+    assert_stored(mesh, "/shop/client", program.list, &confirmed);
+}
+
+/// Waits until the command `list` prints the last confirmed write, and checks that it prints all.
+fn assert_stored(mesh: &Mesh, task: &str, list: &str, confirmed: &[String]) {
+    let last = confirmed.last().unwrap();
+    let stored = until(&format!("{task} lists the write {last}"), || {
+        let stored = inside(mesh, task, list)?;
+        let stored: BTreeSet<String> = stored.lines().map(str::to_owned).collect();
+        stored.contains(last).then_some(stored)
+    });
+    let lost: Vec<_> = confirmed.iter().filter(|n| !stored.contains(*n)).collect();
+    assert!(lost.is_empty(), "{task} lacks {lost:?}");
 }
 
 /// Waits for some further writes, and returns all confirmed ones.

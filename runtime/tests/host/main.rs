@@ -36,6 +36,7 @@ mod networks;
 mod options;
 mod output;
 mod package;
+mod programs;
 mod pulls;
 mod restarts;
 mod revocable;
