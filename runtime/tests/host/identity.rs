@@ -21,7 +21,7 @@ struct Program {
     list: &'static str,
     /// In a member, prints the numbers in that member's own copy of the data.
     list_own: &'static str,
-    /// In a member, succeeds if that member is the leader.
+    /// In a member, succeeds if that member is the leader, and another member could replace it.
     leads: &'static str,
 }
 
@@ -55,7 +55,8 @@ const PATRONI: Program = Program {
 insert into t values ($n)""#,
     list: r#"psql "$PG" -Atc "select n from t""#,
     list_own: "PGPASSWORD=test psql -h 127.0.0.1 -U postgres -Atc 'select n from t'",
-    leads: "curl -sf 127.0.0.1:8008/primary",
+    // Only a synchronous standby can take over, and a new primary takes a while to choose one.
+    leads: "curl -sf 127.0.0.1:8008/primary && curl -s 127.0.0.1:8008/cluster | grep sync_standby",
 };
 
 #[test]

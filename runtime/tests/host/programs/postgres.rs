@@ -39,6 +39,7 @@ fn postgres_keeps_its_rows() {
         site.deploy(&json!({
             "id": "/shop/client", "image": app.definition["image"], "cpus": 0.1, "mem": "64Mi",
             "cmd": "while sleep 0.5; do psql -c 'select pg_sleep(3600)'; done",
+            "volumes": [{ "path": "/var/lib/postgresql", "size": "1Mi" }],
             "env": {
                 "PGHOST": "db", "PGUSER": "postgres", "PGPASSWORD": "test",
                 "PGCONNECT_TIMEOUT": "3",
