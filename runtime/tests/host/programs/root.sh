@@ -1,6 +1,6 @@
 #!/bin/sh
-# Creates the root file system of the program $1 in the directory $2. Installs the program's packages
-# unless the directory already has them, and then runs its setup.sh. Needs root and mmdebstrap.
+# Creates the root file system of the program $1 in the directory $2. Installs the packages unless
+# the directory already has them, and then runs the program's setup.sh. Needs root and mmdebstrap.
 set -eu
 sources=$(dirname "$0")/$1 root=$2
 release=trixie
