@@ -37,6 +37,7 @@ mod networks;
 mod options;
 mod output;
 mod package;
+mod programs;
 mod pulls;
 mod restarts;
 mod revocable;
