@@ -53,7 +53,9 @@ start_services() {
       echo 10.77.0.4 registry.example ca.example >>/etc/hosts
       echo 10.77.0.1 shop.example site1.example site2.example site3.example >>/etc/hosts'
   done
-  for file in "$here"/{*.py,*.yaml,push-images}; do put 4 "$file" "/srv/trial/${file##*/}"; done
+  for file in "$here"/{*.py,*.yaml,push-images,../registry.sh}; do
+    put 4 "$file" "/srv/trial/${file##*/}"
+  done
   printf '%s\n' 'version: 0.1' 'http: {addr: ":5000"}' \
     'storage: {filesystem: {rootdirectory: /srv/images}}' |
     outside tee registry.yml >/dev/null
