@@ -39,9 +39,9 @@ start_outside() {
 # credential NAME: prints the kernel argument that passes the standard input to systemd.
 credential() { echo "systemd.set_credential_binary=$1:$(base64 -w 0)"; }
 
-# These kernel arguments save time on an emulated CPU, or allow for its slowness.
+# These kernel arguments save time on an emulated CPU.
 for_emulation='mitigations=off norandmaps init_on_alloc=0 cryptomgr.notests nowatchdog tsc=reliable'
-for_emulation+=' systemd.default_timeout_start_sec=600 systemd.ssh_auto=no'
+for_emulation+=' systemd.ssh_auto=no'
 for_emulation+=$(printf ' systemd.mask=%s' ldconfig.service systemd-binfmt.service timers.target \
   serial-getty@ttyS0.service apparmor.service)
 
@@ -59,7 +59,9 @@ machine_start() {
     "Address=fd77::$1/64" 'Gateway=10.77.0.254' 'DNS=10.77.0.4' |
     credential network.network.50-trial)"
   # With `snapshot`, QEMU writes to a temporary file, which outlives a reboot of the machine.
-  (TMPDIR=$HOSTS_DIR qemu-system-x86_64 -accel tcg -cpu Westmere -m 3G -nodefaults \
+  # With `-icount`, a busy machine's clock counts instructions, so that the deadlines of Tepui and of
+  # the guides do not depend on the speed of the emulation. The clocks drift apart by minutes.
+  (TMPDIR=$HOSTS_DIR qemu-system-x86_64 -accel tcg -icount shift=1 -m 3G -nodefaults \
     -display none -serial "file:$HOSTS_DIR/host$1.console" -device virtio-rng-pci \
     -kernel "$files/vmlinuz" -append "$arguments" \
     -drive "file=$files/disk,format=raw,if=none,id=disk,snapshot=on" \
