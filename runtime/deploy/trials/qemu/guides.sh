@@ -31,7 +31,8 @@ block() {
     !in_code && /^#/ { sub(/^#+ /, ""); in_section = $0 == title }
     in_code && in_section && count == number' "$hosts_top/runtime/docs/$1")
   [ -n "$text" ] || fail "$1 has no block ${3:-1} under the heading $2"
-  echo "${text//10.0.0./10.77.0.}"
+  text=${text//10.0.0./10.77.0.}
+  echo "${text//2001:db8::/fd77::}"
 }
 
 # run_script HOST SCRIPT: each script runs in a new shell, so it gets the tutorial's variable again.
