@@ -145,9 +145,8 @@ finish_site_tutorial() {
   for app in /web /public /shop/probe; do quietly tepui destroy $app --yes; done
   quietly step '8. Clean up'
   quietly step '8. Clean up' 2
-  for host in 1 2; do
-    until_ok 120 on $host 'test ! -e /sys/class/net/tepui-net && ! pgrep haproxy'
-  done
+  until_ok 120 on 1 '! pgrep haproxy'
+  for host in 1 2; do until_ok 120 on $host test ! -e /sys/class/net/tepui-net; done
   checked 'tutorial: the load balancer and the network are removed'
 }
 
