@@ -37,7 +37,7 @@ use tepui_mesos::v1;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Replaces [`START_TIMEOUT`] if the image's files are copied into a new volume first.
-const SEEDING_TIMEOUT: Duration = Duration::from_mins(30);
+const SEEDING_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// How often the thread that starts a container checks whether the start has been cancelled.
 const STOP_POLL: Timespec = Timespec {
