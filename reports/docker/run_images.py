@@ -166,6 +166,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="images-", dir="/var/tmp") as top:
         os.chmod(top, 0o755)
         registry = Processes(found["docker-registry"], Path(top) / "registry")
+        # Its default prefix begins with that of Docker, whose removal would then include it.
+        registry.prefix = f"{Path(top).name}-registry"
         registry.directory.mkdir()
         with removing(registry):
             megabytes = push_images(registry, found["busybox"])
