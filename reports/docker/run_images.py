@@ -135,8 +135,8 @@ def push_images(registry: Processes, busybox: Path) -> int:
 
 def row(name: str, tepui: list[float], docker: list[float]) -> str:
     def times(samples: list[float]) -> str:
-        low, middle, high = (figure(pick(samples), 2) for pick in [min, median, max])
-        return f"{middle} | {low} to {high}"
+        low, high = figure(min(samples), 2), figure(max(samples), 2)
+        return f"{figure(median(samples), 2)} | {low} to {high}"
 
     ratio = figure(median(docker) / median(tepui), 2)
     return f"| {name} | {times(tepui)} | {times(docker)} | {ratio} | {ROWS[name][3]} |"

@@ -41,7 +41,10 @@ fn the_sources_of_a_report_affect_only_the_reports_that_use_them() {
         affected("reports/src/commands/growth/deleted.rs"),
         "growth, plan-sizes"
     );
-    assert_eq!(affected("reports/nomad/systems.py"), "nomad, queue-cost");
+    assert_eq!(
+        affected("reports/nomad/systems.py"),
+        "docker, nomad, queue-cost"
+    );
     assert_eq!(
         affected("runtime/deploy/trials/hosts.sh"),
         "lost-host, network"

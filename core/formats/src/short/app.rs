@@ -162,8 +162,8 @@ impl Expanded {
     }
 
     fn health(&mut self, current: Option<&App>) {
-        const FORMS: &str = "write a path such as /health, the word tcp or image, {cmd: pg_isready}, \
-                             or {args: [redis-cli, ping]}";
+        const FORMS: &str = "write a path such as /health, the word tcp or image, \
+                             {cmd: pg_isready}, or {args: [redis-cli, ping]}";
         let Some(given) = self.take("health") else {
             return;
         };

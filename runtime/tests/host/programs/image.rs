@@ -54,7 +54,7 @@ impl Image {
             Some(directory) => PathBuf::from(directory).join(name),
             None => Path::new(SOURCES).join(name),
         };
-        // The copy belongs to root, whoever owns the source.
+        // The copy belongs to root, even if the source does not.
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::copy(&source, &file).unwrap_or_else(|error| panic!("{}: {error}", source.display()));
         fs::set_permissions(&file, Permissions::from_mode(0o755)).unwrap();
