@@ -137,6 +137,7 @@ pub(crate) fn own_inputs(report: &str) -> &'static [&'static str] {
             "runtime/deploy/release",
             "runtime/deploy/trials/hosts.sh",
             "runtime/deploy/trials/network",
+            "runtime/deploy/trials/registry.sh",
         ],
         "docker" => &["reports/docker", "reports/nomad"],
         "nomad" => &["reports/nomad"],
