@@ -74,7 +74,7 @@ pub(crate) const REPORTS: &[Entry] = &[
     entry(
         "network",
         10,
-        &[Script("runtime/deploy/trials/network/trial")],
+        &[Script("runtime/tests/trials/network/trial")],
     ),
     entry(
         "queue-cost",
@@ -114,7 +114,7 @@ pub(crate) fn module(report: &str) -> String {
 pub(crate) fn only_package(report: &str) -> Option<&'static str> {
     match report {
         "fuzz" => Some("runtime/fuzz"),
-        "predictions" => Some("runtime/tools/predictions"),
+        "predictions" => Some("runtime/testkit/predictions"),
         _ => None,
     }
 }
@@ -128,16 +128,16 @@ pub(crate) fn own_inputs(report: &str) -> &'static [&'static str] {
             "reports/lost-host",
             "runtime/deploy/package",
             "runtime/deploy/release",
-            "runtime/deploy/trials/hosts.sh",
+            "runtime/tests/trials/hosts.sh",
         ],
         "network" => &[
             "reports/lost-host/report.sh",
             "runtime/agent/network/tests",
             "runtime/deploy/package",
             "runtime/deploy/release",
-            "runtime/deploy/trials/hosts.sh",
-            "runtime/deploy/trials/network",
-            "runtime/deploy/trials/registry.sh",
+            "runtime/tests/trials/hosts.sh",
+            "runtime/tests/trials/network",
+            "runtime/tests/trials/registry.sh",
         ],
         "docker" => &["reports/docker", "reports/nomad"],
         "nomad" => &["reports/nomad"],

@@ -5,6 +5,6 @@ mod cli;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    tepui_node::http::version::set_commit(env!("TEPUI_COMMIT"));
+    tepui_process::http::version::set_commit(env!("TEPUI_COMMIT"));
     cli::main()
 }

@@ -17,7 +17,7 @@ use tepui_render::{Cell, Table};
 use tepui_testkit::client::Api;
 use tepui_testkit::cluster::{Cluster, Plan};
 use tepui_testkit::node::Node;
-use tepui_usage::{AppSample, History, InstanceSample, Period, Range};
+use tepui_usage_history::{AppSample, History, InstanceSample, Period, Range};
 
 /// The flags of the `graphs` report.
 #[derive(Args, Debug)]

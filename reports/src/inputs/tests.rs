@@ -46,7 +46,7 @@ fn the_sources_of_a_report_affect_only_the_reports_that_use_them() {
         "docker, nomad, queue-cost"
     );
     assert_eq!(
-        affected("runtime/deploy/trials/hosts.sh"),
+        affected("runtime/tests/trials/hosts.sh"),
         "lost-host, network"
     );
     assert_eq!(affected("runtime/fuzz/src/lib.rs"), "fuzz");
@@ -54,7 +54,7 @@ fn the_sources_of_a_report_affect_only_the_reports_that_use_them() {
     assert_eq!(affected("scenarios/log/b.yaml"), "swarm");
     assert_eq!(affected(PATCH), BUG);
     assert_eq!(affected("sim/mutants/b.patch"), "");
-    assert_eq!(affected("runtime/deploy/trials/ansible"), "");
+    assert_eq!(affected("runtime/tests/trials/ansible"), "");
 }
 
 #[test]

@@ -5,8 +5,8 @@ use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tepui_core::ids::AgentId;
-use tepui_node::http::client;
-use tepui_node::net::find::Masters;
+use tepui_process::http::client;
+use tepui_process::net::find::Masters;
 
 /// How long to wait for an agent's response at each of its possible addresses.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,8 +2,8 @@
 //! connections, so a request to it would wait for its whole timeout.
 
 use std::time::Duration;
-use tepui_node::http::client;
-use tepui_node::net::find::Masters;
+use tepui_process::http::client;
+use tepui_process::net::find::Masters;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 

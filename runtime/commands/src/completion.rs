@@ -236,13 +236,12 @@ fn names(
     }
     Ok(match kind {
         "TASK" => names!(tasks::KIND, tasks::KIND.name),
-        "AGENT" => names!(agents::KIND, |agent: &tepui_page::view::AgentRow| &*agent
+        "AGENT" => names!(agents::KIND, |agent: &tepui_ui::view::AgentRow| &*agent
             .hostname),
         "FRAMEWORK" => {
-            names!(
-                frameworks::KIND,
-                |found: &tepui_page::view::FrameworkRow| &*found.name
-            )
+            names!(frameworks::KIND, |found: &tepui_ui::view::FrameworkRow| {
+                &*found.name
+            })
         }
         "OFFER" => names!(offers::KIND, offers::KIND.name),
         _ => names!(roles::KIND, roles::KIND.name),

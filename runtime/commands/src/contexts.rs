@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tepui_node::cli;
-use tepui_node::disk::replaced;
-use tepui_node::net::find::Masters;
+use tepui_process::cli;
+use tepui_process::disk::replaced;
+use tepui_process::net::find::Masters;
 
 /// The default master, if no flag, context or variable specifies one.
 pub const HERE: &str = "127.0.0.1:5050";

@@ -87,8 +87,8 @@ impl From<Unreachable> for Failure {
     }
 }
 
-impl From<Failure> for tepui_node::cli::Failure {
+impl From<Failure> for tepui_process::cli::Failure {
     fn from(Failure { message, code }: Failure) -> Self {
-        tepui_node::cli::Failure { message, code }
+        tepui_process::cli::Failure { message, code }
     }
 }

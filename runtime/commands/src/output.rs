@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
-use tepui_node::cli::Failure;
-use tepui_node::http::client;
-use tepui_node::net::find::Masters;
-use tepui_page::encoded;
+use tepui_process::cli::Failure;
+use tepui_process::http::client;
+use tepui_process::net::find::Masters;
+use tepui_ui::encoded;
 use tokio::sync::{Notify, watch};
 
 /// The pause before a file that has not grown is read again.

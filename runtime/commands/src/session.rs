@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt::Arguments;
 use std::io::Read;
 use std::time::Duration;
-use tepui_page::time::Moment;
+use tepui_ui::time::Moment;
 
-pub use tepui_page::encoded;
+pub use tepui_ui::encoded;
 
 /// The path prefix of the API.
 pub const API: &str = "/tepui/v1/";

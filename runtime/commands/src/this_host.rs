@@ -5,7 +5,7 @@ use crate::contexts::HERE;
 use crate::text::command;
 use std::path::Path;
 use tepui_http::secure::Name;
-use tepui_node::cli::process::default_state_dir;
+use tepui_process::cli::process::default_state_dir;
 use tepui_security::directory::Directory;
 
 /// The advice for a host whose files are missing or cannot be read.

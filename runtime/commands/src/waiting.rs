@@ -7,13 +7,13 @@ use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::{Range, Ranges, Resource, Resources, Role, Value};
 use tepui_mesos::convert::framework;
 use tepui_mesos::v1;
-use tepui_node::cli::report;
-use tepui_node::net::find::Masters;
-use tepui_page::ASKS_FOR_LABEL;
-use tepui_page::encoded;
-use tepui_page::view::{Cause, Why};
 use tepui_plan::fit::explain::why_waiting;
 use tepui_plan::input::Wanted;
+use tepui_process::cli::report;
+use tepui_process::net::find::Masters;
+use tepui_ui::ASKS_FOR_LABEL;
+use tepui_ui::encoded;
+use tepui_ui::view::{Cause, Why};
 
 /// How long tasks must have waited for an offer before the command prints why they are waiting.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);

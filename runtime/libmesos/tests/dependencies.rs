@@ -26,7 +26,7 @@ fn dependencies(root: &'static str) -> BTreeSet<&'static str> {
 
 #[test]
 fn the_library_does_not_depend_on_the_core() {
-    assert!(dependencies("tepui-page").contains("tepui-core"));
+    assert!(dependencies("tepui-ui").contains("tepui-core"));
     let all = dependencies("tepui-libmesos");
     assert!(all.contains("tepui-mesos-v1"), "{all:?}");
     assert!(!all.contains("tepui-core"), "{all:?}");

@@ -4,9 +4,9 @@
 use crate::http::master::MasterHttp;
 use axum::extract::State;
 use axum::response::Response;
-use tepui_node::access::Caller;
-use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::json;
+use tepui_process::access::Caller;
+use tepui_process::http::refusal::IntoAnswer;
+use tepui_process::http::reply::json;
 use tepui_security::seal::secret_context;
 use tepui_security::secrets::{ACME_ACCOUNT, ACME_ACCOUNT_SECRET, Value};
 

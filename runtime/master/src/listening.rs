@@ -1,7 +1,7 @@
 //! Checks whether the leading replica of a scheduler still accepts connections.
 
 use tepui_core::master::{Input, LISTENS_WITHIN, MasterNode};
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 

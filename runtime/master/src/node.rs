@@ -25,13 +25,13 @@ use tepui_core::message::{agent, scheduler};
 use tepui_core::model::MasterInfo;
 use tepui_core::registry::snapshot::Frozen;
 use tepui_core::time::Now;
-use tepui_node::disk::{ReplacedFile, SavedMasters, Wal};
-use tepui_node::driver::{Ended, Handle, Ports};
-use tepui_node::net::Wire;
-use tepui_node::net::connection::{converse, converse_batching};
-use tepui_node::net::framing::FrameError;
-use tepui_node::net::masters::{ClusterIdentity, MasterLinks};
-use tepui_node::net::{Answers, FrameReader, Hello, Kind, Links};
+use tepui_process::disk::{ReplacedFile, SavedMasters, Wal};
+use tepui_process::driver::{Ended, Handle, Ports};
+use tepui_process::net::Wire;
+use tepui_process::net::connection::{converse, converse_batching};
+use tepui_process::net::framing::FrameError;
+use tepui_process::net::masters::{ClusterIdentity, MasterLinks};
+use tepui_process::net::{Answers, FrameReader, Hello, Kind, Links};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::{Notify, mpsc};
 
@@ -228,7 +228,7 @@ impl Ports<MasterNode> for MasterPorts {
     }
 
     fn persisted(&mut self) -> Result<Option<Input>, Ended> {
-        let failed = |error: tepui_node::disk::DiskError| Ended::Failed(error.to_string());
+        let failed = |error: tepui_process::disk::DiskError| Ended::Failed(error.to_string());
         let up_to = self.journal.durable().map_err(failed)?;
         if up_to > self.reported_log {
             self.reported_log = up_to;

@@ -16,10 +16,10 @@ use tepui_core::message::scheduler;
 use tepui_core::model::AgentInfo;
 use tepui_core::wire;
 use tepui_http::secure::{self, Arrival, Name};
-use tepui_node::access::{Caller, Credential, Denied, Gate, How, Identity};
-use tepui_node::cli::security;
-use tepui_node::driver::Handle;
-use tepui_node::net::{Hello, Kind};
+use tepui_process::access::{Caller, Credential, Denied, Gate, How, Identity};
+use tepui_process::cli::security;
+use tepui_process::driver::Handle;
+use tepui_process::net::{Hello, Kind};
 use tokio::sync::{Notify, watch};
 
 /// How often the security mode and the expiry of tokens are checked. Changes of the registry need
@@ -521,7 +521,7 @@ pub(crate) fn call(
 mod tests {
     use super::*;
     use std::net::IpAddr;
-    use tepui_node::access::{Audit, Identifying, IdentityProvider};
+    use tepui_process::access::{Audit, Identifying, IdentityProvider};
 
     /// Stands in for the identity provider of a master that `tepui init` created. Such a master is
     /// secure from the start, even while its registry is empty.

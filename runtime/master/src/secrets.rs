@@ -27,9 +27,9 @@ use tepui_http::secure::Name;
 use tepui_http::server::Routes;
 use tepui_mesos::secrets::names;
 use tepui_mesos::{protobuf, v1};
-use tepui_node::access::{Caller, Need};
-use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::{Parameters, empty, json, text};
+use tepui_process::access::{Caller, Need};
+use tepui_process::http::refusal::IntoAnswer;
+use tepui_process::http::reply::{Parameters, empty, json, text};
 use tepui_security::seal::{ClusterKey, secret_context};
 use tepui_security::secrets::{self as api, Delete, Fetch, List, Listed, Set, Value, Values};
 

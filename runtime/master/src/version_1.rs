@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Message, Status};
 use tepui_core::wire::VERSION;
-use tepui_node::net::Kind;
-use tepui_node::net::dial::CONNECT_TIMEOUT;
-use tepui_node::net::framing::opening_of_version_1;
+use tepui_process::net::Kind;
+use tepui_process::net::dial::CONNECT_TIMEOUT;
+use tepui_process::net::framing::opening_of_version_1;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 

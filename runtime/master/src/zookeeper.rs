@@ -10,7 +10,7 @@
 use crate::http::leader::{Leader, LeaderView};
 use std::time::Duration;
 use tepui_core::model::MasterInfo;
-use tepui_node::zookeeper::{Address, Node, PREFIX, node_json};
+use tepui_process::zookeeper::{Address, Node, PREFIX, node_json};
 use tokio::sync::watch;
 use zookeeper_client::{
     Acl, Acls, AuthId, Client, CreateMode, Error, EventType, OneshotWatcher, Permission,

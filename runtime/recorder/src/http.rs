@@ -9,8 +9,8 @@ use axum::routing::get;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
-use tepui_node::http::Routes;
-use tepui_node::http::reply;
+use tepui_process::http::Routes;
+use tepui_process::http::reply;
 
 /// Lists the segments. `ROUTE/NUMBER/OFFSET` returns a piece of segment `NUMBER`, starting at byte
 /// `OFFSET`.

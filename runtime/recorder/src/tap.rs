@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 use std::time::Duration;
 use tepui_core::time::{Now, Time};
-use tepui_node::driver::{Ended, Ports};
+use tepui_process::driver::{Ended, Ports};
 
 /// The maximum number of lines that are recorded per second. `LINE_CHARS_MAX` is the maximum number
 /// of characters recorded for each line.

@@ -17,7 +17,7 @@ use tepui_core::model::CommandInfo;
 use tepui_core::outbox::Outbox;
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::repeated::Repeated;
-use tepui_node::driver::{Driven, Ended, NodeLoop, Ports};
+use tepui_process::driver::{Driven, Ended, NodeLoop, Ports};
 
 fn again<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T, key: Option<Key>) -> T {
     let mut packer = Packer::new(key);

@@ -145,7 +145,7 @@ impl Writer {
         packer.directory = Some(Box::new(Directory::new(recording.directory, size)));
         let header = Header {
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            commit: tepui_node::http::version::commit().to_owned(),
+            commit: tepui_process::http::version::commit().to_owned(),
             role: recording.role.to_owned(),
             node: recording.node,
             started: wall(),

@@ -10,10 +10,10 @@ use tepui_core::scheduler::replicated::{
     Effect, Failure, Input, Recordable, Replicated, ReplicatedNode,
 };
 use tepui_core::time::Now;
-use tepui_node::driver::{Alarm, Clock, Ended, Event, Handle, NodeLoop, Ports};
-use tepui_node::net::dial::{Call, dial};
-use tepui_node::net::find::Masters;
-use tepui_node::net::{FrameRoom, Kind, Links};
+use tepui_process::driver::{Alarm, Clock, Ended, Event, Handle, NodeLoop, Ports};
+use tepui_process::net::dial::{Call, dial};
+use tepui_process::net::find::Masters;
+use tepui_process::net::{FrameRoom, Kind, Links};
 use tepui_recorder::{Recording, Tapped};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;

@@ -2,7 +2,7 @@
 
 use tepui_core::access::{Action, Object};
 use tepui_mesos::launch;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_workload::{ContainerKind, DefaultUser, TaskSpec};
 
 /// Checks that the caller may use the users, privileges, host paths and secrets that the tasks of

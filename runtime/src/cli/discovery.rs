@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tepui_commands::Reach;
 use tepui_discovery::{dns, haproxy};
-use tepui_node::cli::flags::{EndWithParent, Logging};
-use tepui_node::cli::process::{self, Signals};
-use tepui_node::cli::{Failure, logging};
+use tepui_process::cli::flags::{EndWithParent, Logging};
+use tepui_process::cli::process::{self, Signals};
+use tepui_process::cli::{Failure, logging};
 use tepui_security::directory::Directory;
 
 /// How often a managed load balancer checks that its agent still runs.
@@ -153,7 +153,7 @@ fn until_signal(
             tokio::spawn(follow_renewals(directory));
         }
         let stopped = async {
-            tepui_node::cli::notify::ready();
+            tepui_process::cli::notify::ready();
             signals.next().await
         };
         tokio::select! {

@@ -35,10 +35,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tepui_core::access::{Access, HostId};
 use tepui_master::cli::Member;
-use tepui_node::cli::Failure;
-use tepui_node::cli::process::{self, WorkDirLock};
-use tepui_node::disk::replaced;
-use tepui_node::http::secure::Name;
+use tepui_process::cli::Failure;
+use tepui_process::cli::process::{self, WorkDirLock};
+use tepui_process::disk::replaced;
+use tepui_process::http::secure::Name;
 
 /// The flag that selects a host's work directory.
 #[derive(Clone, Debug, Args)]

@@ -5,7 +5,7 @@ use clap::Args;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tepui_commands::Reach;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 use tepui_schedulers::marathon::import;
 
 #[derive(Debug, Args)]

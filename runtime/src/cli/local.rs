@@ -18,9 +18,9 @@ use tepui_agent::cli::detect;
 use tepui_agent::container::watchdog;
 use tepui_core::allocator::AgentOrder;
 use tepui_isolation::cgroup::Bounds;
-use tepui_node::cli::flags::Logging;
-use tepui_node::cli::process::{self, WorkDirLock};
-use tepui_node::cli::{Failure, logging, report};
+use tepui_process::cli::flags::Logging;
+use tepui_process::cli::process::{self, WorkDirLock};
+use tepui_process::cli::{Failure, logging, report};
 
 /// The port at which commands look for a master if none is given.
 const DEFAULT_PORT: u16 = 5050;

@@ -22,7 +22,7 @@ use tepui_commands::Scheduled;
 use tepui_commands::{daily, exec, execute};
 use tepui_discovery::dns::cluster as name_server;
 use tepui_isolation::launch::{HELPER, helper};
-use tepui_node::cli::{Failure, logging, report};
+use tepui_process::cli::{Failure, logging, report};
 use tepui_schedulers::cli as schedulers;
 
 /// Runs your apps and jobs on a cluster of Linux hosts. To try it on this host: tepui local

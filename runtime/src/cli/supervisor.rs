@@ -11,9 +11,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
-use tepui_node::cli::flags::EndWithParent;
-use tepui_node::cli::process::{Ending, Signals, TerminalSignals};
-use tepui_node::cli::{Failure, report};
+use tepui_process::cli::flags::EndWithParent;
+use tepui_process::cli::process::{Ending, Signals, TerminalSignals};
+use tepui_process::cli::{Failure, report};
 use tokio::process::Child;
 
 /// The pause between two checks whether the components have started.

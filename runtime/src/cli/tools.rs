@@ -4,7 +4,7 @@ use clap::Subcommand;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use tepui_commands::{Access, Reach, leader_page};
-use tepui_node::cli::process;
+use tepui_process::cli::process;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {

@@ -196,7 +196,7 @@ fn the_web_ui_follows_and_shows_what_it_has_missed() {
     let mut node = Command::new("node");
     let task = format!("http://{}/tepui/v1/tasks/{}/t", host.master(), framework.id);
     node.current_dir(env!("CARGO_MANIFEST_DIR"));
-    node.args(["tests/host/tail.mjs", "page/assets/tail.js", &task]);
+    node.args(["tests/host/tail.mjs", "ui/assets/tail.js", &task]);
     let _page = Running::start(node.arg(&shown), &host.path("page.log"));
     for lines in [1..=10, 11..=30_000] {
         let last = format!("\n{}\n", lines.end());

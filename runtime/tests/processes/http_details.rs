@@ -7,7 +7,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
-use tepui_node::net::framing::PREFACE;
+use tepui_process::net::framing::PREFACE;
 use tepui_testkit::http::{Connection, IN_JSON, JSON, Response};
 
 fn open(cluster: &Cluster) -> Connection {

@@ -8,9 +8,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Ballot, Message, Position};
-use tepui_node::net::Kind;
-use tepui_node::net::dial::connect;
-use tepui_node::net::framing::encode_frame;
+use tepui_process::net::Kind;
+use tepui_process::net::dial::connect;
+use tepui_process::net::framing::encode_frame;
 use tokio::io::AsyncWriteExt;
 
 /// Starts three masters that keep their marks, the files that reveal lost writes, in the cluster's

@@ -19,7 +19,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::{self, FrameworkNode};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire;
-use tepui_node::driver::{Driven, Ended, NodeLoop, Ports};
+use tepui_process::driver::{Driven, Ended, NodeLoop, Ports};
 use tepui_sim::framework::Framework;
 use tepui_sim::machine::Spec;
 use tepui_sim::node::NodeIndex;

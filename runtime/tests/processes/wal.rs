@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tepui_core::durable::WriteSequence;
 use tepui_core::journal;
 use tepui_core::wire;
-use tepui_node::disk::replaced::Content;
-use tepui_node::disk::{Marks, ReplacedFile, Wal, WalContents};
+use tepui_process::disk::replaced::Content;
+use tepui_process::disk::{Marks, ReplacedFile, Wal, WalContents};
 use tokio::sync::Notify;
 
 const SMALL: u64 = 4 << 10;

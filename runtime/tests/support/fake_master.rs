@@ -10,8 +10,8 @@ use tepui_core::model::{
     Capabilities, CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo, TaskState, TaskStatus, Wants,
 };
 use tepui_core::resources::{Resources, Role};
-use tepui_node::net::framing::encode_frame;
-use tepui_node::net::{FrameReader, FrameRoom, Kind};
+use tepui_process::net::framing::encode_frame;
+use tepui_process::net::{FrameReader, FrameRoom, Kind};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};

@@ -8,7 +8,7 @@ use tepui_core::resources::{Reservation, Resources, Role};
 use tepui_isolation::cgroup::Bounds;
 use tepui_mesos::convert::resources;
 use tepui_mesos::{json, v1};
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 
 /// How much memory is reserved for the host itself, as in Mesos. A host with less than 2 GiB
 /// reserves half of its memory instead.

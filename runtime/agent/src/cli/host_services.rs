@@ -15,7 +15,7 @@ use tepui_core::resources::{Range, Resources, Value};
 use tepui_http::BlockedAddresses;
 use tepui_isolation::network::Networks;
 use tepui_network::JOIN_NAME;
-use tepui_node::cli::security::Security;
+use tepui_process::cli::security::Security;
 
 pub(super) fn cluster_network(
     companions: Companions,

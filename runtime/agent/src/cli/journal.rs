@@ -8,8 +8,8 @@ use tepui_core::agent::Write;
 use tepui_core::durable::WriteSequence;
 use tepui_core::resources::Resources;
 use tepui_core::wire::DecodeError;
-use tepui_node::cli::Failure;
-use tepui_node::disk::{DiskError, Wal, WalContents, version_1};
+use tepui_process::cli::Failure;
+use tepui_process::disk::{DiskError, Wal, WalContents, version_1};
 use tokio::sync::Notify;
 
 /// The size in bytes of an agent's new journal file. The file grows when it is full.

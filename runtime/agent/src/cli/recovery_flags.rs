@@ -5,7 +5,7 @@ use std::time::Duration;
 use tepui_core::agent::{AgentNode, Checkpoint, Input, ReconfigurationPolicy, Write};
 use tepui_core::model::AgentInfo;
 use tepui_core::resources::Resources;
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 
 /// How many times, and at what interval, `--recover=cleanup` checks whether the agent has
 /// registered. If it finds no leader within half a minute, it kills the tasks anyway.

@@ -1,11 +1,11 @@
 //! What an agent does once it has started: it runs its node, and serves connections.
 
 use tepui_core::agent::{AgentNode, Input};
-use tepui_node::cli::process::{Ending, Signals};
-use tepui_node::driver::{Ended, Handle};
-use tepui_node::http;
-use tepui_node::net::listener::{Incoming, accept};
-use tepui_node::net::{FrameRoom, Hello};
+use tepui_process::cli::process::{Ending, Signals};
+use tepui_process::driver::{Ended, Handle};
+use tepui_process::http;
+use tepui_process::net::listener::{Incoming, accept};
+use tepui_process::net::{FrameRoom, Hello};
 use tokio::net::TcpListener;
 
 /// Runs the node until it stops or the process receives a signal.

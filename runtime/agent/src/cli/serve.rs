@@ -21,12 +21,12 @@ use std::time::Instant;
 use std::{fs, io};
 use tepui_core::agent::{AgentNode, Recovered, Write};
 use tepui_core::model::AgentInfo;
-use tepui_node::cli::process::{Signals, WorkDirLock};
-use tepui_node::cli::security::{Applicant, Part, Security};
-use tepui_node::cli::{Failure, exposure};
-use tepui_node::driver::{Clock, Ended, Handle, NodeLoop};
-use tepui_node::net::listener::listen;
-use tepui_node::node::fresh_rng;
+use tepui_process::cli::process::{Signals, WorkDirLock};
+use tepui_process::cli::security::{Applicant, Part, Security};
+use tepui_process::cli::{Failure, exposure};
+use tepui_process::driver::{Clock, Ended, Handle, NodeLoop};
+use tepui_process::net::listener::listen;
+use tepui_process::node::fresh_rng;
 use tepui_recorder::Tapped;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::Receiver;
@@ -93,7 +93,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let served = flags.limits.serve(router, flags.guard());
     let accepting = tokio::spawn(accept_all(listener, frames, served));
     tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
-    tepui_node::cli::notify::ready();
+    tepui_process::cli::notify::ready();
     // Spawn the loop as a tokio task, so that it shares a thread with the connections and executors
     // that wake it.
     let running = tokio::spawn(async move {

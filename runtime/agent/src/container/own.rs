@@ -28,7 +28,7 @@ use tepui_docker::Running;
 use tepui_isolation::cgroup::Group;
 use tepui_isolation::launch::first_pid;
 use tepui_mesos::v1;
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 use tokio::sync::watch;
 
 /// A task's container that was started.

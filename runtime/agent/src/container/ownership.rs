@@ -13,8 +13,8 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 use tepui_core::ids::ContainerId;
 use tepui_core::model::FrameworkInfo;
-use tepui_node::access::objects::{Owner, Work};
-use tepui_node::http::amounts::role_of;
+use tepui_process::access::objects::{Owner, Work};
+use tepui_process::http::amounts::role_of;
 
 /// The maximum size of the extended attribute that records a sandbox's owners. File systems such as
 /// ext4 store no more than this per file.

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tepui_isolation::network::Networks;
-use tepui_node::net::find::Masters;
+use tepui_process::net::find::Masters;
 
 /// The settings that all containers of an agent share.
 #[derive(Clone, Debug)]

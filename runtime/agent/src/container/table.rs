@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use tepui_core::executor::CommandExecutor;
 use tepui_core::ids::ContainerId;
 use tepui_isolation::cgroup::Group;
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 
 /// The stage that a container has reached.
 #[derive(Clone, Debug)]

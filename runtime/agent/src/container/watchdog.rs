@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tepui_core::agent::AgentNode;
 use tepui_isolation::network::{Networks, OwnChildren};
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 
 /// The process argument that selects the watchdog. The next argument is how many milliseconds to
 /// wait for an agent. The watchdog runs in the run directory.

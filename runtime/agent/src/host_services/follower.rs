@@ -12,7 +12,7 @@ use tepui_core::ids::AgentId;
 use tepui_core::model::{BalancerHost, HostAssignment, HostRef};
 use tepui_http::secure::Name;
 use tepui_network::{HostReport, Poll, Update};
-use tepui_node::cli::security;
+use tepui_process::cli::security;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -20,8 +20,8 @@ use tepui_mesos::convert::status::raw_exit_status;
 use tepui_mesos::media::{Media, RECORDIO, Refusal};
 use tepui_mesos::v1::agent::call::Type;
 use tepui_mesos::v1::agent::{Call, Response as Answer, response};
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::reply::empty;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::reply::empty;
 
 use call::{Part, part};
 use output::output;

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 use tepui_core::access::{Action, Object};
-use tepui_node::access::Caller;
-use tepui_node::http::file_query::{self, Portion};
-use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::{Parameters, json};
-use tepui_node::http::{download, ending};
+use tepui_process::access::Caller;
+use tepui_process::http::file_query::{self, Portion};
+use tepui_process::http::refusal::IntoAnswer;
+use tepui_process::http::reply::{Parameters, json};
+use tepui_process::http::{download, ending};
 
 /// The virtual path under which Mesos' tools read the agent's log.
 const LOG: &str = "/slave/log";

@@ -14,8 +14,8 @@ use tepui_mesos::convert::{framework, ids, status};
 use tepui_mesos::v1;
 use tepui_mesos::v1::agent::{call, response};
 use tepui_mesos::v1::executor_info::Type;
-use tepui_node::access::Caller;
-use tepui_node::http::tasks::task_to_v1;
+use tepui_process::access::Caller;
+use tepui_process::http::tasks::task_to_v1;
 
 /// All frameworks, the completed ones last.
 fn frameworks_of(history: &AgentHistory) -> impl Iterator<Item = (&FrameworkId, &FrameworkEntry)> {

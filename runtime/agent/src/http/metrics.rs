@@ -12,15 +12,15 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use tepui_core::model::TaskState;
 use tepui_core::resources::Resources;
-use tepui_node::access::Caller;
-use tepui_node::histogram::OF_AGENT;
-use tepui_node::http::metrics::{amount, of_host};
-use tepui_node::http::prometheus;
-use tepui_node::http::reply::{Parameters, json};
+use tepui_process::access::Caller;
+use tepui_process::histogram::OF_AGENT;
+use tepui_process::http::metrics::{amount, of_host};
+use tepui_process::http::prometheus;
+use tepui_process::http::reply::{Parameters, json};
 
 /// Handles `/metrics/snapshot`.
 pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
-    if let Some(refused) = tepui_node::http::reply::bad_timeout(&asked) {
+    if let Some(refused) = tepui_process::http::reply::bad_timeout(&asked) {
         return refused;
     }
     json(&all(&agent).await, asked.jsonp())

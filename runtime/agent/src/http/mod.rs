@@ -39,11 +39,11 @@ use tepui_core::agent::AgentNode;
 use tepui_core::ids::FrameworkId;
 use tepui_core::invariant::Cost;
 use tepui_http::server::Routes;
-use tepui_node::access::Gate;
-use tepui_node::driver::Handle;
-use tepui_node::http::body::Bodies;
-use tepui_node::net::find::Masters;
-use tepui_node::verbosity::Verbosity;
+use tepui_process::access::Gate;
+use tepui_process::driver::Handle;
+use tepui_process::http::body::Bodies;
+use tepui_process::net::find::Masters;
+use tepui_process::verbosity::Verbosity;
 
 /// The state that all of the agent's HTTP handlers share.
 #[derive(Clone, Debug)]
@@ -149,7 +149,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Routes {
             .route(&format!("{path}.json"), handler);
     }
     router
-        .route("/version", get(tepui_node::http::version::answer))
+        .route("/version", get(tepui_process::http::version::answer))
         .route("/sandboxes", get(sandboxes::find))
         .route(volumes::LIST, get(volumes::list))
         .route(volumes::PATH, get(volumes::save).put(volumes::fill))
@@ -161,7 +161,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Routes {
         .with_state(agent.clone())
         .merge(apis(""))
         .merge(apis(PREFIX))
-        .map(|router| router.fallback(async || tepui_node::http::reply::not_found()))
+        .map(|router| router.fallback(async || tepui_process::http::reply::not_found()))
 }
 
 async fn health() -> axum::http::StatusCode {
@@ -170,7 +170,7 @@ async fn health() -> axum::http::StatusCode {
 
 async fn invariants(State(agent): State<AgentHttp>) -> Response {
     let violations = agent.node.inspect(|agent| agent.check(Cost::Linear)).await;
-    violations.map_or_else(tepui_node::http::ending, |found| {
-        tepui_node::http::invariants(&found)
+    violations.map_or_else(tepui_process::http::ending, |found| {
+        tepui_process::http::invariants(&found)
     })
 }

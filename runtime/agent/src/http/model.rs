@@ -9,7 +9,7 @@ use std::path::Path;
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_mesos::convert::task::public;
 use tepui_mesos::{protobuf, v1};
-use tepui_node::http::amounts::{Counted, role_of, user_of};
+use tepui_process::http::amounts::{Counted, role_of, user_of};
 
 /// Resources that the pages always list, even if the amount is 0.
 const ALWAYS: [&str; 4] = ["disk", "mem", "gpus", "cpus"];
@@ -289,7 +289,7 @@ mod tests {
     use tepui_core::ids::{ContainerId, ExecutorId};
     use tepui_core::model::TaskInfo;
     use tepui_mesos::convert::task::{executor_to_core, to_core};
-    use tepui_node::http::tasks::task_to_v1;
+    use tepui_process::http::tasks::task_to_v1;
 
     const TASK: &str = r#"{
         "name": "t",

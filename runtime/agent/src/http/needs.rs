@@ -7,7 +7,7 @@ use axum::http::request::Parts;
 use tepui_core::access::{Action, Object};
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::agent::call::Type;
-use tepui_node::access::{Caller, Need};
+use tepui_process::access::{Caller, Need};
 use tepui_security::api::NUDGE;
 
 /// This path and the following ones are the endpoints that the list `get_endpoints` in Mesos' ACLs

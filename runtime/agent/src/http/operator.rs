@@ -17,12 +17,12 @@ use tepui_mesos::convert::{ids, operation, time};
 use tepui_mesos::media::{Media, Refusal, negotiate_streaming};
 use tepui_mesos::v1;
 use tepui_mesos::v1::agent::{Call, Response as Answer, call, call::Type, response};
-use tepui_node::access::Caller;
-use tepui_node::http::file_query::Portion;
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::refusal::{IntoAnswer, media_headers};
-use tepui_node::http::reply::empty;
-use tepui_node::http::{body, ending, process};
+use tepui_process::access::Caller;
+use tepui_process::http::file_query::Portion;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::refusal::{IntoAnswer, media_headers};
+use tepui_process::http::reply::empty;
+use tepui_process::http::{body, ending, process};
 
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

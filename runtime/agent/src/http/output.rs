@@ -9,7 +9,7 @@ use crate::container::output::{Kept, Piece};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use std::io::{self, Cursor, Read};
-use tepui_node::http::download;
+use tepui_process::http::download;
 
 fn sentence(missed: u64) -> String {
     format!("[{missed} bytes of output are no longer kept]")

@@ -8,7 +8,7 @@ use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::ResourceProviderInfo;
 use tepui_mesos::v1::agent::Call;
 use tepui_mesos::v1::agent::call::Type;
-use tepui_node::http::reply::empty;
+use tepui_process::http::reply::empty;
 
 /// Handles one call.
 ///

@@ -12,9 +12,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use tepui_core::access::Action;
-use tepui_node::access::Caller;
-use tepui_node::http::ending;
-use tepui_node::http::reply::{Parameters, json};
+use tepui_process::access::Caller;
+use tepui_process::http::ending;
+use tepui_process::http::reply::{Parameters, json};
 
 /// The maximum number of tasks in a response.
 const FOUND_MAX: usize = 32;

@@ -18,10 +18,10 @@ use tepui_core::resources::{Resources, Role};
 use tepui_mesos::convert::agent::agent_capabilities;
 use tepui_mesos::convert::ids;
 use tepui_mesos::v1;
-use tepui_node::access::Caller;
-use tepui_node::http::process::shown_flags;
-use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::{Parameters, json, text};
+use tepui_process::access::Caller;
+use tepui_process::http::process::shown_flags;
+use tepui_process::http::refusal::IntoAnswer;
+use tepui_process::http::reply::{Parameters, json, text};
 
 /// Seconds since the Unix epoch.
 #[must_use]
@@ -45,7 +45,7 @@ pub async fn state(State(agent): State<AgentHttp>, caller: Caller, asked: Parame
         (registered, node.drain(), node.total().clone())
     });
     let Some((registered, drain, total)) = seen.await else {
-        return tepui_node::http::ending();
+        return tepui_process::http::ending();
     };
     let building = tokio::task::spawn_blocking(move || {
         let history = agent.visible(caller.rights(), OF_STATE);
@@ -70,12 +70,12 @@ pub async fn state(State(agent): State<AgentHttp>, caller: Caller, asked: Parame
     });
     building
         .await
-        .unwrap_or_else(|_| tepui_node::http::ending())
+        .unwrap_or_else(|_| tepui_process::http::ending())
 }
 
 fn page(agent: &AgentHttp, history: &AgentHistory) -> Map<String, Value> {
     let mut page = Map::new();
-    if let Value::Object(version) = tepui_node::http::version::page() {
+    if let Value::Object(version) = tepui_process::http::version::page() {
         page.extend(version);
     }
     let mut add = |name: &str, value: Value| page.insert(name.to_owned(), value);

@@ -4,7 +4,7 @@
 use super::AgentHttp;
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};
 use tepui_core::access::{Action, Rights};
-use tepui_node::access::objects::{Owner, roles_of};
+use tepui_process::access::objects::{Owner, roles_of};
 
 /// The actions that a caller needs permission for, to see an executor in a list that includes its
 /// tasks.

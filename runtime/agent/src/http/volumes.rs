@@ -27,11 +27,11 @@ use tepui_core::access::{Action, Object};
 use tepui_core::ids::ContainerId;
 use tepui_core::model::ResourceOperation;
 use tepui_core::resources::{Resource, Resources};
-use tepui_node::access::Caller;
-use tepui_node::http::ending;
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::records::Records;
-use tepui_node::http::reply::{Answered, Parameters, json, text};
+use tepui_process::access::Caller;
+use tepui_process::http::ending;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::records::Records;
+use tepui_process::http::reply::{Answered, Parameters, json, text};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::timeout;
 

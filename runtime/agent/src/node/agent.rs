@@ -16,8 +16,8 @@ use tepui_core::agent::{AgentNode, Effect, Input, Notice, Write};
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::Peer;
 use tepui_core::time::Now;
-use tepui_node::disk::Wal;
-use tepui_node::driver::{Ended, Handle, Ports};
+use tepui_process::disk::Wal;
+use tepui_process::driver::{Ended, Handle, Ports};
 use tokio::sync::mpsc;
 
 /// Performs the effects that the agent's state machine requests.

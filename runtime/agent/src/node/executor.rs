@@ -29,8 +29,8 @@ use tepui_core::model::{TaskInfo, TaskState};
 use tepui_core::rng::Rng;
 use tepui_core::time::Now;
 use tepui_mesos::v1;
-use tepui_node::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
-use tepui_node::node::fresh_rng;
+use tepui_process::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
+use tepui_process::node::fresh_rng;
 use tokio::sync::{Notify, OnceCell, mpsc};
 use tokio::task::JoinHandle;
 

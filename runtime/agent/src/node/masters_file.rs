@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use tepui_core::message::agent::ToAgent;
 use tepui_core::model::MasterInfo;
-use tepui_node::disk::replaced;
+use tepui_process::disk::replaced;
 use tokio::sync::watch;
 
 /// The latest list of masters. Unset if the agent runs without `--masters_file`.

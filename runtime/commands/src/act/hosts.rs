@@ -20,11 +20,11 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
-use tepui_page::act::{Act, Preview};
-use tepui_page::model::AgentState;
-use tepui_page::time::Moment;
-use tepui_page::view::{AgentDetail, AgentRow};
 use tepui_security::api::{self, Whoami};
+use tepui_ui::act::{Act, Preview};
+use tepui_ui::model::AgentState;
+use tepui_ui::time::Moment;
+use tepui_ui::view::{AgentDetail, AgentRow};
 
 /// The maximum number of volumes that a message names.
 const VOLUMES_NAMED: usize = 5;

@@ -11,12 +11,12 @@ use clap::Args;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
-use tepui_node::access::{AUDIT, AuditLine};
-use tepui_node::http::client::Expect;
-use tepui_node::net::address;
-use tepui_page::schedulers::Rows;
-use tepui_page::time::{Moment, parse_span};
-use tepui_page::view::{AgentDetail, FrameworkDetail};
+use tepui_process::access::{AUDIT, AuditLine};
+use tepui_process::http::client::Expect;
+use tepui_process::net::address;
+use tepui_ui::schedulers::Rows;
+use tepui_ui::time::{Moment, parse_span};
+use tepui_ui::view::{AgentDetail, FrameworkDetail};
 use tokio::task::JoinSet;
 
 #[derive(Clone, Debug, Args)]

@@ -12,7 +12,7 @@ use clap::Args;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use tepui_http::secure::Name;
-use tepui_node::net::find::Masters;
+use tepui_process::net::find::Masters;
 use tepui_security::api::{self, Issued, NewToken, Purpose, Whoami};
 use tepui_security::directory::Directory;
 use tepui_security::token::Token;

@@ -10,7 +10,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 use std::path::PathBuf;
 use tepui_core::access::{self, Action, Object, Rights};
-use tepui_node::cli::mesos_files::MesosFiles;
+use tepui_process::cli::mesos_files::MesosFiles;
 use tepui_security::api::{self, ListedPrincipal, NewToken, Purpose, SetPrincipal, Whoami};
 
 const EXAMPLES: &str = "\

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs;
 use std::path::Path;
-use tepui_node::disk::replaced;
-use tepui_node::net::address;
+use tepui_process::disk::replaced;
+use tepui_process::net::address;
 use tepui_security::token::Token;
 
 const FILE: &str = "credentials.toml";

@@ -6,9 +6,9 @@ use crate::answering;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tepui_node::disk::replaced;
-use tepui_node::http::client;
-use tepui_node::net::address;
+use tepui_process::disk::replaced;
+use tepui_process::http::client;
+use tepui_process::net::address;
 
 /// How long a command may be delayed by [`learn`].
 const LEARN_TIMEOUT: Duration = Duration::from_secs(2);

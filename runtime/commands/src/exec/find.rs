@@ -5,9 +5,9 @@ use crate::things::instances::{is_of_app, is_of_job, is_short_for, label};
 use serde::Deserialize;
 use tepui_core::ids::AgentId;
 use tepui_mesos::v1::ContainerId;
-use tepui_node::cli::report;
-use tepui_node::net::find::Masters;
-use tepui_page::encoded;
+use tepui_process::cli::report;
+use tepui_process::net::find::Masters;
+use tepui_ui::encoded;
 
 /// The maximum number of tasks listed for an ambiguous name.
 const LISTED_MAX: usize = 10;

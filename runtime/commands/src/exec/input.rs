@@ -7,7 +7,7 @@ use rustix::io::{Errno, read};
 use rustix::stdio::stdin;
 use std::thread;
 use tepui_mesos::v1::ContainerId;
-use tepui_node::http::session::{self, Agent, HEARTBEAT, SessionError, sized, typed};
+use tepui_process::http::session::{self, Agent, HEARTBEAT, SessionError, sized, typed};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::interval;

@@ -23,10 +23,10 @@ use tepui_mesos::v1::agent::process_io::data;
 use tepui_mesos::v1::{
     CommandInfo, ContainerId, ContainerInfo, Environment, TtyInfo, container_info, environment,
 };
-use tepui_node::cli::{Failure, process};
-use tepui_node::http::session::{Agent, Output};
-use tepui_node::net::find::Masters;
-use tepui_node::node::fresh_rng;
+use tepui_process::cli::{Failure, process};
+use tepui_process::http::session::{Agent, Output};
+use tepui_process::net::find::Masters;
+use tepui_process::node::fresh_rng;
 use terminal::Raw;
 use tokio::time::timeout;
 

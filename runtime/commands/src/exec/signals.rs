@@ -1,7 +1,7 @@
 //! The signals that terminate a command, or that are forwarded to the program run by `tepui exec`.
 
-use tepui_node::cli::Failure;
-use tepui_node::cli::process::UnlessIgnored;
+use tepui_process::cli::Failure;
+use tepui_process::cli::process::UnlessIgnored;
 use tokio::signal::unix::SignalKind;
 
 /// The number of SIGHUP, which is sent when the terminal is closed.

@@ -12,7 +12,7 @@ use tepui_mesos::v1::{
     AgentId, ContainerInfo, Image, NetworkInfo, TaskId, TaskInfo, Volume, image,
 };
 use tepui_mesos::{json, protobuf};
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 
 /// What runs a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

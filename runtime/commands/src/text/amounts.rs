@@ -1,6 +1,6 @@
 //! Formats resource amounts compactly, for table columns.
 
-use tepui_page::text;
+use tepui_ui::text;
 
 /// A whole number with separators, as in `99,812`.
 pub fn count(number: u64) -> String {

@@ -9,9 +9,9 @@ use crate::text::{
     Tone, age, clock, command, count, cpus, day_clock, mib, percent, resources, toned,
 };
 use clap::Args;
-use tepui_page::model::FrameworkState;
-use tepui_page::time::Moment;
-use tepui_page::view::{FrameworkDetail, FrameworkRow};
+use tepui_ui::model::FrameworkState;
+use tepui_ui::time::Moment;
+use tepui_ui::view::{FrameworkDetail, FrameworkRow};
 
 /// Flags of `tepui frameworks`.
 #[derive(Clone, Debug, Default, Args)]

@@ -6,9 +6,9 @@ use crate::list::{ListRequest, first, term};
 use crate::session::Session;
 use crate::text::{age, counted};
 use tepui_formats::TaskIdParts;
-use tepui_page::model::{TaskState, short_id};
-use tepui_page::query::LIMIT_MAX;
-use tepui_page::view::TaskRow;
+use tepui_ui::model::{TaskState, short_id};
+use tepui_ui::query::LIMIT_MAX;
+use tepui_ui::view::TaskRow;
 
 /// The id of a task without most of its UUID, such as `shop_web.59cf1a2b`, or `shop.59cf1a2b_db`
 /// for a pod's container. Other ids are unchanged.

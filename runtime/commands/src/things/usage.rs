@@ -4,7 +4,7 @@ use super::Facts;
 use super::schedulers::Scheduler;
 use crate::session::Session;
 use crate::text::{cpus, mib};
-use tepui_usage::AppUsage;
+use tepui_usage_history::AppUsage;
 
 /// Adds an app's current usage, its restarts, and advice on its requests. Adds nothing if they are
 /// not available, as with masters of an earlier release: the rest is still worth showing.

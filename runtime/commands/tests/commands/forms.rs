@@ -3,7 +3,7 @@
 use crate::world::Place;
 use serde_json::Value;
 use tepui_commands::Screen;
-use tepui_page::sample::Size;
+use tepui_ui::sample::Size;
 
 /// Commands that print untrusted names, labels, messages or task output.
 const SHOWN: &[&[&str]] = &[

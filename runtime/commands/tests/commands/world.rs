@@ -8,13 +8,13 @@ use std::time::Duration;
 use tepui_commands::{
     Command, EXIT_CODES, Environment, MastersFlags, Reply, Request, Screen, Unreachable, World, run,
 };
-use tepui_page::model::Cluster;
-use tepui_page::rights::{AllowAll, Caller, DenyAll, Policy};
-use tepui_page::routes::Method;
-use tepui_page::time::Moment;
-use tepui_page::view::{Cause, Remedy, Stops, Why, WhyQuestion};
-use tepui_page::{Answer, Entry, Given, Need, Part, Text, answer};
-use tepui_page::{sample, schedulers};
+use tepui_ui::model::Cluster;
+use tepui_ui::rights::{AllowAll, Caller, DenyAll, Policy};
+use tepui_ui::routes::Method;
+use tepui_ui::time::Moment;
+use tepui_ui::view::{Cause, Remedy, Stops, Why, WhyQuestion};
+use tepui_ui::{Answer, Entry, Given, Need, Part, Text, answer};
+use tepui_ui::{sample, schedulers};
 
 /// The part of the real program's command line that this package defines.
 #[derive(Debug, Parser)]
@@ -127,7 +127,7 @@ impl Fake {
         }
     }
 
-    fn part(&self, file: &tepui_page::Place, part: Part) -> Text {
+    fn part(&self, file: &tepui_ui::Place, part: Part) -> Text {
         let Some(timed) = self.timed else {
             let text = if file.path == "stderr" {
                 ""
@@ -310,7 +310,7 @@ impl World for Fake {
         let (path, query) = request.path.split_once('?').unwrap_or((request.path, ""));
         let mut given = None;
         loop {
-            let request = tepui_page::Request {
+            let request = tepui_ui::Request {
                 method: if request.body.is_some() {
                     Method::Post
                 } else {
@@ -325,7 +325,7 @@ impl World for Fake {
                 policy: self.policy,
                 given: given.as_ref(),
                 // The sample cluster has no export, so the capacity check returns no verdict.
-                room: Some(&tepui_page::act::RoomAnswer::default()),
+                room: Some(&tepui_ui::act::RoomAnswer::default()),
             };
             let need = match answer(&self.cluster, &request) {
                 Answer::Done(response) => {

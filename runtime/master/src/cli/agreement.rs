@@ -6,7 +6,7 @@ use std::future::pending;
 use std::time::Duration;
 use tepui_core::ids::MasterId;
 use tepui_core::master::MasterNode;
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 
 /// The pause between two comparisons of `--masters` with the membership in the log.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -2,8 +2,8 @@
 //! several masters before.
 
 use super::{Flags, Member, member};
-use tepui_node::cli::Failure;
-use tepui_node::disk::SavedMasters;
+use tepui_process::cli::Failure;
+use tepui_process::disk::SavedMasters;
 
 impl Flags {
     /// Call this if this master's disk is empty. If it was one of several masters before, checks

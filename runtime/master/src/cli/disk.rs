@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 use tepui_core::log::{Damage, Recovered, Write};
-use tepui_node::cli::Failure;
-use tepui_node::disk::replaced::Content;
-use tepui_node::disk::{DiskError, Marks, ReplacedFile, Wal, WalContents, version_1};
+use tepui_process::cli::Failure;
+use tepui_process::disk::replaced::Content;
+use tepui_process::disk::{DiskError, Marks, ReplacedFile, Wal, WalContents, version_1};
 use tokio::sync::Notify;
 
 /// The size in bytes of a master's new journal file. The file grows when it is full. Never raise

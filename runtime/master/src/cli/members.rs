@@ -2,8 +2,8 @@
 
 use super::Flags;
 use std::net::IpAddr;
-use tepui_node::cli::Failure;
-use tepui_node::net::address;
+use tepui_process::cli::Failure;
+use tepui_process::net::address;
 
 /// One master in the list that `--masters` specifies.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use clap::Args;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::{Access, Change, Mode, Rights};
-use tepui_node::cli::mesos_files::MesosFiles;
-use tepui_node::cli::{Failure, security};
+use tepui_process::cli::mesos_files::MesosFiles;
+use tepui_process::cli::{Failure, security};
 use tepui_security::api::SetPrincipal;
 use tepui_security::token::is_password;
 

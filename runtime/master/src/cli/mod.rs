@@ -34,15 +34,15 @@ use tepui_core::master::Config;
 use tepui_core::model::{Domain, HOLD_FOR_MAX, MasterInfo};
 use tepui_core::rng::Rng;
 use tepui_mesos::duration;
-use tepui_node::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
-use tepui_node::cli::limits::Limits;
-use tepui_node::cli::process;
-use tepui_node::cli::security::SecurityFlags;
-use tepui_node::cli::{Failure, logging};
-use tepui_node::disk::{Marks, SavedMasters};
-use tepui_node::format;
-use tepui_node::http::browser::Guard;
-use tepui_node::net::masters::{ClusterIdentity, LocalMaster};
+use tepui_process::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
+use tepui_process::cli::limits::Limits;
+use tepui_process::cli::process;
+use tepui_process::cli::security::SecurityFlags;
+use tepui_process::cli::{Failure, logging};
+use tepui_process::disk::{Marks, SavedMasters};
+use tepui_process::format;
+use tepui_process::http::browser::Guard;
+use tepui_process::net::masters::{ClusterIdentity, LocalMaster};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;
 use tuning::Tuning;
@@ -151,7 +151,7 @@ pub struct Flags {
     /// zk://host:port[,host:port..]/path. The masters' elections do not need ZooKeeper.
     #[cfg(feature = "zookeeper")]
     #[arg(long, env = "TEPUI_ZK")]
-    pub(crate) zk: Option<tepui_node::zookeeper::Address>,
+    pub(crate) zk: Option<tepui_process::zookeeper::Address>,
     /// How long ZooKeeper waits for an unresponsive master before it removes the master's node.
     #[cfg(feature = "zookeeper")]
     #[arg(

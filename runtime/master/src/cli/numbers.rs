@@ -3,8 +3,8 @@
 
 use super::{Flags, Member, member};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
-use tepui_node::cli::Failure;
-use tepui_node::net::address;
+use tepui_process::cli::Failure;
+use tepui_process::net::address;
 
 /// One entry of `--masters`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 
 /// The file that contains the number of the master to which the directory belongs.
 const OWNER: &str = "master-id";

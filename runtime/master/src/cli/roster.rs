@@ -23,10 +23,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tepui_core::master::MasterNode;
-use tepui_node::cli::Failure;
-use tepui_node::disk::replaced;
-use tepui_node::driver::Handle;
-use tepui_node::zookeeper::{Address, Node, PREFIX};
+use tepui_process::cli::Failure;
+use tepui_process::disk::replaced;
+use tepui_process::driver::Handle;
+use tepui_process::zookeeper::{Address, Node, PREFIX};
 use tokio::time::{sleep, timeout};
 use zookeeper_client::{Client, CreateMode, Error};
 
@@ -391,7 +391,7 @@ impl Registrar {
             }
             // Report readiness now: an operator starts the next master only after `systemctl start`
             // has returned here.
-            tepui_node::cli::notify::ready();
+            tepui_process::cli::notify::ready();
             sleep(PAUSE).await;
         };
         self.enter(roster)

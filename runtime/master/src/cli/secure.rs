@@ -7,10 +7,10 @@ use std::time::Duration;
 use tepui_core::ids::MasterId;
 use tepui_core::model::MasterInfo;
 use tepui_mesos::duration;
-use tepui_node::access::Audit;
-use tepui_node::cli::Failure;
-use tepui_node::cli::security::{Applicant, Part, Security};
-use tepui_node::net::find::Masters;
+use tepui_process::access::Audit;
+use tepui_process::cli::Failure;
+use tepui_process::cli::security::{Applicant, Part, Security};
+use tepui_process::net::find::Masters;
 
 /// The shortest allowed lifetime of a certificate. Certificate validity has a resolution of one
 /// second, and a renewal takes up to a second.

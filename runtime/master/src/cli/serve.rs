@@ -22,18 +22,18 @@ use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
 use tepui_core::log;
 use tepui_core::master::{Config, Input, MasterNode};
-use tepui_node::cli::mesos_files::MesosFiles;
-use tepui_node::cli::process::{Signals, WorkDirLock};
-use tepui_node::cli::{Failure, exposure};
-use tepui_node::disk::{ReplacedFile, SavedMasters, Wal};
-use tepui_node::driver::node_loop::INPUTS_MAX;
-use tepui_node::driver::{Clock, Ended, Handle, NodeLoop};
-use tepui_node::http::Served;
-use tepui_node::net::listener::{InboundNames, Incoming, accept, listen};
-use tepui_node::net::masters::{ClusterIdentity, MasterLinks};
-use tepui_node::net::{AGENT_QUEUE_MAX, FrameRoom, Links, SCHEDULER_QUEUE_MAX};
-use tepui_node::node::fresh_rng;
-use tepui_node::verbosity::Verbosity;
+use tepui_process::cli::mesos_files::MesosFiles;
+use tepui_process::cli::process::{Signals, WorkDirLock};
+use tepui_process::cli::{Failure, exposure};
+use tepui_process::disk::{ReplacedFile, SavedMasters, Wal};
+use tepui_process::driver::node_loop::INPUTS_MAX;
+use tepui_process::driver::{Clock, Ended, Handle, NodeLoop};
+use tepui_process::http::Served;
+use tepui_process::net::listener::{InboundNames, Incoming, accept, listen};
+use tepui_process::net::masters::{ClusterIdentity, MasterLinks};
+use tepui_process::net::{AGENT_QUEUE_MAX, FrameRoom, Links, SCHEDULER_QUEUE_MAX};
+use tepui_process::node::fresh_rng;
+use tepui_process::verbosity::Verbosity;
 use tepui_recorder::Tapped;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
@@ -126,7 +126,7 @@ async fn serve(
     let id = flags.id;
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!(id, ip = %flags.listen.ip, port = flags.port, version, "master serves");
-    tepui_node::cli::notify::ready();
+    tepui_process::cli::notify::ready();
     let mut running = Box::pin(node_loop.run_replica(clock, inputs, replicas, progress));
     let given = flags.members()?.iter().map(|m| MasterId(m.id)).collect();
     let ended = tokio::select! {
@@ -284,7 +284,7 @@ fn served(
     let router = router.merge(tepui_recorder::http::router(
         flags.recording.directory(&flags.work_dir),
     ));
-    let gate = pages.security.gate().with_login(tepui_page::login::LOGIN);
+    let gate = pages.security.gate().with_login(tepui_ui::login::LOGIN);
     let router = gate
         .with_routes(http::needs::pages())
         .guard(router, http::needs::need);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::master::leading::Whitelist;
 use tepui_core::master::{Input, MasterNode};
-use tepui_node::cli::Failure;
-use tepui_node::driver::Handle;
+use tepui_process::cli::Failure;
+use tepui_process::driver::Handle;
 
 /// How often the master rereads the whitelist file.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use tepui_core::master::{MasterNode, Notice};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{OperationState, TaskState};
 use tepui_core::time::{Now, Time};
-use tepui_node::histogram::{ALLOCATION, INPUT, REGISTRY_STORE, TASK_LAUNCH};
+use tepui_process::histogram::{ALLOCATION, INPUT, REGISTRY_STORE, TASK_LAUNCH};
 
 /// The maximum number of launches that are timed at once. Further ones are not measured.
 const LAUNCHES_MAX: usize = 100_000;

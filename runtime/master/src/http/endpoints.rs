@@ -7,8 +7,8 @@ use axum::response::Response;
 use axum::routing::get;
 use tepui_core::invariant::Cost;
 use tepui_http::server::Routes;
-use tepui_node::http::reply::not_found;
-use tepui_node::http::{ending, invariants};
+use tepui_process::http::reply::not_found;
+use tepui_process::http::{ending, invariants};
 
 /// All endpoints of a master except the scheduler API.
 pub fn of_master(master: &MasterHttp) -> Routes {

@@ -11,8 +11,8 @@ use tepui_core::access::{Action, Object};
 use tepui_core::model::{FrameworkInfo, TaskInfo};
 use tepui_export::{PATH, Source, Viewer};
 use tepui_http::server::Routes;
-use tepui_node::access::Caller;
-use tepui_node::http::ending;
+use tepui_process::access::Caller;
+use tepui_process::http::ending;
 
 /// Decides which parts of a cluster's export a caller may see, based on the caller's permissions.
 pub struct Reader<'a>(pub &'a Caller);

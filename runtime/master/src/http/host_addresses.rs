@@ -20,7 +20,7 @@ use tepui_core::access::HostId;
 use tepui_core::master::MasterNode;
 use tepui_core::model::AgentInfo;
 use tepui_http::server::Routes;
-use tepui_node::http::reply::{Parameters, empty, written};
+use tepui_process::http::reply::{Parameters, empty, written};
 use tokio::sync::Mutex;
 
 /// The route. With `?unless=VERSION`, it responds with 204 if the list still has that version.

@@ -16,11 +16,11 @@ use tepui_core::log::ChangeState;
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::Snapshot;
 use tepui_core::registry::OperatorState;
-use tepui_node::access::Caller;
-use tepui_node::driver::{Clock, Handle};
-use tepui_node::http::body::Bodies;
-use tepui_node::http::ending;
-use tepui_node::verbosity::Verbosity;
+use tepui_process::access::Caller;
+use tepui_process::driver::{Clock, Handle};
+use tepui_process::http::body::Bodies;
+use tepui_process::http::ending;
+use tepui_process::verbosity::Verbosity;
 
 /// Facts that never change while a master runs.
 #[derive(Clone, Debug, Default)]

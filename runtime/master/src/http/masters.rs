@@ -16,11 +16,11 @@ use tepui_core::master::{Input, MasterNode};
 use tepui_core::model::MasterInfo;
 use tepui_core::registry::snapshot;
 use tepui_http::server::Routes;
-use tepui_node::access::Caller;
-use tepui_node::disk::replaced;
-use tepui_node::format;
-use tepui_node::http::ending;
-use tepui_node::http::reply::{json, method_not_allowed, text};
+use tepui_process::access::Caller;
+use tepui_process::disk::replaced;
+use tepui_process::format;
+use tepui_process::http::ending;
+use tepui_process::http::reply::{json, method_not_allowed, text};
 
 /// The longest accepted request body.
 const BODY_BYTES_MAX: usize = 4 << 10;

@@ -4,7 +4,7 @@ use super::cluster::Cluster;
 use std::collections::BTreeMap;
 use tepui_core::ids::FrameworkId;
 use tepui_core::resources::{Quantities, Resource, Resources, Role};
-use tepui_node::http::amounts::counted;
+use tepui_process::http::amounts::counted;
 
 /// The frameworks and resources of one role.
 #[derive(Clone, Debug, Default)]

@@ -10,8 +10,8 @@ use tepui_core::master::leading::{AgentPart, Leading, MaintenanceStatus, Snapsho
 use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
 use tepui_core::registry::OperatorState;
 use tepui_core::resources::{Resource, Resources, Role};
-use tepui_node::access::Caller;
-use tepui_node::access::objects::{Owner, roles_of};
+use tepui_process::access::Caller;
+use tepui_process::access::objects::{Owner, roles_of};
 
 /// Whether a role may be viewed.
 #[must_use]

@@ -8,12 +8,12 @@ use tepui_core::access::{self, Access, Action, Change, Mode, Object};
 use tepui_core::master::MasterNode;
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::{self, Expect, Pin};
-use tepui_page::faults::CA_WARNING_TIME;
-use tepui_page::time::Moment;
 use tepui_security::api::{self, Issued, Status};
 use tepui_security::certificates::{self, Authority};
 use tepui_security::directory;
 use tepui_security::seal::{self, ClusterKey};
+use tepui_ui::faults::CA_WARNING_TIME;
+use tepui_ui::time::Moment;
 
 /// How long another master may take to present its certificate.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);

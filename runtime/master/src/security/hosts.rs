@@ -15,7 +15,7 @@ use tepui_core::access::{
 use tepui_core::ids::MasterId;
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::{Name, key_digest};
-use tepui_node::net::address;
+use tepui_process::net::address;
 use tepui_security::api::{self, HostIdentity, Joined, ListedHost};
 use tepui_security::bytes::unhex;
 use tepui_security::certificates::{self, Subject};

@@ -14,7 +14,7 @@ use tepui_core::model::MasterInfo;
 use tepui_core::wire;
 use tepui_http::Link;
 use tepui_http::secure::{self, Expect, Name};
-use tepui_node::format;
+use tepui_process::format;
 use tepui_security::api::{self, Keys};
 use tepui_security::directory::Directory;
 use tepui_security::seal::ClusterKey;

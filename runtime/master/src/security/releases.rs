@@ -27,7 +27,7 @@ fn new_verb(rights: &Rights) -> Option<Verb> {
 impl AccessManager {
     async fn doubtful_masters(&self) -> Doubtful {
         let mut doubtful = Doubtful::default();
-        if tepui_node::format::get().version() < wire::OF_0_3 {
+        if tepui_process::format::get().version() < wire::OF_0_3 {
             doubtful.earlier.push(self.parts.me.address.clone());
             return doubtful;
         }

@@ -18,10 +18,10 @@ use tepui_core::access::{Access, Action, Change, Mode, Object};
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Arrival;
 use tepui_http::server::Routes;
-use tepui_node::access::{Caller, Need};
-use tepui_node::cli::security;
-use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::{Answered, Parameters, json, method_not_allowed, text};
+use tepui_process::access::{Caller, Need};
+use tepui_process::cli::security;
+use tepui_process::http::refusal::IntoAnswer;
+use tepui_process::http::reply::{Answered, Parameters, json, method_not_allowed, text};
 use tepui_security::api;
 
 /// The maximum body size for an administrator, who may import many principals at once. Other
@@ -209,7 +209,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
     }
     let arrival = head.extensions.get().cloned();
     let call = SecurityRequest {
-        arrival: arrival.ok_or_else(tepui_node::http::ending)?,
+        arrival: arrival.ok_or_else(tepui_process::http::ending)?,
         access: master.security.access(),
         master,
         caller,

@@ -10,7 +10,7 @@ use tepui_core::access::{
 };
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Name;
-use tepui_node::access::{Caller, Denied, Identity, Whois};
+use tepui_process::access::{Caller, Denied, Identity, Whois};
 use tepui_security::api::{self, Issued, ListedPrincipal, ListedToken, Purpose};
 use tepui_security::certificates;
 use tepui_security::token::{self, Terms, Token, seconds};

@@ -192,7 +192,7 @@ async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), R
 }
 
 pub(crate) fn parse(body: &[u8]) -> Result<Value, String> {
-    tepui_node::json_file::parse(body)
+    tepui_process::json_file::parse(body)
         .map_err(|error| format!("the body is not valid JSON: {error}"))
 }
 

@@ -40,7 +40,7 @@ use std::time::Duration;
 use tepui_core::time::Wall;
 use tepui_formats::chronos::read;
 use tepui_jobs::{Calendar, CatchUp, Jobs};
-use tepui_node::access::{Caller, Identity};
+use tepui_process::access::{Caller, Identity};
 use tepui_workload::DefaultUser;
 
 /// The paths below which Chronos 2.4 and Chronos 3.0 serve their APIs.

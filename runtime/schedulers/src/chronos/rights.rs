@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use tepui_core::access::{Action, Object};
 use tepui_jobs::{Error, Job, JobName, Jobs, Request, Trigger};
-use tepui_node::access::{Caller, Need};
+use tepui_process::access::{Caller, Need};
 
 /// One example path for each route, relative to the prefixes.
 const BELOW: [&str; 29] = [

@@ -6,7 +6,7 @@ use hyper_util::service::TowerToHyperService;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time};
-use tepui_node::access::Identity;
+use tepui_process::access::Identity;
 
 const LATER: &str = "R5/2999-01-31T02:30:00Z/P1M";
 

@@ -18,13 +18,13 @@ use std::time::Duration;
 use tepui_core::invariant::{self, Cost};
 use tepui_http::secure::Expect;
 use tepui_http::server::Routes;
-use tepui_node::access::{Gate, Need};
-use tepui_node::cli::{Failure, exposure};
-use tepui_node::http::browser::{Guard, Names};
-use tepui_node::http::connections::Connections;
-use tepui_node::http::{self, Served};
-use tepui_node::net::listener::{self, EXHAUSTED_PAUSE};
-use tepui_node::net::socket::TcpTimeouts;
+use tepui_process::access::{Gate, Need};
+use tepui_process::cli::{Failure, exposure};
+use tepui_process::http::browser::{Guard, Names};
+use tepui_process::http::connections::Connections;
+use tepui_process::http::{self, Served};
+use tepui_process::net::listener::{self, EXHAUSTED_PAUSE};
+use tepui_process::net::socket::TcpTimeouts;
 
 /// The maximum number of HTTP connections. Beyond it, a new connection replaces the longest idle
 /// one.

@@ -9,7 +9,7 @@ use clap::Args;
 use std::process::ExitCode;
 use std::time::Duration;
 use tepui_jobs::{Config, Jobs, Request};
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 
 /// Flags of `tepui cron`.
 #[derive(Clone, Debug, Args)]

@@ -6,12 +6,12 @@ use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr};
 use tepui_core::model::FrameworkInfo;
 use tepui_mesos::convert::framework;
-use tepui_node::cli::flags::{EndWithParent, Logging, allowed_host};
-use tepui_node::cli::security::{Applicant, Part, SecurityFlags};
-use tepui_node::cli::{Failure, exposure, process};
-use tepui_node::http::browser::Authority;
-use tepui_node::net::address;
-use tepui_node::net::find::Masters;
+use tepui_process::cli::flags::{EndWithParent, Logging, allowed_host};
+use tepui_process::cli::security::{Applicant, Part, SecurityFlags};
+use tepui_process::cli::{Failure, exposure, process};
+use tepui_process::http::browser::Authority;
+use tepui_process::net::address;
+use tepui_process::net::find::Masters;
 use tepui_recorder::{Recording, RecordingFlags};
 use tepui_workload::{DefaultUser, Defaults};
 

@@ -19,11 +19,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tepui_core::model::FrameworkInfo;
 use tepui_core::scheduler::replicated::{Config, Input, ReplicatedNode};
-use tepui_node::access::Audit;
-use tepui_node::cli::process::{self, Signals};
-use tepui_node::cli::{Failure, logging};
-use tepui_node::driver::{Clock, Ended};
-use tepui_node::node::fresh_rng;
+use tepui_process::access::Audit;
+use tepui_process::cli::process::{self, Signals};
+use tepui_process::cli::{Failure, logging};
+use tepui_process::driver::{Clock, Ended};
+use tepui_process::node::fresh_rng;
 use tokio::net::TcpListener;
 
 /// The scheduler of services.
@@ -99,7 +99,7 @@ fn run<L: HostedRecordable>(
         let masters = flags.master.addresses().to_vec();
         let machine = ReplicatedNode::<L>::new(node, config, info, &rng, masters, clock.now());
         let node = InstanceLoop::new(machine, clock, flags.master.clone(), owner, recording);
-        tepui_node::cli::notify::ready();
+        tepui_process::cli::notify::ready();
         until_stopped(node, signals).await
     })
 }

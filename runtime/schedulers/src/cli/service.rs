@@ -11,8 +11,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
 use tepui_core::resources::Role;
-use tepui_node::cli::Failure;
-use tepui_node::net::address;
+use tepui_process::cli::Failure;
+use tepui_process::net::address;
 use tepui_services::{Config, PortList, Reclaim, Services};
 
 /// Flags of `tepui service`.

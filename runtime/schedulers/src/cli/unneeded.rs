@@ -2,7 +2,7 @@
 //! no effect.
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
-use tepui_node::cli::report;
+use tepui_process::cli::report;
 
 /// Groups of ignored flags, each with the reason why they are not needed.
 const UNNEEDED: [(&[&str], &str); 5] = [

@@ -11,7 +11,7 @@ use ring::digest::{SHA256, digest};
 use std::fmt;
 use std::str::FromStr;
 use tepui_network::POLL_PATH;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 
 /// The value of `--http_credentials`. Only its hash is kept.
 #[derive(Clone)]

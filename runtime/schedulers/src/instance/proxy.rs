@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use std::time::Duration;
 use tepui_http::Link;
 use tepui_http::secure::Expect;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 

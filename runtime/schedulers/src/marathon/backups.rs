@@ -17,7 +17,7 @@ use tepui_core::time::Wall;
 use tepui_core::wire;
 use tepui_http::secure::{Expect, connect};
 use tepui_http::{Link, encoded};
-use tepui_node::net::socket::TcpTimeouts;
+use tepui_process::net::socket::TcpTimeouts;
 use tepui_services::{
     BackupCopy, BackupJob, BackupLabel, BackupListing, BackupRequest, CopyFailure, Reply, Request,
     Services, StoredBackup,

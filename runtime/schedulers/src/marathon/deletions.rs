@@ -2,7 +2,7 @@
 //! deletes.
 
 use crate::instance::{Instance, Subscription, Update};
-use tepui_node::access::Audit;
+use tepui_process::access::Audit;
 use tepui_services::{Backup, Deletion, DeletionCause, Event, Output, Services};
 
 /// The queue's capacity. It is large because one step can delete the volumes of all apps.

@@ -8,7 +8,7 @@ use super::setup::SetupFlags;
 use super::{join, units};
 use std::net::IpAddr;
 use std::process::ExitCode;
-use tepui_node::cli::{Failure, process, report};
+use tepui_process::cli::{Failure, process, report};
 use tepui_security::api::{Purpose, UpdateHost};
 use tepui_security::directory;
 use tepui_security::token::Token;

@@ -7,8 +7,8 @@ use crate::cli::supervisor::Component;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use tepui_master::cli::member;
-use tepui_node::cli::Failure;
-use tepui_node::http::secure::Name;
+use tepui_process::cli::Failure;
+use tepui_process::http::secure::Name;
 use tepui_security::directory::Directory;
 
 /// The file with the list of masters, in the work directory.

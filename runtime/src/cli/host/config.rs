@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 use toml::{Spanned, Value};
 
 /// The name of the host's configuration file in the work directory.
@@ -180,7 +180,7 @@ impl NodeConfig {
     }
 
     pub(super) fn write(&self, directory: &Path) -> Result<(), Failure> {
-        tepui_node::disk::replaced::write(&directory.join(FILE), self.text().as_bytes())
+        tepui_process::disk::replaced::write(&directory.join(FILE), self.text().as_bytes())
             .map_err(|error| Failure::run(error.to_string()))
     }
 

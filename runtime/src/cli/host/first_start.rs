@@ -20,9 +20,9 @@ use tepui_core::access::HostId;
 use tepui_host_network::{Problem, check_settings, check_support};
 use tepui_isolation::network::OwnChildren;
 use tepui_network::{Settings, Subnet, Tunnel};
-use tepui_node::cli::{Failure, report};
-use tepui_node::disk::replaced;
-use tepui_node::http::secure::{Expect, Name};
+use tepui_process::cli::{Failure, report};
+use tepui_process::disk::replaced;
+use tepui_process::http::secure::{Expect, Name};
 use tepui_schedulers::cli::SERVICE;
 
 /// The name of the file in the app scheduler's directory, where the scheduler's user can delete it.

@@ -7,7 +7,7 @@ use crate::cli::{self, Arguments};
 use clap::FromArgMatches;
 use std::path::Path;
 use std::process::ExitCode;
-use tepui_node::cli::{Failure, process, security};
+use tepui_process::cli::{Failure, process, security};
 
 /// Where HAProxy's configuration is written by default: the `StateDirectory=` of its unit.
 const HAPROXY_OUTPUT: &str = "/var/lib/tepui/haproxy/haproxy.cfg";

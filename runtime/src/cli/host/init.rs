@@ -11,7 +11,7 @@ use clap::Args;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tepui_node::cli::{Failure, process, report};
+use tepui_process::cli::{Failure, process, report};
 use tepui_security::api::{self, Issued, Login, NewToken, OwnAuthority, Purpose};
 use tepui_security::certificates::LIFETIME;
 use tepui_security::directory::{self, Directory};

@@ -10,8 +10,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tepui_node::cli::{Failure, process};
-use tepui_node::net::address;
+use tepui_process::cli::{Failure, process};
+use tepui_process::net::address;
 use tepui_security::api::{HostIdentity, Purpose};
 use tepui_security::certificates;
 use tepui_security::directory::{self, Directory, Refused};

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
-use tepui_node::cli::{Failure, report};
-use tepui_node::disk::replaced;
+use tepui_process::cli::{Failure, report};
+use tepui_process::disk::replaced;
 use tepui_security::api::UpdateHost;
 use tepui_security::directory::{self, Refused};
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tepui_agent::host_services::Membership;
 use tepui_host_network::{HostNetwork, Options};
 use tepui_isolation::network::OwnChildren;
-use tepui_node::cli::{Failure, report};
+use tepui_process::cli::{Failure, report};
 
 /// How long a registered agent may take to learn that the cluster has a network. The master sends
 /// that with its first heartbeat, at once.

@@ -20,7 +20,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::SystemTime;
-use tepui_node::cli::report;
+use tepui_process::cli::report;
 
 /// The `ExecCondition=` of a component's unit: it fails if the host does not run the component.
 /// Other errors are left for the component to report, because systemd would skip the unit without

@@ -11,9 +11,9 @@ use std::cell::Cell;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
 use tepui_master::http::masters::{Masters, Progress, Reply, Wanted};
-use tepui_node::cli::{Failure, report, security};
-use tepui_node::http::client::{self, Answer};
-use tepui_node::http::secure::Expect;
+use tepui_process::cli::{Failure, report, security};
+use tepui_process::http::client::{self, Answer};
+use tepui_process::http::secure::Expect;
 use tepui_schedulers::cli::{CRON, SERVICE};
 use tokio::task::JoinSet;
 

@@ -12,9 +12,9 @@ use std::net::{IpAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tepui_core::resources::{self, Attributes, Resources};
-use tepui_node::cli::process::WorkDirLock;
-use tepui_node::cli::{Failure, report};
-use tepui_node::net::address;
+use tepui_process::cli::process::WorkDirLock;
+use tepui_process::cli::{Failure, report};
+use tepui_process::net::address;
 
 /// The directory with the host's identity, in the work directory.
 pub(super) const SECURITY: &str = "security";

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use tepui_core::master::leading;
 use tepui_mesos::duration;
-use tepui_node::cli::report;
+use tepui_process::cli::report;
 
 /// What `tepui init` sets. Clusters that were created without one of these settings keep the flag's
 /// default.

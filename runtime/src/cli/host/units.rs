@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, SystemTime};
-use tepui_node::cli::{Failure, process, report};
+use tepui_process::cli::{Failure, process, report};
 
 /// The work directory that Tepui's systemd units use.
 const DIRECTORY: &str = "/var/lib/tepui/node";

@@ -6,8 +6,8 @@ use crate::cli::host::config::Role;
 use crate::cli::host::flags_of_new_cluster;
 use crate::cli::supervisor::{Component, READY_PAUSE, Supervisor, WATCH_PAUSE};
 use std::path::Path;
-use tepui_node::cli::{Failure, report};
-use tepui_node::http::client;
+use tepui_process::cli::{Failure, report};
+use tepui_process::http::client;
 use tepui_schedulers::cli::CRON;
 
 /// Makes an agent report its previous tasks as finished, leave the cluster, and exit. This is

@@ -3,8 +3,8 @@
 use super::Flags;
 use super::ports::Api;
 use serde_json::{Value, json};
-use tepui_node::cli::{Failure, report};
-use tepui_node::http::client;
+use tepui_process::cli::{Failure, report};
+use tepui_process::http::client;
 use tepui_schedulers::cli::CRON;
 
 const APP: &str = "/examples/hello";

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use tepui_node::cli::exposure::is_beyond_loopback;
-use tepui_node::cli::{process, report};
+use tepui_process::cli::exposure::is_beyond_loopback;
+use tepui_process::cli::{process, report};
 
 /// Prints the warning. If the cluster listens on all addresses of this host, also lists those
 /// addresses.

@@ -2,8 +2,8 @@
 
 use super::Flags;
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use tepui_node::cli::Failure;
-use tepui_node::net::listener::for_many_clients;
+use tepui_process::cli::Failure;
+use tepui_process::net::listener::for_many_clients;
 use tepui_schedulers::cli::{CRON, Kind, SERVICE};
 
 /// How many port numbers are tried in the search for free ports for the agents. The search starts

@@ -4,7 +4,7 @@ use super::{Cluster, PAUSE, show};
 use std::time::Instant;
 use tepui_master::cli::Member;
 use tepui_master::http::masters::{Progress, Reply, Wanted};
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 
 pub(super) fn add(master: &Member) -> Wanted {
     Wanted::Add {

@@ -17,9 +17,9 @@ use tepui_commands::credentials::refusal;
 use tepui_commands::{Access, Reach, daily};
 use tepui_master::http::masters::Masters;
 use tepui_mesos::duration;
-use tepui_node::cli::Failure;
-use tepui_node::cli::process;
-use tepui_node::http::client;
+use tepui_process::cli::Failure;
+use tepui_process::cli::process;
+use tepui_process::http::client;
 use tokio::task::JoinSet;
 
 use tepui_master::cli::{Member, member};

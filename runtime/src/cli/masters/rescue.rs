@@ -14,12 +14,12 @@ use tepui_core::master::rescue::{Rescued, registry};
 use tepui_core::model::MasterInfo;
 use tepui_master::cli::owner;
 use tepui_master::cli::{JOURNAL_BYTES, Member, records};
-use tepui_node::cli::Failure;
-use tepui_node::cli::process::WorkDirLock;
-use tepui_node::disk::replaced::{self, Content};
-use tepui_node::disk::{DiskError, Wal, peek, version_1};
-use tepui_node::driver::Clock;
-use tepui_node::node::fresh_rng;
+use tepui_process::cli::Failure;
+use tepui_process::cli::process::WorkDirLock;
+use tepui_process::disk::replaced::{self, Content};
+use tepui_process::disk::{DiskError, Wal, peek, version_1};
+use tepui_process::driver::Clock;
+use tepui_process::node::fresh_rng;
 use tepui_render::say;
 use tokio::sync::Notify;
 

@@ -40,7 +40,9 @@ impl Needs {
             let below = directory.strip_prefix(parent);
             below.is_ok_and(|below| names.iter().any(|name| below.starts_with(name)))
         };
-        if !directory.starts_with("runtime") || is_in("runtime", &["commands", "mesos", "page"]) {
+        if !directory.starts_with("runtime")
+            || is_in("runtime", &["commands", "mesos", "testkit/tidy", "ui"])
+        {
             Needs::Nothing
         } else if is_in("runtime/agent", &["docker", "images", "isolation"])
             || directory == Path::new("runtime") && program == "host"
@@ -125,7 +127,7 @@ mod tests {
     fn the_directory_decides_what_a_program_needs() {
         for (directory, program, needs) in [
             ("core/jobs", "host", Needs::Nothing),
-            ("runtime/page", "pages", Needs::Nothing),
+            ("runtime/ui", "pages", Needs::Nothing),
             ("runtime/agent", "tepui_agent", Needs::Processes),
             ("runtime", "processes", Needs::Processes),
             ("runtime", "host", Needs::Root),

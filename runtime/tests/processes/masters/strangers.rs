@@ -5,7 +5,7 @@ use crate::masters::cluster::{Masters, has_weight};
 use crate::support::{state_dir, until};
 use std::path::Path;
 use std::process::Command;
-use tepui_node::disk::SavedMasters;
+use tepui_process::disk::SavedMasters;
 
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-r").args([from, to]).status();

@@ -13,7 +13,7 @@ use tepui_core::master::MasterNode;
 use tepui_core::outbox::Outbox;
 use tepui_core::time::Now;
 use tepui_core::wire;
-use tepui_node::driver::{Driven, Ended, NodeLoop, Ports};
+use tepui_process::driver::{Driven, Ended, NodeLoop, Ports};
 use tepui_recorder::{Recorded, Recording, Tapped, read_through_tape};
 use tepui_sim::record::{Entry, Start};
 use tepui_sim::run::{Options, Plan, Run};

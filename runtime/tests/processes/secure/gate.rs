@@ -5,7 +5,7 @@ use crate::support::WAIT_TIMEOUT;
 use crate::support::secure::{SecureCluster, basic};
 use crate::support::until;
 use serde_json::{Value, json};
-use tepui_node::access::PERMITS_MAX;
+use tepui_process::access::PERMITS_MAX;
 use tepui_testkit::http::{Connection, IN_JSON, Response, read_record};
 use tepui_testkit::identity::Identity;
 

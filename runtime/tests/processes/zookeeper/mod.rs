@@ -17,7 +17,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use tepui_node::zookeeper::{Address, leader};
+use tepui_process::zookeeper::{Address, leader};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 /// The directory in which Debian, and distributions based on it, install ZooKeeper and its

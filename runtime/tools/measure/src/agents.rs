@@ -6,9 +6,9 @@ use tepui_core::ids::AgentId;
 use tepui_core::message::agent::{AgentRun, Reregistration, TaskReport, ToMaster};
 use tepui_core::model::{AgentInfo, FrameworkInfo};
 use tepui_core::resources::{Attributes, Resources, Role};
-use tepui_node::net::Kind;
-use tepui_node::net::Wire;
-use tepui_node::net::dial::connect;
+use tepui_process::net::Kind;
+use tepui_process::net::Wire;
+use tepui_process::net::dial::connect;
 
 /// One simulated agent.
 #[derive(Clone, Copy, Debug)]

@@ -19,12 +19,12 @@ use tepui_core::log::{self, Config, Effect, Input, Lane};
 use tepui_core::model::MasterInfo;
 use tepui_core::time::Now;
 use tepui_harness::ports::free_ports;
-use tepui_node::disk::{ReplacedFile, Wal};
-use tepui_node::driver::{Clock, Ended, Handle, NodeLoop, Ports};
-use tepui_node::net::listener::{Incoming, accept, listen};
-use tepui_node::net::masters::{ClusterIdentity, LocalMaster, MasterLinks};
-use tepui_node::net::{FrameReader, FrameRoom, Kind};
-use tepui_node::node::fresh_rng;
+use tepui_process::disk::{ReplacedFile, Wal};
+use tepui_process::driver::{Clock, Ended, Handle, NodeLoop, Ports};
+use tepui_process::net::listener::{Incoming, accept, listen};
+use tepui_process::net::masters::{ClusterIdentity, LocalMaster, MasterLinks};
+use tepui_process::net::{FrameReader, FrameRoom, Kind};
+use tepui_process::node::fresh_rng;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 /// How long the election of a leader may take.
@@ -91,7 +91,7 @@ impl Ports<log::Node> for LogPorts {
     }
 
     fn persisted(&mut self) -> Result<Option<Input>, Ended> {
-        let failed = |error: tepui_node::disk::DiskError| Ended::Failed(error.to_string());
+        let failed = |error: tepui_process::disk::DiskError| Ended::Failed(error.to_string());
         let durable = [
             (Lane::Log, self.journal.durable().map_err(failed)?),
             (Lane::Snapshot, self.snapshot.durable().map_err(failed)?),

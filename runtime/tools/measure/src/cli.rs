@@ -4,7 +4,7 @@ use crate::{append, failover, launch, scheduler, schedulers, secure, services, s
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tepui_node::cli::{Failure, process};
+use tepui_process::cli::{Failure, process};
 
 /// Flags of `tepui measure`.
 #[derive(Clone, Debug, Args)]

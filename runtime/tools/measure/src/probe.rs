@@ -17,10 +17,10 @@ use tepui_core::scheduler::{Action, Config, Event, FrameworkNode, Input, Logic};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::{self, DecodeError};
 use tepui_harness::ledger::{self, Entry, Ledger};
-use tepui_node::driver::{Clock, Handle, NodeLoop};
-use tepui_node::net::find::Masters;
-use tepui_node::node::framework::FrameworkPorts;
-use tepui_node::node::fresh_rng;
+use tepui_process::driver::{Clock, Handle, NodeLoop};
+use tepui_process::net::find::Masters;
+use tepui_process::node::framework::FrameworkPorts;
+use tepui_process::node::fresh_rng;
 use tokio::sync::{Notify, mpsc};
 
 /// The capacity of the queue of observations. When it is full, new observations are dropped.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tepui_core::model::CommandInfo;
 use tepui_core::resources::{Resources, Role};
-use tepui_node::net::find::Masters;
+use tepui_process::net::find::Masters;
 use tokio::sync::mpsc;
 
 /// Flags of `tepui measure scheduler`.

@@ -15,12 +15,12 @@ use tepui_mesos::convert::{ids, status};
 use tepui_mesos::protobuf;
 use tepui_mesos::v1::network_info::{IpAddress, Protocol};
 use tepui_mesos::v1::{self, task_status};
-use tepui_node::net::FrameRoom;
-use tepui_node::net::Kind;
-use tepui_node::net::Wire;
-use tepui_node::net::connection;
-use tepui_node::net::dial::{connect, halves};
-use tepui_node::net::framing::{FrameError, encode_frame};
+use tepui_process::net::FrameRoom;
+use tepui_process::net::Kind;
+use tepui_process::net::Wire;
+use tepui_process::net::connection;
+use tepui_process::net::dial::{connect, halves};
+use tepui_process::net::framing::{FrameError, encode_frame};
 
 /// A task state in two representations: the core's, and that of the v1 message which an executor
 /// sends.

@@ -22,11 +22,11 @@ use tepui_core::resources::{Resources, Role};
 use tepui_harness::framework::{Endpoint, Subscription};
 use tepui_harness::http::{Connection, JSON};
 use tepui_mesos::convert::status::plain;
-use tepui_node::driver::Clock;
-use tepui_node::net::FrameRoom;
-use tepui_node::net::Wire;
-use tepui_node::net::dial::halves;
-use tepui_node::net::framing::{FrameError, encode_frame};
+use tepui_process::driver::Clock;
+use tepui_process::net::FrameRoom;
+use tepui_process::net::Wire;
+use tepui_process::net::dial::halves;
+use tepui_process::net::framing::{FrameError, encode_frame};
 use tokio::sync::Notify;
 
 /// How many frameworks the tasks belong to.
@@ -262,7 +262,7 @@ impl Reporter {
         let empty = self.agent.registration(Vec::new(), Vec::new());
         encode_frame(&empty, &mut frame).map_err(text)?;
         loop {
-            let written = tepui_node::net::connection::write(&mut stream.writer, &frame).await;
+            let written = tepui_process::net::connection::write(&mut stream.writer, &frame).await;
             written.map_err(|error| error.to_string())?;
             frame.clear();
             let message = tokio::select! {

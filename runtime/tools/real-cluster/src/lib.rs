@@ -29,7 +29,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tepui_harness::contain::{Contained, contain_with_directory};
-use tepui_node::cli::{Failure, process, report};
+use tepui_process::cli::{Failure, process, report};
 use tepui_sim::author::Schedulers;
 use tepui_sim::cli::exit_code;
 use tepui_sim::run::{Options, Outcome, Plan, Run, Verdict};

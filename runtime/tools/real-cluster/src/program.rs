@@ -58,7 +58,7 @@ pub(crate) fn describe(how: &Behaviour, script: Option<Script>) -> String {
 /// specifies. Returns its exit status.
 pub(crate) async fn run(described: &str) -> Result<u8, Box<dyn Error>> {
     let (ranges, code, fails): Described = serde_json::from_str(described)?;
-    let mut rng = tepui_node::node::fresh_rng("stand-in")?;
+    let mut rng = tepui_process::node::fresh_rng("stand-in")?;
     let [healthy, hangs, exits, stops] = ranges.map(|range| {
         let range = range.map(|(low, high)| [low, high].map(Duration::from_millis));
         range.map_or(Duration::MAX, |[low, high]| rng.between(low, high))

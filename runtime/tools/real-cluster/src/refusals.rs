@@ -6,7 +6,7 @@ use crate::steps::numbered;
 use crate::{definitions, goals, lines, settings};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 use tepui_sim::run::{Outcome, Plan};
 use tepui_sim::scenario::{
     Action, AppStep, Apps, Clocks, Cluster, Core, Disks, Expect, Kind, Liveness, Net, OperatorStep,

@@ -21,12 +21,12 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::{Config, Effect, Input};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire;
-use tepui_node::cli::{Failure, process};
-use tepui_node::disk::Wal;
-use tepui_node::driver::{Clock, Driven, Ended, Handle, NodeLoop, Ports};
-use tepui_node::net::dial::{self, dial};
-use tepui_node::net::find::Masters;
-use tepui_node::net::{FrameRoom, Kind, Links};
+use tepui_process::cli::{Failure, process};
+use tepui_process::disk::Wal;
+use tepui_process::driver::{Clock, Driven, Ended, Handle, NodeLoop, Ports};
+use tepui_process::net::dial::{self, dial};
+use tepui_process::net::find::Masters;
+use tepui_process::net::{FrameRoom, Kind, Links};
 use tepui_sim::framework::{BuiltIn, Framework, FrameworkSpec, LogicSpec};
 use tokio::sync::Notify;
 
@@ -226,7 +226,7 @@ async fn serve(directory: &Path) -> Result<Ended, Box<dyn std::error::Error>> {
     let (journal, found) = Wal::open(&directory.join("disk"), JOURNAL_BYTES, progress.clone())?;
     let writes = found.payloads.iter().map(|record| wire::decode(record));
     let clock = Clock::start();
-    let rng = tepui_node::node::fresh_rng("scheduler")?;
+    let rng = tepui_process::node::fresh_rng("scheduler")?;
     let machine = spec.build(&rng, clock.now(), writes.collect::<Result<_, _>>()?)?;
     let (node, inputs) = Handle::queue();
     let ports = SchedulerPorts {

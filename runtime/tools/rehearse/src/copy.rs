@@ -8,10 +8,10 @@ use tepui_commands::code;
 use tepui_commands::daily::Get;
 use tepui_export::Export;
 use tepui_export::file::{self, FileError};
-use tepui_node::cli::Failure;
-use tepui_page::encoded;
 use tepui_plan::input::files::{PAGE_BYTES_MAX, read_bytes};
+use tepui_process::cli::Failure;
 use tepui_services::export::Program;
+use tepui_ui::encoded;
 
 /// The number of definitions to request per page, and the maximum number of pages for one list.
 const PAGE: usize = 500;

@@ -44,10 +44,10 @@ use std::sync::atomic::AtomicBool;
 use tepui_commands::daily::Get;
 use tepui_commands::{code, command_line, daily};
 use tepui_export::Scheduler;
-use tepui_node::cli::{Failure, process, report};
-use tepui_page::text::counted;
+use tepui_process::cli::{Failure, process, report};
 use tepui_render::{plain, say};
 use tepui_sim::explain;
+use tepui_ui::text::counted;
 
 /// The maximum size of a definition file in bytes, the same as for `tepui run`.
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -13,12 +13,12 @@ use tepui_core::master::leading::{EndedTaskPart, TaskPart};
 use tepui_core::model::Reason;
 use tepui_core::resources::Role;
 use tepui_export::{Export, Framework, Task};
-use tepui_node::cli::Failure;
-use tepui_page::text::counted;
+use tepui_process::cli::Failure;
 use tepui_services::placement::needs_by_default;
 use tepui_services::{App, PathId};
 use tepui_sim::machine::SimNode;
 use tepui_sim::world::World;
+use tepui_ui::text::counted;
 
 /// At most this many preemptible tasks are simulated, because each costs time in every run.
 const TASKS_MAX: usize = 2_000;

@@ -11,7 +11,7 @@ use crate::words;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 use tepui_capacity::Preempted;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 
 /// Receives lines of output.
 pub type Say<'a> = &'a mut dyn FnMut(&str);

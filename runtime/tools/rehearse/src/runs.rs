@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tepui_capacity::Preempted;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 use tepui_services::{FailedDeployment, PathId, Services};
 use tepui_sim::explain;
 use tepui_sim::observe::Gauge;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use tempfile::TempDir;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 use tepui_services::export::Program;
 
 /// Saved from a real cluster, and never changed: later releases must read it. There are four agents

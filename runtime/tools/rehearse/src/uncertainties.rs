@@ -10,9 +10,9 @@ use tepui_capacity::{Joining, Name, Uncertainty, UsedNetworks};
 use tepui_core::resources::Role;
 use tepui_export::{AgentState, Export, Gap, Task};
 use tepui_formats::TaskIdParts;
-use tepui_page::text::counted;
 use tepui_services::placement::{Reliability, needs_by_default};
 use tepui_services::{App, Publication};
+use tepui_ui::text::counted;
 use tepui_workload::{Census, DiskKind};
 
 /// Whether the export lists all secrets, so that an unlisted secret does not exist.

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tepui_core::words::by_number;
 use tepui_definitions::Defects;
 use tepui_export::{AgentState, Gap};
-use tepui_page::text::{counted, ended};
 use tepui_services::{App, PathId};
+use tepui_ui::text::{counted, ended};
 
 /// At most this many apps or hosts are named one by one.
 const NAMED: usize = 5;

@@ -15,7 +15,7 @@ mod schedulers;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tepui_node::cli::report;
+use tepui_process::cli::report;
 
 #[derive(Debug, Parser)]
 #[command(name = "tepui sim", max_term_width = 100)]

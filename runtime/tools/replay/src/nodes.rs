@@ -16,7 +16,7 @@ use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::ReplicatedNode;
 use tepui_core::time::Now;
 use tepui_core::words::counted;
-use tepui_node::driver::Driven;
+use tepui_process::driver::Driven;
 use tepui_recorder::Recorded;
 use tepui_recorder::unpack::Unreadable;
 

@@ -13,7 +13,7 @@ use tepui_core::allocator::Wanted;
 use tepui_core::resources::Resources;
 use tepui_core::words::counted;
 use tepui_explain::{Filter, Story};
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 use tepui_scenario::units::parse_duration;
 
 const EXIT_DIFFERENT: u8 = 1;

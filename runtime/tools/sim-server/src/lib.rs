@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_node::cli::report;
+use tepui_process::cli::report;
 use tepui_sim::author::Schedulers;
 use tepui_sim::cli::{Show, WatchInterrupts, exit_code, run_one};
 use tepui_sim::run::Plan;

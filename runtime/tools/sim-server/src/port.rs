@@ -15,17 +15,17 @@ use tepui_core::master::MasterNode;
 use tepui_master::http::leader::{Leader, LeaderView, to_leader};
 use tepui_master::http::scheduler::{SchedulerHttp, Streams, router};
 use tepui_master::peers::PeerGuard;
-use tepui_node::access::{
+use tepui_process::access::{
     Audit, Caller, Credential, Gate, Identifying, Identity, IdentityProvider,
 };
-use tepui_node::driver::{Event, Handle};
-use tepui_node::http::body::Bodies;
-use tepui_node::http::browser::{Guard, Names};
-use tepui_node::http::connections::Connections;
-use tepui_node::http::{Served, serve, version};
-use tepui_node::net::FrameRoom;
-use tepui_node::net::listener::{InboundNames, Incoming, accept, listen};
-use tepui_node::node::fresh_rng;
+use tepui_process::driver::{Event, Handle};
+use tepui_process::http::body::Bodies;
+use tepui_process::http::browser::{Guard, Names};
+use tepui_process::http::connections::Connections;
+use tepui_process::http::{Served, serve, version};
+use tepui_process::net::FrameRoom;
+use tepui_process::net::listener::{InboundNames, Incoming, accept, listen};
+use tepui_process::node::fresh_rng;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, watch};

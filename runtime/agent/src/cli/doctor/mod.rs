@@ -12,7 +12,7 @@ use rustix::process::geteuid;
 use std::io::{Write, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tepui_node::cli::{Failure, process};
+use tepui_process::cli::{Failure, process};
 
 /// Flags of `tepui doctor`.
 #[derive(Clone, Debug, Args)]

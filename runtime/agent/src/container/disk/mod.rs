@@ -30,7 +30,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 use tepui_core::agent::{AgentNode, Input};
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 use trash::Trash;
 
 /// How often free space is measured.

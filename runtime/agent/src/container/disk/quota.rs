@@ -12,7 +12,7 @@ use tepui_core::agent::{AgentNode, Input};
 use tepui_core::ids::ContainerId;
 use tepui_core::model::{Reason, Termination};
 use tepui_mesos::v1::DiskStatistics;
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 
 /// Enforces the disk quotas of all containers until the node stops, by checking their disk usage
 /// periodically. The usage is measured every `interval`.

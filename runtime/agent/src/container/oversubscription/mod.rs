@@ -20,7 +20,7 @@ use tepui_core::agent::{AgentNode, Input};
 use tepui_core::ids::ContainerId;
 use tepui_core::model::{Reason, Termination};
 use tepui_core::resources::Resources;
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 
 /// How often containers are measured, unless estimates are wanted more often.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);

@@ -20,8 +20,8 @@ use std::thread;
 use std::time::Duration;
 use tepui_core::agent::Write;
 use tepui_core::resources::Resources;
-use tepui_node::access::{Caller, Gate, How, Identity};
-use tepui_node::disk::replaced;
+use tepui_process::access::{Caller, Gate, How, Identity};
+use tepui_process::disk::replaced;
 
 /// The path of the file that stores the [`Ledger`], relative to the agent's work directory.
 const LEDGER: &str = "meta/volumes";

@@ -14,7 +14,7 @@ use tepui_core::ids::TaskId;
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1;
 use tepui_mesos::v1::agent::call::Type;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 
 /// How much of the end of a command's standard error is kept for the message of a failure.
 const ERRORS_BYTES_MAX: usize = 400;

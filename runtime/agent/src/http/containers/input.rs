@@ -18,8 +18,8 @@ use tepui_mesos::v1::agent::call::{AttachContainerInput, Type, attach_container_
 use tepui_mesos::v1::agent::process_io::{self, control, data};
 use tepui_mesos::v1::agent::{Call, ProcessIo};
 use tepui_mesos::v1::tty_info::WindowSize;
-use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::empty;
+use tepui_process::http::refusal::IntoAnswer;
+use tepui_process::http::reply::empty;
 
 /// How long to keep reading a request after the program has exited. A client whose connection
 /// closes while it is still sending would report an error.

@@ -15,8 +15,8 @@ use tepui_mesos::recordio;
 use tepui_mesos::v1;
 use tepui_mesos::v1::agent::ProcessIo;
 use tepui_mesos::v1::agent::process_io::{self, control, data};
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::records::Records;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::records::Records;
 use tokio::sync::mpsc;
 
 /// A response that streams a container's output until it ends. `own` names the container that was

@@ -12,7 +12,7 @@ use tepui_core::ids::ContainerId;
 use tepui_mesos::launch::{CLUSTER_NETWORK, of_parts, of_task};
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::agent::call::Type;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 
 /// The client that sent an API call to the agent, for the permission checks of that call.
 #[derive(Clone, Debug)]

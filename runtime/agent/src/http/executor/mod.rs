@@ -29,13 +29,13 @@ use tepui_mesos::convert::executor::call_to_core;
 use tepui_mesos::media::{Codec, Refusal, answer_codec, request_codec};
 use tepui_mesos::v1;
 use tepui_mesos::v1::executor_info::Type;
-use tepui_node::access::Caller;
-use tepui_node::driver::Handle;
-use tepui_node::http::body::{self, Bodies};
-use tepui_node::http::refusal::{IntoAnswer, media_headers};
-use tepui_node::http::reply::empty;
-use tepui_node::net::Links;
-use tepui_node::net::listener::InboundNames;
+use tepui_process::access::Caller;
+use tepui_process::driver::Handle;
+use tepui_process::http::body::{self, Bodies};
+use tepui_process::http::refusal::{IntoAnswer, media_headers};
+use tepui_process::http::reply::empty;
+use tepui_process::net::Links;
+use tepui_process::net::listener::InboundNames;
 
 /// The state that the executor API needs.
 #[derive(Clone, Debug)]

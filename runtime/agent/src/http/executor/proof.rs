@@ -19,7 +19,7 @@ use tepui_core::access::{Mode, Rights, Verb};
 use tepui_core::ids::ContainerId;
 use tepui_http::secure::Arrival;
 use tepui_isolation::network::client_socket;
-use tepui_node::access::{Caller, Gate, How, Identity};
+use tepui_process::access::{Caller, Gate, How, Identity};
 use tokio::sync::Semaphore;
 
 /// The maximum number of concurrent searches for the owner of a socket. The limit is needed because

@@ -10,8 +10,8 @@ use tepui_mesos::convert::executor::event_to_v1;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tepui_mesos::v1;
-use tepui_node::http::records::Records;
-use tepui_node::net::connection::Requests;
+use tepui_process::http::records::Records;
+use tepui_process::net::connection::Requests;
 use tokio::sync::mpsc;
 
 /// The maximum number of encoded records that are queued for the connection. Further events stay

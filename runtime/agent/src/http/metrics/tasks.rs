@@ -9,8 +9,8 @@ use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Resources;
 use tepui_http::server::prometheus::{head, sample};
 use tepui_mesos::v1::ResourceStatistics;
-use tepui_node::access::Caller;
-use tepui_node::access::objects::Owner;
+use tepui_process::access::Caller;
+use tepui_process::access::objects::Owner;
 
 const MIB: f64 = (1 << 20) as f64;
 

@@ -27,11 +27,11 @@ use tepui_core::ids::AgentId;
 use tepui_http::Link;
 use tepui_http::secure::{Expect, Name, connect};
 use tepui_http::server::Routes;
-use tepui_node::access::{Caller, Need};
-use tepui_node::http::ending;
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::reply::{Answered, Parameters, json, text};
-use tepui_node::net::socket::TcpTimeouts;
+use tepui_process::access::{Caller, Need};
+use tepui_process::http::ending;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::reply::{Answered, Parameters, json, text};
+use tepui_process::net::socket::TcpTimeouts;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 

@@ -22,10 +22,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tepui_core::ids::TaskId;
-use tepui_node::access::Caller;
-use tepui_node::http::ending;
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::reply::{Answered, Parameters, json, text};
+use tepui_process::access::Caller;
+use tepui_process::http::ending;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::reply::{Answered, Parameters, json, text};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 

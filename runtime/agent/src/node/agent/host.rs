@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tepui_core::agent::{AgentNode, Effect, Input, Write};
 use tepui_core::ids::ContainerId;
-use tepui_node::driver::Handle;
+use tepui_process::driver::Handle;
 
 /// Performs those effects of the agent's state machine that concern containers and executors.
 #[derive(Clone, Debug)]

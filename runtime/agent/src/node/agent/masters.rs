@@ -12,10 +12,10 @@ use std::{io, thread};
 use tepui_core::agent::{AgentNode, Input};
 use tepui_core::ids::Peer;
 use tepui_core::message::agent::{ToAgent, ToMaster};
-use tepui_node::driver::Handle;
-use tepui_node::net::dial::{Call, dial};
-use tepui_node::net::find::Masters;
-use tepui_node::net::{AGENT_QUEUE_MAX, FrameRoom, Kind, Links};
+use tepui_process::driver::Handle;
+use tepui_process::net::dial::{Call, dial};
+use tepui_process::net::find::Masters;
+use tepui_process::net::{AGENT_QUEUE_MAX, FrameRoom, Kind, Links};
 use tokio::runtime::Builder;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -209,7 +209,7 @@ fn to_input(peer: Peer, message: ToAgent) -> Input {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_node::net::FrameReader;
+    use tepui_process::net::FrameReader;
     use tokio::net::TcpListener;
 
     #[tokio::test]

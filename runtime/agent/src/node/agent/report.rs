@@ -4,7 +4,7 @@ use std::sync::Arc;
 use tepui_core::message::agent::ToMaster;
 use tepui_core::model::{CommandInfo, TaskInfo};
 use tepui_core::wire;
-use tepui_node::net::framing::FRAME_BYTES_MAX;
+use tepui_process::net::framing::FRAME_BYTES_MAX;
 
 /// How large the descriptions of all tasks may be. The rest of the frame is for their statuses.
 const DESCRIPTIONS_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;

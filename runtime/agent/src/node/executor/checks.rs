@@ -14,8 +14,8 @@ use tepui_mesos::convert::task::command_to_core;
 use tepui_mesos::convert::{ids, time};
 use tepui_mesos::protobuf;
 use tepui_mesos::v1::{self, check_info, check_status_info, network_info};
-use tepui_node::driver::Handle;
-use tepui_node::http::client;
+use tepui_process::driver::Handle;
+use tepui_process::http::client;
 
 /// The maximum number of failed health checks whose causes are written to a task's `stderr`. These
 /// lines count towards the task's disk quota.

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_capacity::{Capacity, Outage, Preempted, Verdict};
 use tepui_core::ids::AgentId;
-use tepui_page::act::{Act, Preview};
-use tepui_page::time::Moment;
 use tepui_plan::compact::balance::without_room;
+use tepui_ui::act::{Act, Preview};
+use tepui_ui::time::Moment;
 
 /// What happens to a task of a drained agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,13 +14,13 @@ use clap::Args;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tepui_page::act::Preview;
-use tepui_page::view::FrameworkDetail;
 use tepui_plan::budget::Budget;
 use tepui_plan::compact::balance::balance;
 use tepui_plan::compact::moves::{Move, Terms};
 use tepui_plan::compact::room::make_room;
 use tepui_plan::compact::usual_steps;
+use tepui_ui::act::Preview;
+use tepui_ui::view::FrameworkDetail;
 
 /// The maximum number of moves in one run. It also limits the number of waiting instances for which
 /// capacity is freed.

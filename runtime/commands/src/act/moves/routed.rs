@@ -18,11 +18,11 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 use tepui_export::Gap;
-use tepui_page::act::{Act, Preview};
-use tepui_page::model::AgentState;
-use tepui_page::time::Moment;
-use tepui_page::view::AgentRow;
 use tepui_services::PathId;
+use tepui_ui::act::{Act, Preview};
+use tepui_ui::model::AgentState;
+use tepui_ui::time::Moment;
+use tepui_ui::view::AgentRow;
 
 /// How long the replacements may take to become ready.
 const MOVES_TIMEOUT: Duration = Duration::from_secs(120);

@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::resources::Role;
 use tepui_export::Export;
-use tepui_page::schedulers::Progress;
 use tepui_plan::cluster::{Running, Snapshot};
 use tepui_plan::compact::moves::Terms;
 use tepui_plan::input::{AppRules, Given, Pages, read_export};
 use tepui_services::PathId;
+use tepui_ui::schedulers::Progress;
 
 /// What a scheduler reports about an app.
 #[derive(Clone, Debug, Default, Deserialize)]

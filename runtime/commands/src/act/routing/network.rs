@@ -17,10 +17,10 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
 use tepui_network::{Subnet, Tunnel};
-use tepui_page::query::LIMIT_MAX;
-use tepui_page::time::SECOND;
-use tepui_page::view::AgentRow;
 use tepui_security::api::some_of;
+use tepui_ui::query::LIMIT_MAX;
+use tepui_ui::time::SECOND;
+use tepui_ui::view::AgentRow;
 
 const PATH: &str = "/v2/network";
 

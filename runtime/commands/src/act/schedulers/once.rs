@@ -16,8 +16,8 @@ use crate::world::Request;
 use clap::Args;
 use serde_json::{Value, json};
 use tepui_formats::short::{Kind, expand};
-use tepui_page::schedulers::{Change, Done, Run};
-use tepui_page::time::SECOND;
+use tepui_ui::schedulers::{Change, Done, Run};
+use tepui_ui::time::SECOND;
 
 /// Exit codes above this one stand for a signal.
 pub const SIGNAL_BASE: u8 = 128;

@@ -21,9 +21,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
-use tepui_page::act::Preview;
-use tepui_page::model::AgentState;
-use tepui_page::schedulers::App;
+use tepui_ui::act::Preview;
+use tepui_ui::model::AgentState;
+use tepui_ui::schedulers::App;
 use waiter::Waiter;
 
 const DAY_SECONDS: u64 = 24 * 3600;

@@ -20,9 +20,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_http::Link;
-use tepui_node::http::client::Expect;
-use tepui_node::http::records::Records;
-use tepui_node::net::socket::TcpTimeouts;
+use tepui_process::http::client::Expect;
+use tepui_process::http::records::Records;
+use tepui_process::net::socket::TcpTimeouts;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -13,7 +13,7 @@ use tepui_core::resources::Resources;
 use tepui_mesos::convert::agent::{AGENT_PATH, MESOS_VERSION, agent_capabilities};
 use tepui_mesos::convert::resources::{Form, to_v1};
 use tepui_mesos::convert::time::wall_to_seconds;
-use tepui_node::http::amounts::{Amounts, Named, by_role};
+use tepui_process::http::amounts::{Amounts, Named, by_role};
 
 /// The agent's libprocess address, e.g. `slave(1)@10.0.0.7:5051`.
 #[must_use]

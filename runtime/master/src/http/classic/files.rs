@@ -8,10 +8,10 @@ use axum::response::Response;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use tepui_node::http::file_query::{self, Portion};
-use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::{Answered, Parameters, json, text};
-use tepui_node::http::{download, ending};
+use tepui_process::http::file_query::{self, Portion};
+use tepui_process::http::refusal::IntoAnswer;
+use tepui_process::http::reply::{Answered, Parameters, json, text};
+use tepui_process::http::{download, ending};
 
 /// The virtual path under which Mesos' tools read the log.
 pub const LOG: &str = "/master/log";

@@ -18,9 +18,9 @@ use tepui_mesos::json::{self as codec, JsonError, Shown};
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1;
 use tepui_mesos::v1::quota::QuotaRequest;
-use tepui_node::access::Caller;
-use tepui_node::http::refusal::IntoAnswer;
-use tepui_node::http::reply::{Answered, Parameters, json, method_not_allowed};
+use tepui_process::access::Caller;
+use tepui_process::http::refusal::IntoAnswer;
+use tepui_process::http::reply::{Answered, Parameters, json, method_not_allowed};
 
 /// How long a body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -15,7 +15,7 @@ use tepui_mesos::convert::time::wall_to_seconds;
 use tepui_mesos::convert::{restore, wants};
 use tepui_mesos::json::Shown;
 use tepui_mesos::v1;
-use tepui_node::http::amounts::Amounts;
+use tepui_process::http::amounts::Amounts;
 
 /// The framework's id. Every framework of a leader has one.
 #[must_use]

@@ -26,11 +26,11 @@ use tepui_core::registry::Registrar;
 use tepui_core::resources::Role;
 use tepui_core::time::Now;
 use tepui_core::wire;
-use tepui_node::access::Caller;
-use tepui_node::histogram::OF_MASTER;
-use tepui_node::http::metrics::{amount, of_host};
-use tepui_node::http::reply::{Parameters, json};
-use tepui_node::http::{ending, prometheus};
+use tepui_process::access::Caller;
+use tepui_process::histogram::OF_MASTER;
+use tepui_process::http::metrics::{amount, of_host};
+use tepui_process::http::reply::{Parameters, json};
+use tepui_process::http::{ending, prometheus};
 
 /// The path by which Mesos' ACLs refer to the metrics, in any format.
 pub const METRICS: &str = "/metrics/snapshot";
@@ -41,7 +41,7 @@ pub async fn snapshot(
     caller: Caller,
     asked: Parameters,
 ) -> Response {
-    if let Some(refused) = tepui_node::http::reply::bad_timeout(&asked) {
+    if let Some(refused) = tepui_process::http::reply::bad_timeout(&asked) {
         return refused;
     }
     match all(&master, &caller).await {

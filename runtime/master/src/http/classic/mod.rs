@@ -22,11 +22,11 @@ use std::sync::Arc;
 use tepui_core::access::{Action, Object};
 use tepui_http::server::Routes;
 use tepui_mesos::duration;
-use tepui_node::access::Caller;
-use tepui_node::http::metrics::system_page;
-use tepui_node::http::process::shown_flags;
-use tepui_node::http::reply::{Parameters, empty, json, method_not_allowed, text, written};
-use tepui_node::http::{ending, version};
+use tepui_process::access::Caller;
+use tepui_process::http::metrics::system_page;
+use tepui_process::http::process::shown_flags;
+use tepui_process::http::reply::{Parameters, empty, json, method_not_allowed, text, written};
+use tepui_process::http::{ending, version};
 
 /// Mesos' prefix for a master's endpoints.
 const PREFIX: &str = "/master";

@@ -13,10 +13,10 @@ use tepui_core::time::Wall;
 use tepui_mesos::convert::agent::{master_to_v1, split_address};
 use tepui_mesos::convert::time::wall_to_seconds;
 use tepui_mesos::json::to_vec;
-use tepui_node::http::amounts::Counted;
-use tepui_node::http::process::shown_flags;
-use tepui_node::http::reply::Parameters;
-use tepui_node::http::version;
+use tepui_process::http::amounts::Counted;
+use tepui_process::http::process::shown_flags;
+use tepui_process::http::reply::Parameters;
+use tepui_process::http::version;
 
 /// The default `limit` of `/tasks`.
 const TASKS_SHOWN: usize = 100;

@@ -11,7 +11,7 @@ use tepui_mesos::convert::task::{labels_to_v1, public, public_executor};
 use tepui_mesos::convert::time::wall_to_seconds;
 use tepui_mesos::json::Shown;
 use tepui_mesos::v1;
-use tepui_node::http::amounts::{Amounts, Counted, role_of, user_of};
+use tepui_process::http::amounts::{Amounts, Counted, role_of, user_of};
 
 /// A task, whether it has ended or not.
 #[derive(Clone, Copy, Debug)]

@@ -5,8 +5,8 @@ use axum::extract::{Path, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Redirect, Response};
 use std::path::{Component, Path as FilePath, PathBuf};
-use tepui_node::http::ending;
-use tepui_node::http::reply::not_found;
+use tepui_process::http::ending;
+use tepui_process::http::reply::not_found;
 
 /// The largest file that is served. The files of Mesos' web UI are far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;

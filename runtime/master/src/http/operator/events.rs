@@ -24,7 +24,7 @@ use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tepui_mesos::v1;
 use tepui_mesos::v1::master::{Event, event};
-use tepui_node::driver::Clock;
+use tepui_process::driver::Clock;
 use tokio::sync::{Notify, mpsc};
 
 /// The maximum number of events that wait to be encoded. If the queue overflows, all listeners are

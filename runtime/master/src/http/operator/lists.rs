@@ -15,7 +15,7 @@ use tepui_mesos::convert::time::wall_to_v1;
 use tepui_mesos::convert::{agent, framework, ids, offer, status, task, wants};
 use tepui_mesos::v1::master::response::{get_agents, get_executors, get_frameworks};
 use tepui_mesos::v1::{self, value};
-use tepui_node::http::tasks;
+use tepui_process::http::tasks;
 
 pub use crate::http::classic::frameworks::id_of;
 pub use crate::http::classic::tasks::Task;

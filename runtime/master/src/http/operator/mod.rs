@@ -42,12 +42,12 @@ use tepui_mesos::media::{self, Codec, Headers, Refusal};
 use tepui_mesos::v1::master::{
     Call, Response as Answer, call::Type, response, response::Type as T,
 };
-use tepui_node::access::Caller;
-use tepui_node::http::body::Bodies;
-use tepui_node::http::file_query::Portion;
-use tepui_node::http::refusal::{IntoAnswer, media_headers};
-use tepui_node::http::reply::{empty, text};
-use tepui_node::http::{body, ending, process};
+use tepui_process::access::Caller;
+use tepui_process::http::body::Bodies;
+use tepui_process::http::file_query::Portion;
+use tepui_process::http::refusal::{IntoAnswer, media_headers};
+use tepui_process::http::reply::{empty, text};
+use tepui_process::http::{body, ending, process};
 
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

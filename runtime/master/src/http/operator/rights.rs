@@ -10,8 +10,8 @@ use tepui_core::message::operator::Request;
 use tepui_core::model::{FrameworkInfo, ResourceOperation, TaskInfo};
 use tepui_core::resources::Resources;
 use tepui_mesos::v1::master::call::Type;
-use tepui_node::access::Caller;
-use tepui_node::access::objects::{Owner, roles_of};
+use tepui_process::access::Caller;
+use tepui_process::access::objects::{Owner, roles_of};
 
 /// The permission that a call requires. `None` for a call that changes something:
 /// [`MasterHttp::authorize`] checks the objects that such a call affects. Responses that list

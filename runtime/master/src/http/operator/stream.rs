@@ -16,11 +16,11 @@ use std::time::Duration;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tepui_mesos::v1::master::{Event, event};
-use tepui_node::access::Caller;
-use tepui_node::http::ending;
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::records::Records;
-use tepui_node::http::reply::text;
+use tepui_process::access::Caller;
+use tepui_process::http::ending;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::records::Records;
+use tepui_process::http::reply::text;
 use tokio::sync::{Notify, mpsc};
 
 /// The interval of the heartbeats, as in Mesos.

@@ -34,13 +34,13 @@ use tepui_mesos::convert::scheduler::{Called, call_to_core};
 use tepui_mesos::convert::similar_tasks;
 use tepui_mesos::media::{self, Codec, Headers, Refusal};
 use tepui_mesos::v1::scheduler::{Call as Wire, call::Type};
-use tepui_node::access::{Caller, Credential, WatchedByHandler};
-use tepui_node::driver::Handle;
-use tepui_node::http::body::Bodies;
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::refusal::{IntoAnswer, media_headers};
-use tepui_node::net::Kind;
-use tepui_node::net::listener::InboundNames;
+use tepui_process::access::{Caller, Credential, WatchedByHandler};
+use tepui_process::driver::Handle;
+use tepui_process::http::body::Bodies;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::refusal::{IntoAnswer, media_headers};
+use tepui_process::net::Kind;
+use tepui_process::net::listener::InboundNames;
 
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -117,7 +117,7 @@ async fn read(
     let media = media::negotiate(Headers { accept, ..headers });
     let codec = media.map_err(IntoAnswer::into_answer)?.request;
     let body = bodies.read(body, BODY_TIMEOUT).await?;
-    let decoding = tepui_node::http::body::aside(body.len(), move || {
+    let decoding = tepui_process::http::body::aside(body.len(), move || {
         if codec == Codec::Protobuf
             && let Some(called) = similar_tasks::accept_to_core(&body)
         {
@@ -174,7 +174,7 @@ impl SchedulerHttp {
         let hangup = parts.extensions.get::<Hangup>().cloned();
         let (stream, name) = self.open(peer, hangup, codec);
         let Some(admitted) = self.admitted(peer, parts) else {
-            return tepui_node::http::ending();
+            return tepui_process::http::ending();
         };
         let answer = match call {
             Ok(called) => self.begin(peer, &admitted, called).await,
@@ -187,7 +187,7 @@ impl SchedulerHttp {
             }
             Some(Err(why @ (Reject::NotLeading { .. } | Reject::Busy(_)))) => refusal(&why, parts),
             Some(Err(why)) => streaming(stream.refused(why.to_string()), &name, codec),
-            None => tepui_node::http::ending(),
+            None => tepui_process::http::ending(),
         }
     }
 
@@ -333,7 +333,7 @@ impl SchedulerHttp {
             .await
         {
             true => StatusCode::ACCEPTED.into_response(),
-            false => tepui_node::http::ending(),
+            false => tepui_process::http::ending(),
         }
     }
 
@@ -377,7 +377,7 @@ impl SchedulerHttp {
             .node
             .inspect(move |node| node.leading()?.is_subscribed(&framework_id));
         match connected.await {
-            None => tepui_node::http::ending(),
+            None => tepui_process::http::ending(),
             Some(None) => bad_request("Framework cannot be found"),
             Some(Some(false)) => not_subscribed(),
             Some(Some(true)) => {

@@ -12,7 +12,7 @@ use tepui_core::message::scheduler::Event;
 use tepui_mesos::convert::scheduler::event_to_v1;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
-use tepui_node::driver::{Clock, Handle};
+use tepui_process::driver::{Clock, Handle};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

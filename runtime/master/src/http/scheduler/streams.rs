@@ -14,7 +14,7 @@ use tepui_core::message::Reject;
 use tepui_core::message::scheduler::{CallId, Event, ToScheduler};
 use tepui_core::model::Capabilities;
 use tepui_core::rng::Rng;
-use tepui_node::http::hangup::Hangup;
+use tepui_process::http::hangup::Hangup;
 use tokio::sync::{mpsc, oneshot};
 
 /// An answer of the core that an HTTP request waits for.

@@ -8,8 +8,8 @@ use crate::http::master::MasterHttp;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::Mode;
-use tepui_page::model::{Cluster, Release};
-use tepui_page::view;
+use tepui_ui::model::{Cluster, Release};
+use tepui_ui::view;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

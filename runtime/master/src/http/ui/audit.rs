@@ -9,10 +9,10 @@ use std::sync::Arc;
 use tepui_core::message::operator::{Amount, QuotaConfig, Request};
 use tepui_core::model::MachineId;
 use tepui_http::secure::Name;
-use tepui_node::access;
-use tepui_node::http::client::USER;
-use tepui_page::model::{Event, EventKind};
-use tepui_page::rights::Caller;
+use tepui_process::access;
+use tepui_process::http::client::USER;
+use tepui_ui::model::{Event, EventKind};
+use tepui_ui::rights::Caller;
 
 /// Marks a request that a follower forwarded to the leader. Its value is the client's address.
 pub(super) const PASSED_ON: HeaderName = HeaderName::from_static("x-tepui-passed-on");

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tepui_core::model::MasterInfo;
 use tepui_http::Link;
 use tepui_http::secure::Expect;
-use tepui_node::http::client;
+use tepui_process::http::client;
 
 /// How long the leader may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -12,13 +12,13 @@ use axum::response::Response;
 use tepui_core::access::Mode;
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Arrival;
-use tepui_node::access::{COOKIE, Credential};
-use tepui_node::http::ending;
-use tepui_node::http::reply::Parameters;
-use tepui_page::login::{LOGIN, LOGOUT, form, own_page, sharing};
-use tepui_page::routes::Method;
-use tepui_page::{Response as Page, encoded};
+use tepui_process::access::{COOKIE, Credential};
+use tepui_process::http::ending;
+use tepui_process::http::reply::Parameters;
 use tepui_security::api::Issued;
+use tepui_ui::login::{LOGIN, LOGOUT, form, own_page, sharing};
+use tepui_ui::routes::Method;
+use tepui_ui::{Response as Page, encoded};
 
 const SPENT: &str = "This link was used already, has expired, or is incomplete. \
                      `tepui login --link` prints a new one.";

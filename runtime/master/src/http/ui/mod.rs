@@ -2,7 +2,7 @@
 //!
 //! Any master accepts requests. Followers forward them to the leader, so that a browser needs to
 //! reach only one address. Pages are rendered from a [`mirror`] of the leader's state. The package
-//! `tepui-page` renders the responses, and this module performs its IO: [`acts`] change the
+//! `tepui-ui` renders the responses, and this module performs its IO: [`acts`] change the
 //! cluster, [`files`] are read from agents, and [`stream`] notifies browsers of changes.
 
 pub mod absence;
@@ -49,15 +49,15 @@ use std::time::{Duration, SystemTime};
 use tepui_core::access::{Action, Object};
 use tepui_http::server::Routes;
 use tepui_http::server::prometheus;
-use tepui_node::access::Caller;
-use tepui_node::http::reply::{Parameters, json, method_not_allowed};
-use tepui_page::act::{Act, RoomAnswer};
-use tepui_page::faults::Severity;
-use tepui_page::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
-use tepui_page::model::Cluster;
-use tepui_page::schedulers::Reply;
-use tepui_page::time::Moment;
-use tepui_page::{Answer, Given, Need, assets, routes};
+use tepui_process::access::Caller;
+use tepui_process::http::reply::{Parameters, json, method_not_allowed};
+use tepui_ui::act::{Act, RoomAnswer};
+use tepui_ui::faults::Severity;
+use tepui_ui::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
+use tepui_ui::model::Cluster;
+use tepui_ui::schedulers::Reply;
+use tepui_ui::time::Moment;
+use tepui_ui::{Answer, Given, Need, assets, routes};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The longest accepted request body.
@@ -95,8 +95,8 @@ pub fn router(master: MasterHttp) -> Routes {
     Routes::new()
         .route("/ui", any(serve))
         .route("/ui/{*path}", any(serve))
-        .route(tepui_page::login::LOGIN, any(login::answer))
-        .route(tepui_page::login::LOGOUT, any(login::answer))
+        .route(tepui_ui::login::LOGIN, any(login::answer))
+        .route(tepui_ui::login::LOGOUT, any(login::answer))
         .route(timeline::HISTORY, get(history))
         .route(disks::PATH, get(disks::own))
         .route(next_change::PATH, get(next_change::serve))
@@ -145,11 +145,11 @@ pub async fn faults(master: &MasterHttp) -> String {
     }
     reserve::refresh(master).await;
     let found = master.mirror.read(|cluster| {
-        let notes = tepui_page::reserve::notes(cluster);
-        (tepui_page::faults::find(cluster, now()), notes)
+        let notes = tepui_ui::reserve::notes(cluster);
+        (tepui_ui::faults::find(cluster, now()), notes)
     });
     let (found, notes) = found.unwrap_or_default();
-    let lines = tepui_page::faults::CONDITIONS.iter().map(|condition| {
+    let lines = tepui_ui::faults::CONDITIONS.iter().map(|condition| {
         let same = found.iter().filter(|fault| fault.id == condition.id);
         let count: usize = same.map(|fault| fault.count).sum();
         let severity = match condition.severity {
@@ -188,7 +188,7 @@ struct UiRequest {
     body: Bytes,
     caller: Caller,
     /// The caller's name and address, for the web UI and the timeline.
-    actor: Arc<tepui_page::rights::Caller>,
+    actor: Arc<tepui_ui::rights::Caller>,
 }
 
 async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
@@ -234,7 +234,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
 /// The response of a master that is shutting down. Its `Retry-After` header makes a follower wait
 /// for the next leader.
 fn ending() -> Response {
-    ([(header::RETRY_AFTER, "1")], tepui_node::http::ending()).into_response()
+    ([(header::RETRY_AFTER, "1")], tepui_process::http::ending()).into_response()
 }
 
 async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &UiRequest) -> Response {
@@ -280,9 +280,9 @@ impl UiRequest {
         let policy = CallerPolicy::new(&self.caller, cluster, audit::is_authenticated(&self.head));
         let accepted = self.head.headers.get(header::ACCEPT);
         let accepted = accepted.and_then(|accepted| accepted.to_str().ok());
-        let answer = tepui_page::answer(
+        let answer = tepui_ui::answer(
             cluster,
-            &tepui_page::Request {
+            &tepui_ui::Request {
                 method: self.method,
                 path: self.head.uri.path(),
                 query: self.head.uri.query().unwrap_or_default(),
@@ -452,7 +452,7 @@ async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
     };
     let path = asked.head.uri.path();
     if path.starts_with("/tepui/v1") && !WITHOUT_LEADER.contains(&path) {
-        let masters = tepui_page::view::masters(&cluster);
+        let masters = tepui_ui::view::masters(&cluster);
         let next = match masters.are_too_few() {
             true => format!("{}.", masters.absence()),
             false => String::from("Try again."),
@@ -470,8 +470,8 @@ async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
     }
 }
 
-/// Converts a response of `tepui-page` to an axum response.
-fn sent(response: tepui_page::Response) -> Response {
+/// Converts a response of `tepui-ui` to an axum response.
+fn sent(response: tepui_ui::Response) -> Response {
     let mut answer = Response::builder().status(response.status);
     for (name, value) in &response.headers {
         answer = answer.header(*name, &**value);

@@ -11,7 +11,7 @@ use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
 use std::time::Duration;
 use tepui_core::master::MasterNode;
-use tepui_node::http::reply::{Parameters, empty, text};
+use tepui_process::http::reply::{Parameters, empty, text};
 use tokio::sync::watch;
 use tokio::time::timeout;
 

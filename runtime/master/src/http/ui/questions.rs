@@ -17,12 +17,12 @@ use tepui_core::master::leading::Waiting;
 use tepui_core::resources::Role;
 use tepui_core::time::Wall;
 use tepui_core::words::{by_number, counted};
-use tepui_node::access::Caller;
-use tepui_node::http::client;
-use tepui_page::model::{Cluster, Family, Framework, FrameworkState, Task, TaskState};
-use tepui_page::text::ended;
-use tepui_page::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
 use tepui_plan::fit::explain::{fit_now, in_the_way};
+use tepui_process::access::Caller;
+use tepui_process::http::client;
+use tepui_ui::model::{Cluster, Family, Framework, FrameworkState, Task, TaskState};
+use tepui_ui::text::ended;
+use tepui_ui::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
 use tokio::sync::Semaphore;
 
 /// The largest task count in a query about how many tasks fit.
@@ -429,7 +429,7 @@ fn state_of(task: &Task) -> Cause {
         Family::Unseen => format!("Task {id} has been out of contact since {at}: {message}"),
     };
     let remedies = match task.state.family() {
-        Family::Bad => vec![tepui_page::view::Remedy {
+        Family::Bad => vec![tepui_ui::view::Remedy {
             text: String::from("Read its last output."),
             command: (arguments("logs", id, &["--stderr"]).into_iter())
                 .map(str::to_owned)
@@ -490,7 +490,7 @@ pub(crate) async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_page::sample;
+    use tepui_ui::sample;
 
     #[test]
     fn questions_name_existing_things() {

@@ -5,9 +5,9 @@ use crate::http::master::MasterHttp;
 use axum::http::{HeaderMap, HeaderValue};
 use std::time::Duration;
 use tepui_core::access::Mode;
-use tepui_node::http::client::{Expect, USER};
-use tepui_page::schedulers::Reply;
-use tepui_page::{ServerCall, ServerKind};
+use tepui_process::http::client::{Expect, USER};
+use tepui_ui::schedulers::Reply;
+use tepui_ui::{ServerCall, ServerKind};
 
 /// A page needs up to three batches, and a follower that forwarded the request waits for 30 s.
 const TIMEOUT: Duration = Duration::from_secs(9);

@@ -2,10 +2,10 @@
 
 use parking_lot::Mutex;
 use tepui_core::access::{Action, Object};
-use tepui_node::access::Caller;
-use tepui_node::access::objects::{Owner, Work};
-use tepui_page::model::{Cluster, Framework, Task, Visible};
-use tepui_page::rights::{self, Object as Named, Policy, Verb};
+use tepui_process::access::Caller;
+use tepui_process::access::objects::{Owner, Work};
+use tepui_ui::model::{Cluster, Framework, Task, Visible};
+use tepui_ui::rights::{self, Object as Named, Policy, Verb};
 
 /// Decides which roles, apps and other objects a caller with limited permissions may see in the web
 /// UI.

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use tepui_core::access::Sealed;
 use tepui_core::master::MasterNode;
 use tepui_http::secure::Arrival;
-use tepui_node::access::Credential;
-use tepui_node::http::reply::json;
+use tepui_process::access::Credential;
+use tepui_process::http::reply::json;
 use tepui_security::bytes::{hex, unhex};
 
 /// The start of a code, which distinguishes it from the code of a login link.

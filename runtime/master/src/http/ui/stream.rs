@@ -5,7 +5,7 @@ use axum::body::{Body, Bytes};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use std::time::Duration;
-use tepui_node::http::records::Records;
+use tepui_process::http::records::Records;
 use tokio::sync::mpsc;
 
 /// How often an idle stream sends a keepalive.

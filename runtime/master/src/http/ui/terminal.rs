@@ -29,12 +29,12 @@ use tepui_mesos::v1::{
     self, CommandInfo, ContainerId, ContainerInfo, Environment, TtyInfo, container_info,
     environment,
 };
-use tepui_node::access::Caller;
-use tepui_node::http::records::Records;
-use tepui_node::http::session::{self, Agent, HEARTBEAT, Output, SessionError};
-use tepui_node::node::fresh_rng;
-use tepui_page::routes::Method;
-use tepui_page::terminal::{Input, Size, TerminalRequest};
+use tepui_process::access::Caller;
+use tepui_process::http::records::Records;
+use tepui_process::http::session::{self, Agent, HEARTBEAT, Output, SessionError};
+use tepui_process::node::fresh_rng;
+use tepui_ui::routes::Method;
+use tepui_ui::terminal::{Input, Size, TerminalRequest};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 

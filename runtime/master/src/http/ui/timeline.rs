@@ -15,10 +15,10 @@ use tepui_core::master::Notice;
 use tepui_core::master::leading::Notice as Of;
 use tepui_core::model::{ClaimState, DrainState, TaskState};
 use tepui_core::time::Wall;
-use tepui_node::http::client;
-use tepui_page::model::{Cluster, Event, EventKind};
-use tepui_page::query::start;
-use tepui_page::time::{MINUTE, Moment};
+use tepui_process::http::client;
+use tepui_ui::model::{Cluster, Event, EventKind};
+use tepui_ui::query::start;
+use tepui_ui::time::{MINUTE, Moment};
 
 /// How many events are kept in memory.
 const EVENTS_MAX: usize = 20_000;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use tepui_core::access::{Action, Object, Verb};
 use tepui_core::time::Now;
 use tepui_jobs::Jobs;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_queue::{
     Done, Error, INDEX_MAX, MemberState, MemberStatus, Queue, Request, Submission, SubmissionId,
     Summary,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tepui_core::access::{Rights, Verb};
 use tepui_jobs::Jobs;
-use tepui_node::access::{Caller, Identity};
+use tepui_process::access::{Caller, Identity};
 
 const SUBMIT: &str = "POST /scheduler/queue";
 

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 
 /// The interval of heartbeats (empty lines), since proxies and clients close idle connections.
 const HEARTBEAT: Duration = Duration::from_secs(10);

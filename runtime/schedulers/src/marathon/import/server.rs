@@ -35,7 +35,7 @@ impl Source {
                 let bytes = std::fs::read(path).map_err(|error| {
                     format!("cannot read the file {name}: {error}. A URL begins with http://")
                 })?;
-                tepui_node::json_file::parse(&bytes)
+                tepui_process::json_file::parse(&bytes)
                     .map_err(|error| format!("the file {name} is not JSON: {error}"))
             }
         }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::{self, Problems};
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_services::{App, AppView, Change, Mode, Request, RoutingAlert, Version};
 
 /// The query parameters that filter a list of apps.

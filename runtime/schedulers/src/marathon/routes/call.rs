@@ -20,7 +20,7 @@ use tepui_core::model::HostServices;
 use tepui_core::time::Now;
 use tepui_core::wire;
 use tepui_formats::marathon;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_services::{App, Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
 use tepui_workload::Defaults;
 
@@ -75,7 +75,7 @@ impl Call {
     ) -> Result<T, Error> {
         let body = self.body.clone();
         let read = move || {
-            let json = tepui_node::json_file::parse(&body)
+            let json = tepui_process::json_file::parse(&body)
                 .map_err(|error| Error::malformed(error.to_string()))?;
             read(&json).map_err(Error::from)
         };

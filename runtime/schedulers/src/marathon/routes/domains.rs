@@ -6,7 +6,7 @@ use crate::marathon::write::routing::visible_secret;
 use crate::marathon::write::{self, Object, Timestamp};
 use std::collections::BTreeMap;
 use tepui_core::time::{Now, Wall};
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_services::{
     ACME_SECRET_PREFIX, CertificateOrder, PathId, Publication, Route, Services, Site, Tls, Validity,
 };

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object};
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_services::{Definition, PathId, Services};
 use tepui_workload::TaskSpec;
 

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Map, json};
 use std::sync::Arc;
 use tepui_http::server::prometheus::{head, sample};
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_services::{RoutingAlertKind, Services};
 
 /// The prefix of metric names up to Marathon 1.6.

@@ -16,7 +16,7 @@ use tepui_core::model::HostRef;
 use tepui_core::time::Now;
 use tepui_formats::marathon::{self, read::Problems};
 use tepui_network::{AppEntry, Poll, Settings, Subnet, Tunnel};
-use tepui_node::access::{Caller, How};
+use tepui_process::access::{Caller, How};
 use tepui_services::{
     NetworkHost, PathId, Problem, Request, RoutingAlertKind, RoutingRequest, Services,
 };

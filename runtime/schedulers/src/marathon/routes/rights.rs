@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tepui_core::access::{Action, Launch, Object, Rights};
-use tepui_node::access::{Caller, Need};
+use tepui_process::access::{Caller, Need};
 use tepui_services::{Affected, Change, Group, PathId, Selection};
 use tepui_workload::TaskSpec;
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::Field;
 use tepui_services::{PathId, Services};
-use tepui_usage::{MARKS_MAX, Mark, Range};
+use tepui_usage_history::{MARKS_MAX, Mark, Range};
 
 /// The longest id of an app or a task in a load balancer's report.
 const ID_BYTES_MAX: usize = 255;

@@ -7,7 +7,7 @@ use axum::Extension;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tepui_core::access::{Rights, Verb};
-use tepui_node::access::{Caller, How, Identity};
+use tepui_process::access::{Caller, How, Identity};
 
 fn database(id: &str) -> Value {
     let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 8 } });

@@ -24,7 +24,7 @@ use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
-use tepui_node::access::{Caller, Identity};
+use tepui_process::access::{Caller, Identity};
 use tepui_services::{Config, Services};
 
 struct Api(Router);

@@ -12,7 +12,7 @@ use std::time::Instant;
 use tepui_core::access::{HostId, TokenId, Verb};
 use tepui_core::ids::AgentId;
 use tepui_network::{HostReport, POLL_WAIT, Poll, Update, View};
-use tepui_node::access::{Caller, How, Identity};
+use tepui_process::access::{Caller, How, Identity};
 use tepui_services::Services;
 
 const POLL: &str = "POST /v2/network/poll";

@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tepui_core::access::{Rights, Verb};
-use tepui_node::access::{Caller, How, Identity};
+use tepui_process::access::{Caller, How, Identity};
 
 /// Two clients of the same scheduler: an administrator, and a team with permissions on `/shop`
 /// only.

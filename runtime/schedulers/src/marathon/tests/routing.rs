@@ -7,7 +7,7 @@ use crate::marathon::Settings;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tepui_core::access::{HostId, Verb};
-use tepui_node::access::Identity;
+use tepui_process::access::Identity;
 
 const MARK: &str = "PUT /v2/balancers/hosts";
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tepui_core::wire;
 use tepui_http::secure::Expect;
 use tepui_services::Services;
-use tepui_usage::{APPS_MAX, Page};
+use tepui_usage_history::{APPS_MAX, Page};
 use tokio::time::timeout;
 
 /// When a follower copies within a step. The leader's round has usually ended by then.
@@ -166,7 +166,7 @@ impl Usage {
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
-    use tepui_usage::{AppSample, Period};
+    use tepui_usage_history::{AppSample, Period};
 
     #[test]
     fn a_saved_history_is_loaded_and_a_damaged_one_is_ignored() {

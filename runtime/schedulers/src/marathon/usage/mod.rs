@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime};
 use tepui_core::model::TaskState;
 use tepui_core::wire;
 use tepui_services::{Definition, Event, KillCause, Output, PathId, Services};
-use tepui_usage::{AppSample, AppUsage, History, Range, Requested, Subject};
+use tepui_usage_history::{AppSample, AppUsage, History, Range, Requested, Subject};
 use tepui_workload::Limit;
 
 /// How many unexpected stops of tasks may wait to be counted.
@@ -146,7 +146,7 @@ impl Usage {
         history.usage(&subject, sample, range, now().as_secs())
     }
 
-    /// An encoded [`tepui_usage::Page`], for a follower.
+    /// An encoded [`tepui_usage_history::Page`], for a follower.
     pub(super) fn page(&self, since: u64, after: &str) -> Vec<u8> {
         let page = self.0.history.lock().page(since, after);
         wire::encode(&page)

@@ -4,8 +4,8 @@ use super::{AppState, Usage, now, subject};
 use std::sync::Arc;
 use tepui_core::access::{Action, Object, Verb};
 use tepui_http::server::prometheus::{head, sample};
-use tepui_node::access::Caller;
-use tepui_usage::{AppSample, Fit, InstanceSample, Resource};
+use tepui_process::access::Caller;
+use tepui_usage_history::{AppSample, Fit, InstanceSample, Resource};
 
 const MIB: f64 = (1 << 20) as f64;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_services::{AppView, PathId, Services, Task, VolumeState, VolumeView};
-use tepui_usage::{AppSample, InstanceSample, Period, VolumeUsage};
+use tepui_usage_history::{AppSample, InstanceSample, Period, VolumeUsage};
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// When a round begins within its step, so that a timer's jitter cannot move it into another step.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tepui_core::access::{self, Action};
 use tepui_core::model::TaskState;
 use tepui_core::time::Now;
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_services::{
     ACME_SECRET_PREFIX, AppView, Listener, PathId, Publication, Route, RoutingAlert,
     RoutingAlertKind, Services, Task, Tls,

@@ -8,7 +8,7 @@ use crate::marathon::volumes::Measurements;
 use std::collections::BTreeMap;
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
-use tepui_node::access::Caller;
+use tepui_process::access::Caller;
 use tepui_services::{
     AppView, DeploymentId, Failure, LoadView, PathId, RolloutView, Services, Task,
 };

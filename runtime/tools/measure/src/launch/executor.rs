@@ -47,7 +47,7 @@ pub(crate) fn run() -> Result<(), String> {
     let failed = |error: std::io::Error| error.to_string();
     let mut stream = Subscription::open(endpoint, &call("SUBSCRIBE", subscribe)).map_err(failed)?;
     let mut calls = stream.calls().map_err(failed)?;
-    let mut rng = tepui_node::node::fresh_rng("executor").map_err(failed)?;
+    let mut rng = tepui_process::node::fresh_rng("executor").map_err(failed)?;
     let mut waiting = Vec::new();
     loop {
         let record = stream.read().map_err(failed)?;

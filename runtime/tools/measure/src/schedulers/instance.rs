@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tepui_harness::ports::free_ports;
-use tepui_node::http::client;
+use tepui_process::http::client;
 use tokio::time::sleep;
 
 /// The pause between two requests while the benchmark polls the scheduler for a change.

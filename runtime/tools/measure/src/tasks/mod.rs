@@ -18,7 +18,7 @@ use progress::Progress;
 use serde::Serialize;
 use std::sync::Arc;
 use tepui_core::message::agent::ToAgent;
-use tepui_node::driver::Clock;
+use tepui_process::driver::Clock;
 
 /// The parameters of a task measurement.
 #[derive(Clone, Copy, Debug, Args)]

@@ -4,7 +4,7 @@ use super::missing;
 use crate::cluster::Cluster;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 use tepui_what_if::Loss;
 
 /// Machines that are drained or lost together.

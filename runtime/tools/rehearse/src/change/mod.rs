@@ -15,7 +15,7 @@ use std::time::Duration;
 use tepui_commands::code;
 use tepui_core::resources::Role;
 use tepui_core::rng::SplitMix64;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 
 /// The maximum number of instances in a rehearsal. Larger rehearsals take minutes, and more memory
 /// than most computers have.

@@ -15,7 +15,7 @@ use tepui_definitions::refusal;
 use tepui_export::{Framework, Gap};
 use tepui_formats::is_job;
 use tepui_jobs::Job;
-use tepui_node::cli::Failure;
+use tepui_process::cli::Failure;
 use tepui_services::{
     App, AppChange, Change, Changed, Error, Mode, PathId, Reply, Request, Services,
 };

@@ -14,8 +14,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_http::secure;
-use tepui_page::schedulers::queue::{Address, RUN_SCRIPT, SCRIPT};
-use tepui_page::schedulers::{Change, Done, Planned};
+use tepui_ui::schedulers::queue::{Address, RUN_SCRIPT, SCRIPT};
+use tepui_ui::schedulers::{Change, Done, Planned};
 
 /// The maximum length of a name that is derived from the command, in characters.
 const NAME_CHARS_MAX: usize = 32;

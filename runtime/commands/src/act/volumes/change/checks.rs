@@ -8,9 +8,9 @@ use crate::text::{command, mib};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_page::model::{AgentState, host_alone, milli};
-use tepui_page::view::{AgentDetail, AgentRow};
 use tepui_plan::cluster::{Constraint, Machine};
+use tepui_ui::model::{AgentState, host_alone, milli};
+use tepui_ui::view::{AgentDetail, AgentRow};
 
 /// How long an agent may take to connect again after a restart or an election.
 const RECONNECT: Duration = Duration::from_secs(3);

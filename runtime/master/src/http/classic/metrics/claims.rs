@@ -3,7 +3,7 @@
 use tepui_core::master::leading::{ClaimView, Leading};
 use tepui_core::model::ClaimState;
 use tepui_core::time::Now;
-use tepui_node::http::metrics::amount;
+use tepui_process::http::metrics::amount;
 
 #[derive(Default)]
 pub(super) struct ClaimMetrics {

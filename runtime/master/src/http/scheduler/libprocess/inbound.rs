@@ -15,10 +15,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_libprocess::PATH_START;
-use tepui_node::http::connections::Watched;
-use tepui_node::http::hangup::Hangup;
-use tepui_node::http::{Served, serve as serve_http};
-use tepui_node::net::Wire;
+use tepui_process::http::connections::Watched;
+use tepui_process::http::hangup::Hangup;
+use tepui_process::http::{Served, serve as serve_http};
+use tepui_process::net::Wire;
 use tokio::io::{copy, duplex, join, sink, split};
 use tokio::time::timeout;
 

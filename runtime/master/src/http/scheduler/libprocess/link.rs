@@ -5,7 +5,7 @@ use super::refusals::Cause;
 use std::io;
 use std::time::Duration;
 use tepui_libprocess::ToDriver;
-use tepui_node::net::socket::TcpTimeouts;
+use tepui_process::net::socket::TcpTimeouts;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -33,10 +33,10 @@ use std::sync::Arc;
 use tepui_core::access::Mode;
 use tepui_http::secure::Arrival;
 use tepui_libprocess::{MessageName, Pid};
-use tepui_node::access::Credential;
-use tepui_node::cli::flags::Listen;
-use tepui_node::cli::mesos_files::MesosFiles;
-use tepui_node::http::reply::{empty, text};
+use tepui_process::access::Credential;
+use tepui_process::cli::flags::Listen;
+use tepui_process::cli::mesos_files::MesosFiles;
+use tepui_process::http::reply::{empty, text};
 use tokio::sync::mpsc;
 
 /// The answer to a libprocess message that is not served.

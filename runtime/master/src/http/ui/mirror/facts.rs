@@ -15,7 +15,7 @@ use tepui_core::master::leading::{
 use tepui_core::model::{AgentInfo, AgentMark, FrameworkInfo, MachineMode, Offer};
 use tepui_core::registry::{OperatorState, Unreachable};
 use tepui_core::time::Wall;
-use tepui_page::model::{Agent, AgentState, Amounts, Cluster};
+use tepui_ui::model::{Agent, AgentState, Amounts, Cluster};
 
 /// How many agents, frameworks and tasks are read at once. The node does nothing else meanwhile.
 const READ_MAX: usize = 200;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tepui_core::model::Quota;
 use tepui_core::registry::OperatorState;
 use tepui_core::resources::Role;
-use tepui_page::model::{self, AgentState, Amounts, Cluster, FrameworkState, Limit};
+use tepui_ui::model::{self, AgentState, Amounts, Cluster, FrameworkState, Limit};
 
 /// The amounts of one role, without its child roles.
 #[derive(Default)]
@@ -118,7 +118,7 @@ fn amounts(quota: &Quota) -> (Amounts, Limit) {
 mod tests {
     use super::*;
     use tepui_core::resources::Scalar;
-    use tepui_page::sample;
+    use tepui_ui::sample;
 
     #[test]
     fn parents_include_their_children() {

@@ -6,7 +6,7 @@ use super::facts::Settings;
 use super::roles::roles;
 use std::sync::Arc;
 use tepui_core::ids::FrameworkId;
-use tepui_page::model::{self, Cluster, FrameworkState};
+use tepui_ui::model::{self, Cluster, FrameworkState};
 
 /// The parts of the cluster's state that rarely change, converted to the web UI's model.
 pub struct SlowState {

@@ -1,10 +1,10 @@
 //! The causes that the allocator does not report, because it counts held capacity as allocated.
 
 use tepui_core::model::ClaimState;
-use tepui_page::model::{Amounts, Claim, Cluster};
-use tepui_page::text::ended;
-use tepui_page::time::Moment;
-use tepui_page::view::{Cause, ClaimDescriber, Stops};
+use tepui_ui::model::{Amounts, Claim, Cluster};
+use tepui_ui::text::ended;
+use tepui_ui::time::Moment;
+use tepui_ui::view::{Cause, ClaimDescriber, Stops};
 
 /// The most claims that one answer describes.
 const CLAIMS_MAX: usize = 5;

@@ -2,9 +2,9 @@
 
 use super::super::{Mirror, rights};
 use tepui_core::access::{Action, Object};
-use tepui_node::access::Caller;
-use tepui_page::model::Cluster;
-use tepui_page::view::{Cause, WhyQuestion};
+use tepui_process::access::Caller;
+use tepui_ui::model::Cluster;
+use tepui_ui::view::{Cause, WhyQuestion};
 
 /// The cluster as one caller sees it.
 pub struct Seen<'a> {

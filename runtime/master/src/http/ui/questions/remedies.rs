@@ -3,8 +3,8 @@
 
 use tepui_core::allocator::Remedy;
 use tepui_core::ids::AgentId;
-use tepui_page::model::{AgentState, Cluster, Framework};
-use tepui_page::view;
+use tepui_ui::model::{AgentState, Cluster, Framework};
+use tepui_ui::view;
 
 /// Converts one of the allocator's remedies to one or more suggestions, each with a command.
 /// `waiting` is the framework that the query is about.

@@ -8,10 +8,10 @@ use tepui_core::model::{AgentInfo, AgentMark, DrainState};
 use tepui_core::resources::{Attributes, Resources, Role, Value};
 use tepui_core::time::Wall;
 use tepui_mesos::convert::agent::MESOS_VERSION;
-use tepui_page::model::{
+use tepui_ui::model::{
     Agent, AgentState, AgentWait, Amounts, Duplicate, Executor, Volume, WaitReason,
 };
-use tepui_page::time::Moment;
+use tepui_ui::time::Moment;
 
 /// An agent that has registered with this leader. `is_down` tells whether its machine is down for
 /// maintenance.

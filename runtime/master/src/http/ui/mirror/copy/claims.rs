@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tepui_core::master::leading::ClaimView;
 use tepui_core::resources::Quantities;
-use tepui_page::model::{Amounts, Claim, Victim};
+use tepui_ui::model::{Amounts, Claim, Victim};
 
 /// Converts one claim.
 pub fn claim(view: &ClaimView, strings: &mut Interner) -> Claim {

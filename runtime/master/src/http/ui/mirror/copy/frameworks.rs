@@ -6,10 +6,10 @@ use tepui_core::master::leading::{FrameworkPart, OfferMemory, OfferOutcome};
 use tepui_core::model::{FrameworkInfo, Offer};
 use tepui_core::time::Wall;
 use tepui_mesos::convert::framework::{capabilities_to_v1, to_v1};
-use tepui_page::ASKS_FOR_LABEL;
-use tepui_page::model::{self, Cluster, Framework, FrameworkState, OfferHistory, PastOffer};
-use tepui_page::schedulers::Api;
-use tepui_page::time::{Moment, SECOND, span};
+use tepui_ui::ASKS_FOR_LABEL;
+use tepui_ui::model::{self, Cluster, Framework, FrameworkState, OfferHistory, PastOffer};
+use tepui_ui::schedulers::Api;
+use tepui_ui::time::{Moment, SECOND, span};
 
 /// Converts a framework to the web UI's model, without its offers. If the framework is a replicated
 /// scheduler, `stored` is the name under which the masters store its state.
@@ -108,7 +108,7 @@ fn framework_alone(info: &FrameworkInfo, strings: &mut Interner) -> Framework {
         webui_url: strings.share(short(info.webui_url.as_deref().unwrap_or_default())),
         asks_for: strings.share(short(&label(info, ASKS_FOR_LABEL).unwrap_or_default())),
         api: None,
-        is_exposed: label(info, tepui_node::cli::exposure::LABEL).is_some(),
+        is_exposed: label(info, tepui_process::cli::exposure::LABEL).is_some(),
         roles,
         suppressed: Arc::default(),
         capabilities,

@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tepui_core::master::MasterNode;
 use tepui_core::model::{InverseOfferAnswer, MachineId, Unavailability};
-use tepui_page::model::{self, Cluster};
-use tepui_page::time::Moment;
+use tepui_ui::model::{self, Cluster};
+use tepui_ui::time::Moment;
 
 /// Converts the leader's view of all masters to the web UI's model. `positions` has the log
 /// position of each master.

@@ -9,8 +9,8 @@ use tepui_core::time::Wall;
 use tepui_mesos::convert::status::reason_to_v1;
 use tepui_mesos::convert::task::public;
 use tepui_mesos::{json, v1};
-use tepui_page::model::{Describe, Port, Status, Task, TaskState as Shown};
-use tepui_page::query::start;
+use tepui_ui::model::{Describe, Port, Status, Task, TaskState as Shown};
+use tepui_ui::query::start;
 
 /// The most ports of a task that are shown.
 const PORTS_MAX: usize = 100;
@@ -28,7 +28,7 @@ impl Describe for Description {
     }
 
     fn user(&self) -> Option<&str> {
-        tepui_node::http::amounts::user_of(&self.0).map(String::as_str)
+        tepui_process::http::amounts::user_of(&self.0).map(String::as_str)
     }
 }
 

@@ -1,0 +1,108 @@
+//! `core` depends on nothing else, and `sim` only on `core`. `runtime` may depend on both.
+
+use crate::source::{files, workspace};
+use std::collections::BTreeMap;
+use std::fs;
+
+/// Packages of `runtime` that the tests in a directory may use.
+const TEST_EQUIPMENT: [(&str, &str); 2] = [
+    // Encodes the messages of tasks, to compare them with what Mesos expects.
+    ("core/workload", "tepui-mesos"),
+    // Reports a test that cannot run on this host.
+    ("sim/plan/cli", "tepui-check"),
+];
+
+#[derive(Debug, Default)]
+struct Manifest<'a> {
+    name: &'a str,
+    dependencies: Vec<&'a str>,
+    dev_dependencies: Vec<&'a str>,
+}
+
+impl Manifest<'_> {
+    fn read(text: &str) -> Manifest<'_> {
+        let mut manifest = Manifest::default();
+        let mut table = "";
+        for line in text.lines() {
+            if let Some(header) = line.strip_prefix('[') {
+                table = header.trim_end_matches(']');
+            }
+            // A dependency is a key of a table, or the last part of a table's name.
+            let key = match line.starts_with('[') {
+                true => table.rsplit('.').next(),
+                false => line.split(['.', ' ', '=']).next(),
+            };
+            let key = key.unwrap_or_default();
+            if table == "package" && key == "name" {
+                manifest.name = line.split('"').nth(1).unwrap();
+            } else if table.contains("dev-dependencies") {
+                manifest.dev_dependencies.push(key);
+            } else if table.contains("dependencies") {
+                manifest.dependencies.push(key);
+            }
+        }
+        manifest
+    }
+}
+
+fn layer(directory: &str) -> usize {
+    match directory.split('/').next() {
+        Some("core") => 0,
+        Some("sim") => 1,
+        _ => 2,
+    }
+}
+
+/// `texts` has the manifest of each package, by its directory.
+fn wrong_dependencies(texts: &BTreeMap<String, String>) -> Vec<String> {
+    let mut layers = BTreeMap::new();
+    for (directory, text) in texts {
+        layers.insert(Manifest::read(text).name, layer(directory));
+    }
+    let mut problems = Vec::new();
+    for (directory, text) in texts {
+        let manifest = Manifest::read(text);
+        let mut names = manifest.dev_dependencies;
+        names.retain(|name| !TEST_EQUIPMENT.contains(&(directory, name)));
+        names.extend(manifest.dependencies);
+        for name in names {
+            if layers.get(name).is_some_and(|of| *of > layer(directory)) {
+                problems.push(format!("{directory} depends on {name}"));
+            }
+        }
+    }
+    problems
+}
+
+#[test]
+fn core_and_sim_do_not_depend_on_what_drives_them() {
+    let mut texts = BTreeMap::new();
+    for path in files(&["core", "sim", "runtime", "benches", "reports"], &["toml"]) {
+        if let Some(directory) = path.strip_suffix("/Cargo.toml") {
+            let text = fs::read_to_string(workspace().join(&path)).unwrap();
+            texts.insert(directory.to_owned(), text);
+        }
+    }
+    assert!(texts.len() > 30, "the manifests were not found");
+    crate::none(
+        "dependencies in the wrong direction",
+        &wrong_dependencies(&texts),
+    );
+}
+
+#[test]
+fn a_dependency_in_the_wrong_direction_is_found() {
+    let texts = [
+        ("core", "a", "[dev-dependencies]\nb.workspace = true"),
+        ("sim", "b", "[dependencies]\na = \"1\"\n[dependencies.c]"),
+        ("runtime/process", "c", "[dependencies]\nb.workspace = true"),
+    ];
+    let texts = texts.map(|(directory, name, rest)| {
+        (
+            directory.to_owned(),
+            format!("[package]\nname = \"{name}\"\n{rest}"),
+        )
+    });
+    let found = wrong_dependencies(&BTreeMap::from(texts));
+    assert_eq!(found, ["core depends on b", "sim depends on c"]);
+}
