@@ -102,10 +102,7 @@ fn grouped(program: Command, groups: &[(&str, &str)], footer: &str) -> Command {
             .split(' ')
             .filter_map(|name| program.find_subcommand(name));
         let lines: String = commands.map(entry).collect();
-        // A build can lack the simulator and the planner.
-        if !lines.is_empty() {
-            let _ = write!(text, "\n{heading}{title}:{heading:#}\n{lines}");
-        }
+        let _ = write!(text, "\n{heading}{title}:{heading:#}\n{lines}");
     }
     let _ = write!(
         text,

@@ -75,8 +75,16 @@ pub struct Flags {
     #[cfg(feature = "zookeeper")]
     #[arg(long, env = "TEPUI_ZK")]
     pub(crate) zk: Option<String>,
+    #[cfg(not(feature = "zookeeper"))]
+    #[arg(long, env = "TEPUI_ZK", hide = true, value_parser = lacks_zookeeper)]
+    pub(crate) zk: Option<String>,
     #[command(flatten)]
     pub(crate) logging: Logging,
+}
+
+#[cfg(not(feature = "zookeeper"))]
+fn lacks_zookeeper(_: &str) -> Result<String, &'static str> {
+    Err("this build has no ZooKeeper client: run `cargo build --release`, and use its binary")
 }
 
 /// How long it may take until the cluster can launch tasks.
@@ -183,14 +191,8 @@ async fn live(
 }
 
 impl Flags {
-    #[cfg(feature = "zookeeper")]
     fn zk(&self) -> Option<String> {
         self.zk.as_ref().map(|zk| format!("--zk={zk}"))
-    }
-
-    #[cfg(not(feature = "zookeeper"))]
-    fn zk(&self) -> Option<String> {
-        None
     }
 
     fn host(&self) -> String {

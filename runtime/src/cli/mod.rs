@@ -6,6 +6,8 @@ mod host;
 mod import;
 mod local;
 mod masters;
+#[cfg(not(feature = "tools"))]
+mod not_built;
 #[cfg(all(test, feature = "tools", feature = "zookeeper"))]
 mod reference;
 mod spelling;
@@ -90,9 +92,9 @@ enum Command {
     #[cfg(feature = "tools")]
     #[command(flatten)]
     Tools(tools::Command),
-    /// Measure real clusters on this host.
-    #[command(hide = true)]
-    Measure(Box<tepui_measure::cli::Flags>),
+    #[cfg(not(feature = "tools"))]
+    #[command(flatten)]
+    NotBuilt(not_built::Command),
 }
 
 /// Runs the process: parses the arguments, runs the subcommand, reports what failed.
@@ -142,10 +144,11 @@ pub fn main() -> ExitCode {
         Command::Local(flags) => local::run(&flags),
         Command::Execute(flags) => execute::run(&flags),
         Command::Exec(flags) => exec::run(&flags),
-        Command::Measure(flags) => tepui_measure::cli::run(&flags),
         Command::Daily(command) => daily::run(&command, program),
         #[cfg(feature = "tools")]
-        Command::Tools(command) => Ok(tools::run(command)),
+        Command::Tools(command) => tools::run(command),
+        #[cfg(not(feature = "tools"))]
+        Command::NotBuilt(command) => Err(not_built::refuse(&command)),
     };
     finish(result.map_err(|failure| host::located(first, failure)))
 }

@@ -1,10 +1,11 @@
-//! The simulator and the planner, which have command lines of their own.
+//! The commands of the feature `tools`. The simulator and the planner have command lines of their
+//! own.
 
 use clap::Subcommand;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use tepui_commands::{Access, Reach, leader_page};
-use tepui_process::cli::process;
+use tepui_process::cli::{Failure, process};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -24,14 +25,18 @@ pub(super) enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Measure real clusters on this host.
+    #[command(hide = true)]
+    Measure(Box<tepui_measure::cli::Flags>),
 }
 
-/// Runs the simulator or the planner.
-pub(super) fn run(command: Command) -> ExitCode {
+/// Runs one of the tools.
+pub(super) fn run(command: Command) -> Result<ExitCode, Failure> {
     match command {
-        Command::Sim { arguments } => sim(arguments),
-        Command::Rehearse(flags) => tepui_rehearse::run(&flags),
-        Command::Plan { arguments } => tepui_plan_cli::cli::run(arguments, &ask_master),
+        Command::Sim { arguments } => Ok(sim(arguments)),
+        Command::Rehearse(flags) => Ok(tepui_rehearse::run(&flags)),
+        Command::Plan { arguments } => Ok(tepui_plan_cli::cli::run(arguments, &ask_master)),
+        Command::Measure(flags) => tepui_measure::cli::run(&flags),
     }
 }
 

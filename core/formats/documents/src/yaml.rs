@@ -6,8 +6,8 @@
 
 use crate::keys::{Kind, Type};
 use crate::{SyntaxError, quoted, start};
+use granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 use serde_json::{Map, Value};
-use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 

@@ -78,8 +78,6 @@ pub(super) fn build(scratch: &Path, patch: Option<&Path>) -> Result<PathBuf, Err
         .env("CARGO_TARGET_DIR", "../target")
         .env("CARGO_INCREMENTAL", "1")
         .env("CARGO_PROFILE_DEV_DEBUG", "0")
-        // Only the units that a patch touches are compiled again. The profile has a few large ones.
-        .env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "256")
         .current_dir(&source);
     // Most planted bugs cause warnings about unused code, so cargo's output is shown only if the
     // build fails.
