@@ -20,7 +20,8 @@ use tepui_core::words::counted;
 /// When the scenario is invalid or a seed fails. The message lists each cause of failure, with the
 /// command that shows the timeline of the smallest seed that failed for that cause.
 pub fn check(scenario: impl AsRef<Path>, schedulers: &Schedulers, seeds: RangeInclusive<u64>) {
-    let plan = Plan::load_with(scenario.as_ref(), schedulers).unwrap_or_else(|bad| panic!("{bad}"));
+    let plan =
+        Plan::load_to_run(scenario.as_ref(), schedulers).unwrap_or_else(|bad| panic!("{bad}"));
     let failed = failures(&plan, seeds);
     assert!(failed.is_empty(), "{failed}");
 }

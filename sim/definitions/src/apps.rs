@@ -15,9 +15,7 @@ use tepui_formats::marathon;
 use tepui_services::{App, AppChange, Change, Config, Mode, PathId, Request, Services};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply, nearest};
-use tepui_sim_schedulers::own::{
-    AppOrder, AppScript, AppSettings, ExistingInstances, NetworkHosts,
-};
+use tepui_sim_workloads::own::{AppOrder, AppScript, AppSettings, ExistingInstances, NetworkHosts};
 use tepui_workload::{Defaults, SecretVersions};
 
 /// Parses an app, a pod, a group or a list of them.

@@ -11,7 +11,7 @@ use tepui_services::placement::Reliability;
 use tepui_services::{Config, PathId, Services, Task};
 use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialState};
 use tepui_sim::scenario::{Scenario, Workload};
-use tepui_sim_schedulers::own::{Condition, Defects, Existing, ExistingInstances};
+use tepui_sim_workloads::own::{Condition, Defects, Existing, ExistingInstances};
 
 /// A framework without a scheduler must outlast every run.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);

@@ -13,7 +13,7 @@ use tepui_formats::{Hints, chronos};
 use tepui_jobs::{Config, Job, Post, Request, Schedule, Trigger};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{AppStep, BadSetting, Behaviour, Jobs, Scenario, apply};
-use tepui_sim_schedulers::own::{JobScript, JobSettings, JobVersion};
+use tepui_sim_workloads::own::{JobScript, JobSettings, JobVersion};
 use tepui_workload::SecretVersions;
 
 /// Parses a job.

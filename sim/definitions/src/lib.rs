@@ -13,7 +13,7 @@ pub use apps::apps;
 pub use copy::{defects, existing_instances};
 pub use jobs::job;
 pub use sources::{Source, behaviour, collect};
-pub use tepui_sim_schedulers::own::{Condition, Defects, refusal};
+pub use tepui_sim_workloads::own::{Condition, Defects, refusal};
 
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
@@ -49,7 +49,7 @@ const START: Now = Now {
 /// All schedulers that `tepui sim` can run.
 #[must_use]
 pub fn schedulers() -> Schedulers {
-    tepui_sim_schedulers::schedulers()
+    tepui_sim_workloads::schedulers()
         .with_definitions(apps::logic, jobs::logic)
         .with_copies(copy::initial_state)
 }

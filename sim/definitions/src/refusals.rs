@@ -2,7 +2,7 @@
 
 use crate::sources::Source;
 use tepui_services::{Error, Problem};
-use tepui_sim_schedulers::own::refusal;
+use tepui_sim_workloads::own::refusal;
 
 /// Formats the scheduler's error, replacing advice for operators with advice for scenario authors.
 pub(crate) fn text(mut error: Error) -> String {

@@ -4,6 +4,7 @@ use crate::swf::Job;
 use crate::users::{BEGIN, LoggedUsers, Script};
 use std::time::Duration;
 use tepui_queue::Order;
+use tepui_sim::framework::Schedulers;
 use tepui_sim::run::{Options, Pacer, Plan, Run};
 use tepui_sim::scenario;
 use tepui_sim::world::World;
@@ -69,8 +70,7 @@ pub fn replay(
         cluster,
         ..Script::default()
     };
-    let schedulers = tepui_sim_schedulers::schedulers();
-    let schedulers = schedulers.with_configured::<LoggedUsers>("logged", script.clone());
+    let schedulers = Schedulers::new().with_configured::<LoggedUsers>("logged", script.clone());
     let plan = scenario::parse("log", &scenario_text(jobs, cluster))
         .and_then(|scenario| Plan::new("log", scenario, &schedulers))
         .map_err(|bad| ReplayError::Cluster(bad.message))?;

@@ -1,4 +1,4 @@
-//! `tepui sim` without the rest of `tepui`, which is much faster to build:
+//! `tepui sim` with the logics that test Tepui itself, and without the rest of `tepui`:
 //! `cargo run -p tepui-sim-schedulers --example schedulers -- run FILE --seeds 1..100`.
 
 use std::env::args_os;

@@ -77,7 +77,7 @@ fn run_files(
     };
     let mut plans = Vec::new();
     for (file, case) in files.iter().zip(cases.iter_mut()) {
-        let plan = Plan::load_with(file, schedulers);
+        let plan = Plan::load_to_run(file, schedulers);
         plans.push(plan.map_err(|bad| invalid(case, bad.to_string()))?);
     }
     let mut worst = Verdict::Passed;

@@ -20,7 +20,7 @@ pub(super) fn shrink(
     schedulers: &Schedulers,
     watch_interrupts: WatchInterrupts<'_>,
 ) -> Result<u8, String> {
-    let plan = Plan::load_with(&arguments.file, schedulers).map_err(|bad| bad.to_string())?;
+    let plan = Plan::load_to_run(&arguments.file, schedulers).map_err(|bad| bad.to_string())?;
     let file = &plan.file;
     if !arguments.file.is_file() {
         return Err(format!(

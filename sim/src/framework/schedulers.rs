@@ -75,6 +75,15 @@ pub struct Schedulers {
     pub(crate) readers: Option<(Reader<Apps>, Reader<Jobs>)>,
     pub(crate) copy_reader: Option<CopyReader>,
     command: Option<&'static str>,
+    elsewhere: Option<Elsewhere>,
+}
+
+/// Replicated logics that only another program contains.
+#[derive(Clone)]
+struct Elsewhere {
+    names: &'static [&'static str],
+    /// The shell command that runs scenarios with them.
+    command: &'static str,
 }
 
 impl Schedulers {
@@ -124,6 +133,33 @@ impl Schedulers {
         let configure = move |_: &Settings| Ok(logic.clone());
         self.replicated.insert(name.to_owned(), Arc::new(configure));
         self
+    }
+
+    /// Names replicated logics that this program leaves out. A scenario with such a logic loads,
+    /// but running it is refused with a message that names `command`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_elsewhere(
+        mut self,
+        names: &'static [&'static str],
+        command: &'static str,
+    ) -> Schedulers {
+        self.elsewhere = Some(Elsewhere { names, command });
+        self
+    }
+
+    /// The names of the replicated logics that this program contains, sorted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replicated_names(&self) -> Vec<&str> {
+        self.replicated.keys().map(String::as_str).collect()
+    }
+
+    /// The command of the program that has the replicated logic `name`, if this one leaves it out.
+    pub(crate) fn other_program(&self, name: &str) -> Option<&'static str> {
+        let elsewhere = self.elsewhere.as_ref()?;
+        let is_left_out = elsewhere.names.contains(&name) && !self.replicated.contains_key(name);
+        is_left_out.then_some(elsewhere.command)
     }
 
     /// Enables the workloads `apps` and `jobs`.

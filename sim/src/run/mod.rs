@@ -164,8 +164,14 @@ pub struct Run<'a> {
 
 impl<'a> Run<'a> {
     /// Prepares a run: builds the cluster and plans the steps of the scenario.
+    ///
+    /// # Panics
+    /// If the plan lacks a logic, which [`Plan::new`] and [`Plan::load_to_run`] rule out.
     #[must_use]
     pub fn new(plan: &'a Plan, seed: u64, options: Options) -> Run<'a> {
+        if let Some(refusal) = &plan.refusal {
+            panic!("{refusal}");
+        }
         let plan = plan.of_seed(seed);
         let world = build::world(plan, seed, options);
         let mut run = Run {

@@ -62,6 +62,8 @@ pub struct Plan {
     /// One plan for each non-empty combination of variants. The index plus one is a bit mask of the
     /// variants.
     combinations: Vec<Plan>,
+    /// Why the plan cannot run: only another program contains one of its logics.
+    pub(super) refusal: Option<Bad>,
 }
 
 impl Plan {
@@ -75,9 +77,21 @@ impl Plan {
 
     /// As [`Self::load`], but the scenario may also use the schedulers of another crate.
     ///
+    /// It also accepts the logics that `tepui sim` leaves to another program, without checking
+    /// their settings. Such a plan cannot run: [`Self::load_to_run`] refuses it.
+    ///
     /// # Errors
     /// If the file is not a valid scenario, or has an invalid setting.
     pub fn load_with(path: &Path, schedulers: &Schedulers) -> Result<Plan, Bad> {
+        let scenario = scenario::load(path)?;
+        Plan::with_combinations(&path.display().to_string(), scenario, schedulers)
+    }
+
+    /// Reads a file and builds a plan that this program can run.
+    ///
+    /// # Errors
+    /// As [`Self::load_with`], and if only another program contains one of the scenario's logics.
+    pub fn load_to_run(path: &Path, schedulers: &Schedulers) -> Result<Plan, Bad> {
         let scenario = scenario::load(path)?;
         Plan::new(&path.display().to_string(), scenario, schedulers)
     }
@@ -85,8 +99,20 @@ impl Plan {
     /// Builds the plan of a scenario; `file` is for messages.
     ///
     /// # Errors
-    /// When the scenario has an invalid setting.
+    /// When the scenario has an invalid setting, or a logic that only another program contains.
     pub fn new(file: &str, scenario: Scenario, schedulers: &Schedulers) -> Result<Plan, Bad> {
+        let plan = Plan::with_combinations(file, scenario, schedulers)?;
+        match plan.refusal {
+            Some(refusal) => Err(refusal),
+            None => Ok(plan),
+        }
+    }
+
+    fn with_combinations(
+        file: &str,
+        scenario: Scenario,
+        schedulers: &Schedulers,
+    ) -> Result<Plan, Bad> {
         let variants = scenario.variants.clone();
         let mut combinations = Vec::new();
         for places in 1..1_usize << variants.len() {
@@ -140,9 +166,13 @@ impl Plan {
         builder.check_attributes(&agents)?;
         let mut frameworks = Vec::new();
         let mut replicated = Vec::new();
+        let mut refusal = None;
         for entry in &scenario.workload {
             match entry {
-                Workload::Replicated(entry) => replicated.push(builder.replicated(entry)?),
+                Workload::Replicated(entry) => match schedulers.other_program(&entry.logic) {
+                    Some(command) => refusal = Some(builder.left_out(entry, command)),
+                    None => replicated.push(builder.replicated(entry)?),
+                },
                 Workload::Apps(_) | Workload::Jobs(_) => replicated.push(builder.defined(entry)?),
                 entry => builder.frameworks(entry, &mut frameworks)?,
             }
@@ -163,6 +193,7 @@ impl Plan {
                 .map(|variant| variant.name.clone())
                 .collect(),
             combinations: Vec::new(),
+            refusal,
             scenario,
         })
     }

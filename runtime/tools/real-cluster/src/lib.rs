@@ -146,7 +146,7 @@ struct Simulated {
 
 impl Simulated {
     fn run(file: &Path, seed: Option<u64>, schedulers: &Schedulers) -> Result<Self, Failure> {
-        let plan = Plan::load_with(file, schedulers);
+        let plan = Plan::load_to_run(file, schedulers);
         Simulated::of(plan.map_err(|bad| Failure::usage(bad.to_string()))?, seed)
     }
 

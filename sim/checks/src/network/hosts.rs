@@ -2,12 +2,12 @@
 
 use super::Context;
 use super::checks::Snapshot;
-use super::members::report;
 use std::time::Duration;
 use tepui_core::model::HostRef;
 use tepui_core::rng::Rng;
 use tepui_network::{HostEntry, POLL_WAIT, Poll, Subnet, Update, Version, View};
 use tepui_services::{Request, RoutingRequest};
+use tepui_sim_workloads::network::report;
 
 /// The token of the wake-ups at which [`Host::on_wake`] must be called.
 pub(super) const HOSTS_TOKEN: u64 = 1;

@@ -1,8 +1,7 @@
 //! Simulates the cluster network, published domains and a CA around the app scheduler.
 //!
-//! [`NetworkHosts`] is the cheap model that any simulated users can add: hosts join, confirm kills,
-//! and give their tasks addresses. The logic `network` has a full model instead, in which each host
-//! keeps its own view, and checks these invariants:
+//! Other logics use the cheap model in [`tepui_sim_workloads::network`]. The logic `network` has a
+//! full model instead, in which each host keeps its own view, and checks these invariants:
 //!
 //! | invariant | checked |
 //! |---|---|
@@ -19,16 +18,12 @@
 //! After all faults are healed, every host must route each app to exactly its running instances,
 //! and each automatic domain must get a certificate.
 
-mod addresses;
 mod ca;
 mod checks;
 mod hosts;
-mod members;
 mod requests;
 mod users;
 
-pub use members::NetworkHosts;
-pub(crate) use members::{AppScheduler, POLL_TOKEN};
 pub(crate) use requests::{draw_acme, draw_routing};
 pub(crate) use users::NetworkUsers;
 

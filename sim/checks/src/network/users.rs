@@ -1,6 +1,5 @@
 //! The logic `network`: users who change apps and their routes at random, three hosts, and a CA.
 
-use super::addresses::Addresses;
 use super::ca::{self, CA_TOKEN, Ca};
 use super::checks::Checks;
 use super::hosts::{HOSTS_TOKEN, Host};
@@ -20,6 +19,7 @@ use tepui_services::{
     Response, Services,
 };
 use tepui_sim::replicated::{Process, Users};
+use tepui_sim_workloads::network::Addresses;
 
 /// The number of agents that a scenario must have.
 const HOSTS: u64 = 3;

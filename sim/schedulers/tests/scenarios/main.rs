@@ -1,5 +1,8 @@
 //! Runs the scenarios of replicated schedulers with a few seeds each.
 
+mod programs;
+mod requests;
+
 use tepui_sim::check;
 use tepui_sim::run::{Options, Plan, Run, Verdict};
 use tepui_sim_schedulers::schedulers;

@@ -1,12 +1,12 @@
 //! Checks that each request that an operator can send is either covered by the model, or listed as
 //! excluded with a reason.
 
-const LISTED: &str = include_str!("requests.txt");
+const LISTED: &str = include_str!("../../../checks/src/operator/model/requests.txt");
 const DRIVER: &str = concat!(
-    include_str!("../simulated/orders.rs"),
-    include_str!("../simulated/backups.rs"),
-    include_str!("../simulated/copy.rs"),
-    include_str!("../simulated/routing.rs"),
+    include_str!("../../../checks/src/operator/simulated/orders.rs"),
+    include_str!("../../../checks/src/operator/simulated/backups.rs"),
+    include_str!("../../../checks/src/operator/simulated/copy.rs"),
+    include_str!("../../../checks/src/operator/simulated/routing.rs"),
 );
 
 /// Extracts the names of the variants of the enum `name` from the Rust source text `source`.
@@ -23,11 +23,11 @@ fn variants(source: &str, name: &str) -> Vec<String> {
 
 #[test]
 fn each_request_is_in_the_model_or_has_a_reason() {
-    let masters = include_str!("../../../../../core/src/data/message/operator.rs");
-    let services = include_str!("../../../../../core/services/src/api/request.rs");
-    let routing = include_str!("../../../../../core/services/src/api/routing.rs");
-    let backups = include_str!("../../../../../core/services/src/api/backup.rs");
-    let jobs = include_str!("../../../../../core/jobs/src/api/request.rs");
+    let masters = include_str!("../../../../core/src/data/message/operator.rs");
+    let services = include_str!("../../../../core/services/src/api/request.rs");
+    let routing = include_str!("../../../../core/services/src/api/routing.rs");
+    let backups = include_str!("../../../../core/services/src/api/backup.rs");
+    let jobs = include_str!("../../../../core/jobs/src/api/request.rs");
     let enums = [
         ("MasterRequest", variants(masters, "Request")),
         ("Request", variants(services, "Request")),

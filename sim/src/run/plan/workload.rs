@@ -68,6 +68,16 @@ impl Builder<'_> {
         self.instances(entry.name(), entry.instances, &entry.framework, logic)
     }
 
+    /// The error for a logic that only the program behind `command` contains.
+    pub(super) fn left_out(&self, entry: &scenario::ReplicatedScheduler, command: &str) -> Bad {
+        let why = format!(
+            "the logic '{}' tests Tepui itself, and is not part of this program. In a checkout of \
+             Tepui's source, run `{command} {}`",
+            entry.logic, self.file
+        );
+        self.bad("workload", why)
+    }
+
     /// Builds the scheduler for an `apps` or `jobs` workload.
     pub(super) fn defined(&self, entry: &Workload) -> Result<replicated::Scheduler, Bad> {
         let Some((read_apps, read_jobs)) = self.schedulers.readers else {

@@ -15,8 +15,9 @@ use tepui_sim::replicated::{Context, Process};
 const FIRST: u32 = 2;
 const LAST: u32 = 254;
 
+/// The addresses of all instances on the cluster network.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Addresses {
+pub struct Addresses {
     /// The launched instances on the network. An instance gets its address when it starts.
     instances: BTreeMap<TaskId, Option<Ipv4Addr>>,
     used: BTreeSet<Ipv4Addr>,
@@ -50,6 +51,8 @@ fn status_details(task_id: &TaskId, address: Ipv4Addr) -> Arc<[u8]> {
 }
 
 impl Addresses {
+    /// With `reuses_at_once`, a container gets the lowest free address instead of the next one.
+    #[must_use]
     pub fn new(reuses_at_once: bool) -> Addresses {
         Addresses {
             reuses_at_once,
@@ -67,6 +70,7 @@ impl Addresses {
         }
     }
 
+    /// Records the task that `event` reports as launched.
     pub fn on_event(&mut self, event: &Event) {
         if let Event::Status { task, .. } = event
             && task.reported == TaskState::Staging
@@ -75,11 +79,15 @@ impl Addresses {
         }
     }
 
+    /// Whether the process belongs to an instance on the cluster network.
+    #[must_use]
     pub fn is_on_network(&self, process: &Process) -> bool {
         let instance = Task::instance_of(&process.task.task_id);
         self.instances.contains_key(&instance)
     }
 
+    /// The address of an instance, once it has started.
+    #[must_use]
     pub fn of(&self, instance: &TaskId) -> Option<Ipv4Addr> {
         *self.instances.get(instance)?
     }

@@ -13,14 +13,16 @@ use tepui_services::{Event, PathId, Request, RoutingRequest, Services};
 use tepui_sim::replicated::{Context, Process};
 
 /// The token of the wake-up at which [`NetworkHosts::poll`] must be called.
-pub(crate) const POLL_TOKEN: u64 = u64::MAX - 1;
+pub const POLL_TOKEN: u64 = u64::MAX - 1;
 
 /// How long hosts take to apply a change.
 const APPLIED_AFTER: Duration = Duration::from_millis(50);
 
 /// The app scheduler, or a wrapper around it.
-pub(crate) trait AppScheduler: Replicated {
+pub trait AppScheduler: Replicated {
+    /// The app scheduler, unless the wrapper currently has none.
     fn scheduler(&self) -> Option<&Services>;
+    /// Converts a request of the app scheduler to a request of the wrapper.
     fn wrap(request: Request) -> Self::Request;
 }
 
@@ -35,7 +37,8 @@ impl AppScheduler for Services {
 }
 
 /// The report of a host without problems.
-pub(super) fn report(agent_id: &AgentId, entry: HostEntry, subnet: Option<Subnet>) -> HostReport {
+#[must_use]
+pub fn report(agent_id: &AgentId, entry: HostEntry, subnet: Option<Subnet>) -> HostReport {
     HostReport {
         agent_id: agent_id.clone(),
         hostname: entry.hostname,
@@ -145,7 +148,7 @@ impl NetworkHosts {
     }
 
     /// Makes all hosts poll soon. Call this for each new leader, and when all agents have started.
-    pub(crate) fn plan_poll<L: AppScheduler>(&mut self, cx: &mut Context<'_, L>) {
+    pub fn plan_poll<L: AppScheduler>(&mut self, cx: &mut Context<'_, L>) {
         let leader = cx.leader().and_then(L::scheduler);
         let is_enabled = leader.is_some_and(|leader| leader.network().settings().is_some());
         if is_enabled && !self.is_poll_due {
@@ -155,7 +158,7 @@ impl NetworkHosts {
     }
 
     /// Lets each reachable host report that it has the current view.
-    pub(crate) fn poll<L: AppScheduler>(&mut self, cx: &mut Context<'_, L>) {
+    pub fn poll<L: AppScheduler>(&mut self, cx: &mut Context<'_, L>) {
         self.is_poll_due = false;
         let Some((leader, term)) = cx.leader().and_then(L::scheduler).zip(cx.term()) else {
             return;
@@ -177,7 +180,8 @@ impl NetworkHosts {
         }
     }
 
-    pub(crate) fn on_event<L: AppScheduler>(&mut self, cx: &mut Context<'_, L>, event: &Event) {
+    /// Plans a poll if the scheduler waits for the hosts after `event`. Call this for each event.
+    pub fn on_event<L: AppScheduler>(&mut self, cx: &mut Context<'_, L>, event: &Event) {
         self.addresses.on_event(event);
         let is_awaited = match event {
             Event::Status { task, .. } => {
@@ -198,7 +202,7 @@ impl NetworkHosts {
     }
 
     /// Gives a process on the network its address. Returns whether the process can run.
-    pub(crate) fn on_process_start<L: AppScheduler>(
+    pub fn on_process_start<L: AppScheduler>(
         &mut self,
         cx: &mut Context<'_, L>,
         process: &Process,
@@ -218,7 +222,8 @@ impl NetworkHosts {
         self.addresses.assign(cx, process, subnet).is_some()
     }
 
-    pub(crate) fn on_process_end<L: Replicated>(&mut self, cx: &Context<'_, L>, process: &Process) {
+    /// Frees an instance's address when its last process has ended.
+    pub fn on_process_end<L: Replicated>(&mut self, cx: &Context<'_, L>, process: &Process) {
         self.addresses.on_process_end(cx, process);
     }
 }

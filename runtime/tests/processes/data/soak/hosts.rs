@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
-use tepui_sim_schedulers::operator::model::Order;
+use tepui_sim_checks::operator::model::Order;
 
 /// A clone that the leader has not refused within this time is removed again.
 const REFUSED_WITHIN: Duration = Duration::from_secs(8);

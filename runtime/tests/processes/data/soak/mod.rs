@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 use tepui_core::rng::Rng;
-use tepui_sim_schedulers::operator::model::{
+use tepui_sim_checks::operator::model::{
     Approvals, Ledger, Operator, Order, Overview, Steering, Verdict, VolumeId, Workload,
 };
 

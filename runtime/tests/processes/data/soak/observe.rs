@@ -6,7 +6,7 @@ use crate::support::until;
 use serde_json::Value;
 use std::fs;
 use std::time::Duration;
-use tepui_sim_schedulers::operator::model::{
+use tepui_sim_checks::operator::model::{
     AppRow, DeploymentRow, HostRow, Launch, Overview, TaskRow, Verdict, VolumeId, VolumeRow,
     Workload,
 };

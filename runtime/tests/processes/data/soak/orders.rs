@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
-use tepui_sim_schedulers::operator::model::{Build, Order, Steering, VolumeRow, Workload};
+use tepui_sim_checks::operator::model::{Build, Order, Steering, VolumeRow, Workload};
 
 const JOB: &str = "tick";
 

@@ -5,8 +5,6 @@ mod approvals;
 mod backups;
 mod draw;
 mod ledger;
-#[cfg(test)]
-mod requests;
 
 pub use approvals::Approvals;
 pub use backups::{BACKUPS_KEPT, BackupLedger};

@@ -15,7 +15,6 @@ pub(super) mod script;
 use super::model::{
     APPS_ROLE, Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId,
 };
-use crate::network::{NetworkHosts, POLL_TOKEN};
 use ending::Phase;
 use rescuable::{Input, Rescuable};
 use script::{Script, Scripted};
@@ -33,6 +32,7 @@ use tepui_services::{
     Services, Task,
 };
 use tepui_sim::replicated::{Intervention, Process, Users};
+use tepui_sim_workloads::network::{NetworkHosts, POLL_TOKEN};
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Rescuable>;
 

@@ -5,7 +5,6 @@
 //! is the only effect of a rescue that the scheduler can observe. The masters' own records are not
 //! rolled back.
 
-use crate::network::AppScheduler;
 use crate::successor;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
@@ -16,6 +15,7 @@ use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::{self, DecodeError};
 use tepui_services::{Answer, Config, Output, Request, Services};
+use tepui_sim_workloads::network::AppScheduler;
 
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all inputs are requests")]

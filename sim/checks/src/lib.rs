@@ -1,0 +1,33 @@
+//! Random users, reference models and experiments that test the app and job schedulers. The `tepui`
+//! binary does not contain them: `tepui-sim-schedulers` has their program and their scenarios.
+
+mod jobs;
+mod network;
+pub mod operator;
+mod services;
+mod successor;
+mod tenure;
+
+use tepui_sim::framework::Schedulers;
+
+/// Adds this package's logics, by the names under which scenarios start them. A new name also goes
+/// into [`tepui_sim_workloads::CHECKS`].
+#[must_use]
+pub fn add_to(schedulers: Schedulers) -> Schedulers {
+    schedulers
+        .run_by(tepui_sim_workloads::CHECKS_COMMAND)
+        .with_replicated::<jobs::Owners>("jobs")
+        .with_replicated::<jobs::Burst>("job_burst")
+        .with_replicated::<network::NetworkUsers>("network")
+        .with_replicated::<operator::SimulatedOperator>("operator")
+        .with_replicated::<services::Deployers>("services")
+}
+
+/// The defaults of a simulated cluster: those of a new one in half of the runs.
+fn draw_defaults(rng: &tepui_core::rng::Rng) -> tepui_workload::Defaults {
+    if rng.fork("defaults").chance(1, 2) {
+        tepui_workload::Defaults::NEWEST
+    } else {
+        tepui_workload::Defaults::default()
+    }
+}
