@@ -1,6 +1,6 @@
 //! Runs thousands of seeds of the scenarios with random faults, and measures the speed.
 
-use super::{Error, SIMULATED, at, children_cpu};
+use super::{Error, SIMULATED, at, children_cpu, target_directory};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -37,6 +37,42 @@ const SWARMS: [&str; 23] = [
     "sim/schedulers/scenarios/sharing/failovers.yaml",
     "sim/schedulers/scenarios/sharing/restarts.yaml",
 ];
+
+/// The directory of the scenarios whose logics `tepui` may not contain.
+const SCHEDULERS: &str = "sim/schedulers/scenarios";
+
+/// A program that runs scenarios.
+struct Simulator {
+    program: PathBuf,
+    subcommand: &'static [&'static str],
+    /// What a reader types to run a scenario with this program.
+    shell_command: String,
+}
+
+impl Simulator {
+    fn tepui(setup: &Setup) -> Result<Simulator, Error> {
+        Ok(Simulator {
+            program: setup.tepui()?.to_owned(),
+            subcommand: &["sim", "run"],
+            shell_command: String::from("tepui sim run"),
+        })
+    }
+
+    /// Builds the example `schedulers`, unless it is up to date.
+    fn with_all_logics() -> Result<Simulator, Error> {
+        let target = "--release -p tepui-sim-schedulers --example schedulers";
+        let mut build = Command::new("cargo");
+        build.arg("build").args(target.split(' '));
+        if !at("cargo build", build.status())?.success() {
+            return Err(Error("the example `schedulers` does not build".to_owned()));
+        }
+        Ok(Simulator {
+            program: target_directory().join("release/examples/schedulers"),
+            subcommand: &["run"],
+            shell_command: format!("cargo run {target} -- run"),
+        })
+    }
+}
 
 /// What to run.
 #[derive(Args, Debug)]
@@ -86,7 +122,7 @@ struct Sum {
 /// # Errors
 /// If the simulator cannot be built or run, or a seed does not pass.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let program = setup.tepui()?;
+    let tepui = Simulator::tepui(setup)?;
     let mut report = Report::new("Swarm", SIMULATED);
     let mut figures = Table::new(&[
         "scenario",
@@ -103,19 +139,26 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let mut probes = Table::new(&["scenario", "rare path", "times taken"]);
     let mut failures = Vec::new();
     for file in &options.files {
-        let sum = run_file(options, program, file)?;
+        let simulator = if file.ancestors().any(|path| path.ends_with(SCHEDULERS)) {
+            &Simulator::with_all_logics()?
+        } else {
+            &tepui
+        };
+        let sum = run_file(options, simulator, file)?;
         figures.row(row(file, &sum));
         for (probe, count) in &sum.probes {
             probes.row([name(file), probe.clone(), count.to_string()]);
         }
         if let Some(seed) = sum.failed.first() {
-            failures.push(format!("tepui sim run {} --seed {seed}", file.display()));
+            let command = &simulator.shell_command;
+            failures.push(format!("{command} {} --seed {seed}", file.display()));
         }
     }
     report.text(
         "Each seed simulates a different history of a cluster. Processes, hosts, disks, clocks and \
          the network fail at random, as far as the scenario allows. Then the cluster must \
-         converge.",
+         converge. The scenarios of the schedulers run in the example `schedulers`, built for \
+         release from the checkout.",
     );
     report.table(figures);
     report.text("How often rare paths were taken, over all seeds:");
@@ -152,18 +195,13 @@ fn row(file: &Path, sum: &Sum) -> [String; 10] {
     ]
 }
 
-fn run_file(options: &Options, program: &Path, file: &Path) -> Result<Sum, Error> {
+fn run_file(options: &Options, simulator: &Simulator, file: &Path) -> Result<Sum, Error> {
     let last = (options.first).saturating_add(options.seeds.saturating_sub(1));
     let before = children_cpu();
     let started = Instant::now();
-    let mut child = Command::new(program)
-        .args([
-            "sim",
-            "run",
-            "--json",
-            "--seeds",
-            &format!("{}..{last}", options.first),
-        ])
+    let mut child = Command::new(&simulator.program)
+        .args(simulator.subcommand)
+        .args(["--json", "--seeds", &format!("{}..{last}", options.first)])
         .args(["--jobs", &options.jobs.to_string()])
         .arg(file)
         .stdout(Stdio::piped())
