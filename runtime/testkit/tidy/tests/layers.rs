@@ -1,8 +1,8 @@
 //! `core` depends on nothing else, and `sim` only on `core`. `runtime` may depend on both.
+//! The binary contains no package that only tests need.
 
-use crate::source::{files, workspace};
-use std::collections::BTreeMap;
-use std::fs;
+use crate::source::{files, read};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Packages of `runtime` that the tests in a directory may use.
 const TEST_EQUIPMENT: [(&str, &str); 2] = [
@@ -74,20 +74,84 @@ fn wrong_dependencies(texts: &BTreeMap<String, String>) -> Vec<String> {
     problems
 }
 
-#[test]
-fn core_and_sim_do_not_depend_on_what_drives_them() {
+/// The directories of the packages that the package in `top` is built from, with all features and
+/// without its tests.
+fn built_from<'a>(texts: &'a BTreeMap<String, String>, top: &str) -> BTreeSet<&'a str> {
+    let mut directories = BTreeMap::new();
+    for (directory, text) in texts {
+        directories.insert(Manifest::read(text).name, directory.as_str());
+    }
+    let mut found = BTreeSet::new();
+    let mut waiting = vec![top];
+    while let Some(directory) = waiting.pop() {
+        for name in Manifest::read(&texts[directory]).dependencies {
+            if let Some(&dependency) = directories.get(name)
+                && found.insert(dependency)
+            {
+                waiting.push(dependency);
+            }
+        }
+    }
+    found
+}
+
+/// The manifest of each package, by its directory.
+fn manifests() -> BTreeMap<String, String> {
     let mut texts = BTreeMap::new();
     for path in files(&["core", "sim", "runtime", "benches", "reports"], &["toml"]) {
         if let Some(directory) = path.strip_suffix("/Cargo.toml") {
-            let text = fs::read_to_string(workspace().join(&path)).unwrap();
-            texts.insert(directory.to_owned(), text);
+            texts.insert(directory.to_owned(), read(&path));
         }
     }
     assert!(texts.len() > 30, "the manifests were not found");
+    texts
+}
+
+#[test]
+fn core_and_sim_do_not_depend_on_what_drives_them() {
     crate::none(
         "dependencies in the wrong direction",
-        &wrong_dependencies(&texts),
+        &wrong_dependencies(&manifests()),
     );
+}
+
+#[test]
+fn the_binary_contains_no_package_that_only_tests_need() {
+    let texts = manifests();
+    let shipped = built_from(&texts, "runtime");
+    // This dependency is both optional and indirect.
+    assert!(shipped.contains("sim/workloads"), "{shipped:?}");
+    for directory in ["sim/checks", "sim/schedulers", "runtime/testkit"] {
+        assert!(texts.contains_key(directory), "{directory} has moved");
+        assert!(!shipped.contains(directory), "tepui depends on {directory}");
+    }
+}
+
+#[test]
+fn the_master_and_the_commands_do_not_depend_on_the_planner() {
+    let texts = manifests();
+    let mut problems = Vec::new();
+    for top in ["runtime/master", "runtime/commands"] {
+        for directory in built_from(&texts, top) {
+            if directory.starts_with("sim/plan/") {
+                problems.push(format!("{top} is built from {directory}"));
+            }
+        }
+    }
+    crate::none("dependencies on the planner", &problems);
+}
+
+#[test]
+fn no_unit_test_is_in_a_library_that_is_never_built_as_a_test() {
+    let mut problems = Vec::new();
+    for (directory, text) in manifests() {
+        let table = text.split("\n[").find(|table| table.starts_with("lib]"));
+        if table.is_some_and(|table| table.contains("\ntest = false")) {
+            let sources = files(&[&format!("{directory}/src")], &["rs"]).into_iter();
+            problems.extend(sources.filter(|path| read(path).contains("#[test]")));
+        }
+    }
+    crate::none("tests that `test = false` would leave out", &problems);
 }
 
 #[test]
