@@ -1,8 +1,9 @@
 //! `core` depends on nothing else, and `sim` only on `core`. `runtime` may depend on both.
 //! The binary contains no package that only tests need.
 
+use crate::packages::{Manifest, built_from, layer, manifests};
 use crate::source::{files, read};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Packages of `runtime` that the tests in a directory may use.
 const TEST_EQUIPMENT: [(&str, &str); 2] = [
@@ -11,47 +12,6 @@ const TEST_EQUIPMENT: [(&str, &str); 2] = [
     // Reports a test that cannot run on this host.
     ("sim/plan/cli", "tepui-check"),
 ];
-
-#[derive(Debug, Default)]
-struct Manifest<'a> {
-    name: &'a str,
-    dependencies: Vec<&'a str>,
-    dev_dependencies: Vec<&'a str>,
-}
-
-impl Manifest<'_> {
-    fn read(text: &str) -> Manifest<'_> {
-        let mut manifest = Manifest::default();
-        let mut table = "";
-        for line in text.lines() {
-            if let Some(header) = line.strip_prefix('[') {
-                table = header.trim_end_matches(']');
-            }
-            // A dependency is a key of a table, or the last part of a table's name.
-            let key = match line.starts_with('[') {
-                true => table.rsplit('.').next(),
-                false => line.split(['.', ' ', '=']).next(),
-            };
-            let key = key.unwrap_or_default();
-            if table == "package" && key == "name" {
-                manifest.name = line.split('"').nth(1).unwrap();
-            } else if table.contains("dev-dependencies") {
-                manifest.dev_dependencies.push(key);
-            } else if table.contains("dependencies") {
-                manifest.dependencies.push(key);
-            }
-        }
-        manifest
-    }
-}
-
-fn layer(directory: &str) -> usize {
-    match directory.split('/').next() {
-        Some("core") => 0,
-        Some("sim") => 1,
-        _ => 2,
-    }
-}
 
 /// `texts` has the manifest of each package, by its directory.
 fn wrong_dependencies(texts: &BTreeMap<String, String>) -> Vec<String> {
@@ -72,39 +32,6 @@ fn wrong_dependencies(texts: &BTreeMap<String, String>) -> Vec<String> {
         }
     }
     problems
-}
-
-/// The directories of the packages that the package in `top` is built from, with all features and
-/// without its tests.
-fn built_from<'a>(texts: &'a BTreeMap<String, String>, top: &str) -> BTreeSet<&'a str> {
-    let mut directories = BTreeMap::new();
-    for (directory, text) in texts {
-        directories.insert(Manifest::read(text).name, directory.as_str());
-    }
-    let mut found = BTreeSet::new();
-    let mut waiting = vec![top];
-    while let Some(directory) = waiting.pop() {
-        for name in Manifest::read(&texts[directory]).dependencies {
-            if let Some(&dependency) = directories.get(name)
-                && found.insert(dependency)
-            {
-                waiting.push(dependency);
-            }
-        }
-    }
-    found
-}
-
-/// The manifest of each package, by its directory.
-fn manifests() -> BTreeMap<String, String> {
-    let mut texts = BTreeMap::new();
-    for path in files(&["core", "sim", "runtime", "benches", "reports"], &["toml"]) {
-        if let Some(directory) = path.strip_suffix("/Cargo.toml") {
-            texts.insert(directory.to_owned(), read(&path));
-        }
-    }
-    assert!(texts.len() > 30, "the manifests were not found");
-    texts
 }
 
 #[test]

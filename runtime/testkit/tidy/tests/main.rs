@@ -10,6 +10,8 @@ mod layers;
 mod manual;
 mod modules;
 mod mutants;
+mod packages;
+mod picture;
 mod prose;
 mod source;
 mod words;
