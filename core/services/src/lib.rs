@@ -42,8 +42,10 @@ mod config;
 mod definition;
 mod deployments;
 pub mod export;
+#[path = "routing/ingress/mod.rs"]
 mod ingress;
 mod keys;
+#[path = "routing/network/mod.rs"]
 mod network;
 pub mod placement;
 mod scheduler;

@@ -4,8 +4,11 @@
 //! advance, offers are used or declined, and kills are sent.
 
 mod affected;
+#[path = "../deployments/approval.rs"]
 mod approval;
+#[path = "../volumes/mod.rs"]
 mod data;
+#[path = "../deployments/steps.rs"]
 mod deploy;
 mod events;
 mod export;
@@ -19,8 +22,11 @@ mod pods;
 mod read;
 mod requests;
 mod roles;
+#[path = "../deployments/rollout.rs"]
 mod rollout;
+#[path = "../routing/mod.rs"]
 mod routing;
+#[path = "../routing/views.rs"]
 mod routing_views;
 mod secrets;
 

@@ -15,6 +15,7 @@ mod data_wait;
 mod drain;
 mod every_agent;
 mod held;
+#[path = "../volumes/hosts/records.rs"]
 mod hosts;
 mod identity;
 mod launch;
