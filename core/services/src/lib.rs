@@ -5,13 +5,16 @@
 //! - `definition`: apps, groups and versions, and their validation.
 //! - `api`: [`Request`]s, [`Answer`]s, [`Output`]s, and read-only views.
 //! - `catalog`: the desired state and its history. Changes are applied atomically.
-//! - `deployments`: the steps that lead to a new desired state, and the locks on their apps.
 //! - `service`: the tasks of one app. After every change it *converges*: it compares the tasks with
 //!   the app's definition, and decides what to launch and kill. It stores no progress, so a new
 //!   leader continues a rolling update from the stored tasks alone.
-//! - `scheduler`: [`Services`], which passes requests, events and timeouts to these modules. Its
-//!   `data` module decides when a volume is deleted, and when an app must wait for its data.
-//! - `network`, `ingress`: the addresses on the cluster network; domains and their certificates.
+//! - `deployments`, `volumes`, `routing`: three machines, each with its own state and keys. The
+//!   file `interface.rs` of each lists its inputs, its outputs, and what it reads of the apps.
+//!   - `deployments`: the steps that lead to a new desired state, and the locks on their apps.
+//!   - `volumes`: when a volume is deleted or backed up, and when an app must wait for its data.
+//!   - `routing`: addresses and names on the cluster network; domains and their certificates.
+//! - `scheduler`: [`Services`], which hosts the catalog, the apps and the machines. It passes
+//!   requests, events and timeouts to them, and commits their writes as one batch.
 //! - [`export`]: the stored entries without secrets, for prediction tools.
 //! - [`placement`]: what the tasks of an app need and where they may run, for the same tools.
 //!
@@ -42,19 +45,17 @@ mod config;
 mod definition;
 mod deployments;
 pub mod export;
-#[path = "routing/ingress/mod.rs"]
-mod ingress;
 mod keys;
-#[path = "routing/network/mod.rs"]
-mod network;
 pub mod placement;
+mod routing;
 mod scheduler;
 mod service;
+mod volumes;
 
 pub use api::*;
 pub use config::{Config, Reclaim};
 pub use definition::*;
-pub use ingress::{InvalidPortList, PortList};
+pub use routing::{InvalidPortList, PortList};
 pub use scheduler::Services;
 
 use tepui_core::wire::DecodeError;

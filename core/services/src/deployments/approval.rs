@@ -1,37 +1,150 @@
 //! Carries pauses and pending promotions over from a deployment to its successor, so that a forced
 //! change cannot roll out a version that was never approved.
 
-use super::{Services, Turn};
+use super::{Apps, Deployments, Order, RolloutState, Turn};
 use crate::api::{ActionKind, AppDifference, Change, Deployment, DeploymentId};
 use crate::definition::{Definition, PathId};
-use crate::deployments::RolloutState;
 use crate::service::{Service, Unapproved};
 use alloc::sync::Arc;
 use tepui_core::time::Now;
 
-impl Services {
+impl Deployments {
     /// Whether the next deployment of the app must replace its outdated tasks.
-    pub(super) fn must_replace_tasks(&self, id: &PathId) -> bool {
-        let unapproved = self.services.get(id).and_then(Service::unapproved);
-        self.deployments.is_restarting(id) || unapproved.is_some()
+    pub(super) fn must_replace_tasks(&self, id: &PathId, apps: Apps<'_>) -> bool {
+        let unapproved = apps.services.get(id).and_then(Service::unapproved);
+        self.is_restarting(id) || unapproved.is_some()
     }
 
     /// Whether the app's deployment is replacing its tasks in a rolling update, or will do so in a
     /// later step. When a deployment is cancelled or superseded, only such an app has a pause or a
     /// pending promotion that must be carried over.
-    fn is_upgrade_pending(&self, id: &PathId) -> bool {
-        let Some(service) = self.services.get(id) else {
+    fn is_upgrade_pending(&self, id: &PathId, apps: Apps<'_>) -> bool {
+        let Some(service) = apps.services.get(id) else {
             return false;
         };
-        let is_waiting = service.active() != self.catalog.app(id);
-        service.action() == Some(ActionKind::Restart)
-            || (is_waiting && self.deployments.is_restarting(id))
+        let is_waiting = service.active() != apps.catalog.app(id);
+        service.action() == Some(ActionKind::Restart) || (is_waiting && self.is_restarting(id))
     }
 
+    /// Records for each app of the deployment `id` whether its rolling update is still paused or
+    /// waits for a promotion. Call this before the deployment is cancelled or fails. The record
+    /// outlives the deployment, so that ending it does not roll out a version that no user
+    /// approved.
+    pub(super) fn record_unapproved(&self, id: &DeploymentId, turn: &mut Turn<'_>) {
+        let Some(running) = self.get(id) else {
+            return;
+        };
+        for app in &running.plan.apps {
+            let apps = turn.apps();
+            if self.is_upgrade_pending(&app.id, apps) {
+                let unapproved = apps.unapproved(app, &running.rollout_state, turn.now);
+                turn.order(&app.id, Order::SetUnapproved(unapproved));
+            }
+        }
+    }
+
+    /// Marks an app's rolling update as unapproved if the deployment `id`, which has just started,
+    /// takes that update over without changing the tasks' configuration, and now requires an
+    /// approval. This happens if a user adds canaries to a rolling update in progress.
+    ///
+    /// The canaries' configuration is then also the one from before the deployment. Without the
+    /// mark it would count as approved once a canary is ready, and a new leader would skip the
+    /// promotion.
+    pub(super) fn record_added_canaries(&self, id: &DeploymentId, turn: &mut Turn<'_>) {
+        let Some(running) = self.get(id) else {
+            return;
+        };
+        for app in &running.plan.apps {
+            let apps = turn.apps();
+            if let (Some(before), Some(after)) = (&app.before, &app.after)
+                && before.last_config_change_at == after.last_config_change_at
+                && self.is_upgrade_pending(&app.id, apps)
+                && apps.services[&app.id].unapproved().is_none()
+                && let Some(unapproved) = apps.unapproved(app, &running.rollout_state, turn.now)
+            {
+                turn.order(&app.id, Order::SetUnapproved(Some(unapproved)));
+            }
+        }
+    }
+
+    /// Returns the rollout state with which the deployment of `change` starts. It inherits the
+    /// pauses and promotions of the rolling updates that it takes over, so call this before those
+    /// are cancelled.
+    pub(super) fn initial_rollout_state(
+        &self,
+        change: &Change,
+        plan: &Deployment,
+        apps: Apps<'_>,
+    ) -> RolloutState {
+        let mut rollout_state = RolloutState::default();
+        if matches!(change, Change::Rollback(_) | Change::AutoRevert(_)) {
+            rollout_state.is_rollback = true;
+            return rollout_state;
+        }
+        for app in &plan.apps {
+            let (Some(before), Some(after)) = (&app.before, &app.after) else {
+                continue;
+            };
+            // Do not carry over the paused or promoted state if the change has a definition that
+            // replaces tasks, because that is a new decision by the user. Also skip a suspended
+            // app, which launches nothing.
+            if after.app.instances == 0 || !after.app.same_tasks(&before.app) {
+                continue;
+            }
+            let unapproved = apps.services.get(&app.id).and_then(Service::unapproved);
+            if let Some(running) = self.locking(&app.id)
+                && self.is_upgrade_pending(&app.id, apps)
+            {
+                rollout_state.is_paused |= running.rollout_state.is_paused;
+                if running.rollout_state.promoted.contains(&app.id) {
+                    rollout_state.promoted.insert(app.id.clone());
+                }
+            } else if !matches!(change, Change::Restart(_)) {
+                // The pause outlives a cancelled deployment. A restart is exempt, because that is
+                // how a user requests the rolling update again.
+                rollout_state.is_paused |=
+                    unapproved.is_some_and(|unapproved| unapproved.is_paused);
+            }
+        }
+        rollout_state
+    }
+
+    /// See [`crate::Services::version_beside_canaries`].
+    pub fn version_beside_canaries(
+        &self,
+        change: &Change,
+        deployment: &Deployment,
+        app: &AppDifference,
+        now: Now,
+        apps: Apps<'_>,
+    ) -> Option<Arc<Definition>> {
+        let after = app.after.as_ref()?;
+        if after.app.rollout.canaries == 0 {
+            return None;
+        }
+        let rollout_state = self.initial_rollout_state(change, deployment, apps);
+        // A rolling update that waits for approval now stays unapproved when it is superseded, so
+        // its fallback version still applies.
+        let awaiting = apps
+            .services
+            .get(&app.id)
+            .filter(|service| service.awaits_approval());
+        let last_good = awaiting
+            .and_then(Service::fallback)
+            .cloned()
+            .or_else(|| apps.fallback_version(app, &rollout_state, now))?;
+        // `adopts` is true if the tasks of `last_good` can keep running under the new version.
+        let has_canaries =
+            !after.adopts(&last_good) && apps.needs_promotion(app, &last_good, &rollout_state);
+        if has_canaries { Some(last_good) } else { None }
+    }
+}
+
+impl Apps<'_> {
     /// Whether the rolling update of `app` must wait for a promotion after its canaries.
     /// `last_good` is the last version that is known to work.
     pub(super) fn needs_promotion(
-        &self,
+        self,
         app: &AppDifference,
         last_good: &Definition,
         rollout_state: &RolloutState,
@@ -55,59 +168,12 @@ impl Services {
         (before.app.instances > 0 || continues) && !after.app.same_tasks(&last_good.app)
     }
 
-    /// Records for each app of the deployment `id` whether its rolling update is still paused or
-    /// waits for a promotion. Call this before the deployment is cancelled or fails. The record
-    /// outlives the deployment, so that ending it does not roll out a version that no user
-    /// approved.
-    pub(super) fn record_unapproved(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
-        let Some(running) = self.deployments.get(id) else {
-            return;
-        };
-        let plan = Arc::clone(&running.plan);
-        let rollout_state = running.rollout_state.clone();
-        for app in &plan.apps {
-            if self.is_upgrade_pending(&app.id) {
-                let unapproved = self.unapproved(app, &rollout_state, turn.now);
-                self.with_service(&app.id, turn, |service, cx| {
-                    service.set_unapproved(unapproved, cx);
-                });
-            }
-        }
-    }
-
-    /// Marks an app's rolling update as unapproved if the deployment `id`, which has just started,
-    /// takes that update over without changing the tasks' configuration, and now requires an
-    /// approval. This happens if a user adds canaries to a rolling update in progress.
-    ///
-    /// The canaries' configuration is then also the one from before the deployment. Without the
-    /// mark it would count as approved once a canary is ready, and a new leader would skip the
-    /// promotion.
-    pub(super) fn record_added_canaries(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
-        let Some(running) = self.deployments.get(id) else {
-            return;
-        };
-        let plan = Arc::clone(&running.plan);
-        let rollout_state = running.rollout_state.clone();
-        for app in &plan.apps {
-            if let (Some(before), Some(after)) = (&app.before, &app.after)
-                && before.last_config_change_at == after.last_config_change_at
-                && self.is_upgrade_pending(&app.id)
-                && self.services[&app.id].unapproved().is_none()
-                && let Some(unapproved) = self.unapproved(app, &rollout_state, turn.now)
-            {
-                self.with_service(&app.id, turn, |service, cx| {
-                    service.set_unapproved(Some(unapproved), cx);
-                });
-            }
-        }
-    }
-
     /// Returns the record that the rolling update of `app` is not approved yet, with the last good
     /// version, if the update is paused or awaits a promotion. Returns `None` if it needs no
     /// approval. The app keeps this record after its deployment has ended, so that it goes on
     /// launching the last good version instead of one that no user approved.
     fn unapproved(
-        &self,
+        self,
         app: &AppDifference,
         rollout_state: &RolloutState,
         now: Now,
@@ -127,42 +193,5 @@ impl Services {
             config: after.last_config_change_at,
             is_paused: rollout_state.is_paused,
         })
-    }
-
-    /// Returns the rollout state with which the deployment of `change` starts. It inherits the
-    /// pauses and promotions of the rolling updates that it takes over, so call this before those
-    /// are cancelled.
-    pub(super) fn initial_rollout_state(&self, change: &Change, plan: &Deployment) -> RolloutState {
-        let mut rollout_state = RolloutState::default();
-        if matches!(change, Change::Rollback(_) | Change::AutoRevert(_)) {
-            rollout_state.is_rollback = true;
-            return rollout_state;
-        }
-        for app in &plan.apps {
-            let (Some(before), Some(after)) = (&app.before, &app.after) else {
-                continue;
-            };
-            // Do not carry over the paused or promoted state if the change has a definition that
-            // replaces tasks, because that is a new decision by the user. Also skip a suspended
-            // app, which launches nothing.
-            if after.app.instances == 0 || !after.app.same_tasks(&before.app) {
-                continue;
-            }
-            let unapproved = self.services.get(&app.id).and_then(Service::unapproved);
-            if let Some(running) = self.deployments.locking(&app.id)
-                && self.is_upgrade_pending(&app.id)
-            {
-                rollout_state.is_paused |= running.rollout_state.is_paused;
-                if running.rollout_state.promoted.contains(&app.id) {
-                    rollout_state.promoted.insert(app.id.clone());
-                }
-            } else if !matches!(change, Change::Restart(_)) {
-                // The pause outlives a cancelled deployment. A restart is exempt, because that is
-                // how a user requests the rolling update again.
-                rollout_state.is_paused |=
-                    unapproved.is_some_and(|unapproved| unapproved.is_paused);
-            }
-        }
-        rollout_state
     }
 }

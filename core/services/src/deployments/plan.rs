@@ -1,17 +1,119 @@
-//! Orders the actions of a change into steps.
+//! Checks a change against the running deployments, and orders its actions into steps.
 
-use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId};
-use crate::catalog::Proposal;
-use crate::definition::PathId;
-use alloc::collections::BTreeMap;
+use super::{Apps, Deployments, RolloutState};
+use crate::api::{
+    Action, ActionKind, AppDifference, Change, Changed, Deployment, DeploymentId, Error,
+};
+use crate::catalog::{Catalog, Proposal};
+use crate::definition::{Definition, PathId};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+impl Deployments {
+    /// Returns the deployments that `change` would cancel, because they lock one of its apps or it
+    /// rolls them back.
+    pub fn conflicts(&self, change: &Change, proposal: &Proposal) -> BTreeSet<DeploymentId> {
+        let locking = proposal
+            .apps
+            .iter()
+            .filter_map(|app| self.plan_locking(&app.id));
+        let all = locking.chain(self.undone_by(change));
+        all.map(|plan| plan.id.clone()).collect()
+    }
+
+    /// The deployment that `change` rolls back.
+    pub fn undone_by(&self, change: &Change) -> Option<&Arc<Deployment>> {
+        match change {
+            Change::Rollback(id) | Change::AutoRevert(id) => Some(&self.get(id)?.plan),
+            _ => None,
+        }
+    }
+
+    /// Rejects a change that has conflicts, unless `force` is set or it is a rollback, and one that
+    /// would start too many deployments.
+    pub fn admit(
+        &self,
+        change: &Change,
+        proposal: &Proposal,
+        force: bool,
+        apps: Apps<'_>,
+    ) -> Result<(), Error> {
+        let conflicts = self.conflicts(change, proposal);
+        if !conflicts.is_empty() && !force && self.undone_by(change).is_none() {
+            return Err(Error::Locked(conflicts.into_iter().collect()));
+        }
+        let limit = apps.config.deployments_max;
+        let adds_one = conflicts.is_empty() && !proposal.apps.is_empty();
+        if adds_one && self.len() >= limit {
+            return Err(Error::TooManyDeployments(limit));
+        }
+        Ok(())
+    }
+
+    /// Plans the deployment `id` of a change. Returns the reply to the change, without hints, and
+    /// the rollout state for [`super::Input::Start`]. Call this before any conflict is cancelled.
+    pub fn prepare(
+        &self,
+        id: DeploymentId,
+        change: &Change,
+        proposal: &Proposal,
+        apps: Apps<'_>,
+    ) -> (Changed, RolloutState) {
+        let mut plan = plan(id, proposal, |app| self.must_replace_tasks(app, apps));
+        let rollout_state = self.initial_rollout_state(change, &plan, apps);
+        let (resulting, created) = resulting_apps(change, &plan, apps.catalog);
+        let is_unchanged = proposal.is_empty();
+        if is_unchanged {
+            // Return an existing version, because clients wait until their app has the version in
+            // the response.
+            let newest = resulting.iter().map(|definition| definition.version).max();
+            plan.version = newest.unwrap_or_else(|| apps.catalog.version());
+        }
+        let changed = Changed {
+            deployment: Arc::new(plan),
+            apps: resulting,
+            created,
+            hints: Vec::new(),
+            is_paused: rollout_state.is_paused,
+            is_unchanged,
+        };
+        (changed, rollout_state)
+    }
+}
+
+/// Returns two parts of the reply to a change: the definitions that the requested apps will
+/// have afterwards ([`Changed::apps`]), and whether it creates an app or the group
+/// ([`Changed::created`]). Call this before the change is stored.
+fn resulting_apps(
+    change: &Change,
+    plan: &Deployment,
+    catalog: &Catalog,
+) -> (Vec<Arc<Definition>>, bool) {
+    match change {
+        Change::Apps { apps, .. } => {
+            let stored = |id: &PathId| match plan.apps.binary_search_by(|app| app.id.cmp(id)) {
+                Ok(index) => plan.apps[index].after.clone(),
+                // The change leaves this app as it is.
+                Err(_) => catalog.app(id).cloned(),
+            };
+            let created = plan.apps.iter().any(|app| app.before.is_none());
+            (
+                apps.iter().filter_map(|(id, _)| stored(id)).collect(),
+                created,
+            )
+        }
+        Change::Group { group, .. } => (Vec::new(), !catalog.has_group(&group.id)),
+        _ => (Vec::new(), false),
+    }
+}
 
 /// Plans the steps of a deployment. Removed apps are stopped first, which frees their resources.
 /// Then new apps are created, and then all apps are scaled or restarted in dependency order.
 ///
 /// `is_restarting` returns whether a deployment that this one cancels was going to replace an app's
 /// tasks. The new deployment takes that work over, or the tasks would stay outdated.
-pub fn plan(
+fn plan(
     id: DeploymentId,
     proposal: &Proposal,
     is_restarting: impl Fn(&PathId) -> bool,

@@ -1,27 +1,20 @@
 //! Starts, advances and cancels deployments.
 
-use super::rollout::failed_deployment;
-use super::{Services, Turn};
+use super::failure::failed_deployment;
+use super::{Deployments, Order, Turn};
 use crate::api::{ActionKind, Deployment, DeploymentId, Event, Outcome};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
-use crate::service::Service;
 use alloc::sync::Arc;
 
-impl Services {
-    /// Commits a validated change to the catalog, and starts its deployment `plan`. A plan without
-    /// steps succeeds at once. No other deployment may lock any of its apps.
+impl Deployments {
+    /// Starts the deployment `plan` of a committed change. A plan without steps succeeds at once.
     pub(super) fn deploy(
         &mut self,
         plan: &Arc<Deployment>,
-        proposal: Proposal,
+        proposal: &Proposal,
         turn: &mut Turn<'_>,
     ) {
-        if !proposal.is_empty() {
-            self.catalog.commit(&proposal, turn.step);
-            self.update_roles(&proposal, turn.step);
-            self.commit_routing(&proposal, turn);
-        }
         if plan.steps.is_empty() {
             turn.emit(Event::DeploymentSucceeded(Arc::clone(plan)));
             return;
@@ -30,20 +23,13 @@ impl Services {
         // ready yet. This also creates the services of new apps.
         let afters = plan.apps.iter().filter_map(|app| app.after.as_ref());
         for after in afters.filter(|after| after.last_config_change_at == after.version) {
-            let id = &after.app.id;
-            let entry = self.services.entry(id.clone());
-            entry.or_insert_with(|| Service::new(id.clone()));
-            self.with_service(id, turn, |service, cx| {
-                service.add_config(after.version, cx);
-            });
+            turn.order(&after.app.id, Order::AddConfig(after.version));
         }
-        let archive = &mut self.catalog.archive;
-        self.deployments.start(
+        self.start(
             Arc::clone(plan),
-            proposal.groups_before,
-            proposal.enforced_before,
-            archive,
-            turn.step,
+            proposal.groups_before.clone(),
+            proposal.enforced_before.clone(),
+            turn,
         );
         if self.begin_step(&plan.id, turn) {
             self.end_steps(&plan.id, turn);
@@ -54,8 +40,8 @@ impl Services {
     /// each app of the step. Returns true if the step is already finished, because it has nothing
     /// to wait for. The caller must then call `end_steps`, because no app will report the end of
     /// that step.
-    fn begin_step(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) -> bool {
-        let Some(running) = self.deployments.get(id) else {
+    fn begin_step(&self, id: &DeploymentId, turn: &mut Turn<'_>) -> bool {
+        let Some(running) = self.get(id) else {
             return false;
         };
         let plan = Arc::clone(&running.plan);
@@ -69,10 +55,8 @@ impl Services {
         {
             // Activate the app's version from the catalog. That is this deployment's version,
             // because the deployment locks the app against other changes.
-            let wanted = self.catalog.app(&action.app).cloned();
-            self.touch_service(&action.app, turn, |service, cx| {
-                service.activate(wanted, Some(action.kind), cx);
-            });
+            let wanted = turn.apps().catalog.app(&action.app).cloned();
+            turn.order(&action.app, Order::Activate(wanted, action.kind));
         }
         is_finished
     }
@@ -80,17 +64,8 @@ impl Services {
     /// Completes an app's action, and advances the deployment if that was the last action of its
     /// step.
     pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
-        self.with_service(app, turn, |service, cx| {
-            if service.action() == Some(ActionKind::Restart) {
-                // All tasks were replaced, so the version and its secrets are known to work.
-                service.approve(cx);
-                service.confirm_secrets(cx);
-            }
-            service.end_action(cx);
-            // The failure of a secret that has been corrected was kept for this action.
-            service.review_secrets(cx);
-        });
-        if let Some(id) = self.deployments.finish_action(app) {
+        turn.order(app, Order::FinishAction);
+        if let Some(id) = self.close_action(app) {
             self.end_steps(&id, turn);
         }
     }
@@ -98,12 +73,11 @@ impl Services {
     /// Completes the current step and starts the next one, until a step has to wait or the
     /// deployment has succeeded.
     fn end_steps(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
-        while let Some(running) = self.deployments.get(id) {
+        while let Some(running) = self.get(id) {
             let plan = Arc::clone(&running.plan);
             turn.emit(Event::StepSucceeded(Arc::clone(&plan), running.step()));
-            if !self.deployments.advance(id, turn.step) {
-                self.deployments
-                    .end(id, &mut self.catalog.archive, turn.step);
+            if !self.advance(id, turn.step) {
+                self.end(id, turn);
                 release_routes(&plan, turn);
                 turn.emit(Event::DeploymentSucceeded(plan));
             } else if !self.begin_step(id, turn) {
@@ -123,8 +97,7 @@ impl Services {
         turn: &mut Turn<'_>,
     ) {
         self.record_unapproved(id, turn);
-        let archive = &mut self.catalog.archive;
-        let Some(running) = self.deployments.end(id, archive, turn.step) else {
+        let Some(running) = self.end(id, turn) else {
             return;
         };
         let taken_over = successor.map_or(&[][..], |successor| &successor.apps);
@@ -136,26 +109,22 @@ impl Services {
             None => (Outcome::Cancelled, "The deployment was cancelled.".into()),
         };
         // If the deployment is cancelled because it has failed, report the cause of that.
-        let reason = self.failure.clone().unwrap_or(reason);
+        let reason = match &self.failure {
+            Some(failure) => failure.why.clone(),
+            None => reason,
+        };
         let failed_deployment =
             failed_deployment(&running.plan, successor, outcome, reason.clone(), turn.now);
         for app in &running.plan.apps {
             let is_taken_over = taken_over
                 .binary_search_by(|other| other.id.cmp(&app.id))
                 .is_ok();
-            self.touch_service(&app.id, turn, |service, cx| {
-                service.set_failed_deployment(failed_deployment.clone(), cx);
-                if is_taken_over {
-                    // Only clear the action, because the successor continues the work.
-                    return service.hand_over();
-                }
-                service.end_action(cx);
-                // If the deployment never reached this app's step, the app's new version is not
-                // active yet. Activate it without starting an action.
-                if service.active() != app.after.as_ref() {
-                    service.activate(app.after.clone(), None, cx);
-                }
-            });
+            turn.order(&app.id, Order::SetFailure(failed_deployment.clone()));
+            if is_taken_over {
+                turn.order(&app.id, Order::HandOver);
+            } else {
+                turn.order(&app.id, Order::Abandon(app.after.clone()));
+            }
         }
         release_routes(&running.plan, turn);
         turn.emit(Event::StepFailed(Arc::clone(&running.plan), running.step()));

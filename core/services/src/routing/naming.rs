@@ -1,6 +1,6 @@
 //! The rules for identities and aliases that depend on other apps, or on an app's volumes.
 
-use super::Services;
+use super::{Apps, Routing};
 use crate::api::AppDifference;
 use crate::catalog::Proposal;
 use crate::definition::{App, Naming, PathId};
@@ -66,8 +66,12 @@ impl<'a> NameIndex<'a> {
     }
 }
 
-impl Services {
-    pub(super) fn naming_refusals<'a>(&self, proposal: &'a Proposal) -> Vec<Refusal<'a>> {
+impl Routing {
+    pub(super) fn naming_refusals<'a>(
+        &self,
+        proposal: &'a Proposal,
+        apps: Apps<'_>,
+    ) -> Vec<Refusal<'a>> {
         let changed: BTreeMap<&PathId, &AppDifference> =
             proposal.apps.iter().map(|app| (&app.id, app)).collect();
         let mut refusals = Vec::new();
@@ -79,13 +83,13 @@ impl Services {
             let before = difference.before.as_ref().map(|before| &*before.app);
             let app = &difference.id;
             if has_new_names(before, &after.app)
-                && let Some(why) = self.name_conflict(&after.app, &changed, &mut indexes)
+                && let Some(why) = self.name_conflict(&after.app, &changed, &mut indexes, apps)
             {
                 let has_aliases = !after.app.naming.aliases.is_empty();
                 let path = if has_aliases { "/aliases" } else { "/id" };
                 refusals.push(Refusal { app, path, why });
             }
-            if let Some(why) = self.identity_conflict(before, &after.app) {
+            if let Some(why) = identity_conflict(before, &after.app, apps) {
                 let path = "/stableIdentity";
                 refusals.push(Refusal { app, path, why });
             }
@@ -98,12 +102,13 @@ impl Services {
         app: &App,
         changed: &BTreeMap<&PathId, &'a AppDifference>,
         indexes: &mut BTreeMap<Zone, NameIndex<'a>>,
+        apps: Apps<'a>,
     ) -> Option<String> {
         let zone = Zone::of_app(app.id.as_str());
         let latest = |id: &PathId| -> Option<&'a App> {
             let other = match changed.get(id) {
                 Some(difference) => &*difference.after.as_ref()?.app,
-                None => &*self.catalog.app(id)?.app,
+                None => &*apps.catalog.app(id)?.app,
             };
             let is_rival = other.network.is_cluster() && Zone::of_app(id.as_str()) == zone;
             is_rival.then_some(other)
@@ -122,31 +127,31 @@ impl Services {
         if app.naming == Naming::default() {
             // Most apps are like this, and must not cost a search of their whole group. A conflict
             // with new names in the same request is found from the other side.
-            let named = self.shared.network.view().apps_named(&app.id.reversed());
+            let named = self.network.view().apps_named(&app.id.reversed());
             let ids = named.filter_map(|id| PathId::parse(id).ok());
             return ids.filter_map(|id| latest(&id)).find_map(conflict);
         }
         let group = PathId::parse(zone.as_str()).ok()?;
         let index = indexes.entry(zone.clone()).or_insert_with(|| {
-            let mut ids = BTreeSet::from_iter(self.catalog.apps(&group).map(|one| &one.app.id));
+            let mut ids = BTreeSet::from_iter(apps.catalog.apps(&group).map(|one| &one.app.id));
             let is_inside = |id: &&PathId| id.as_str().starts_with(group.as_str());
             ids.extend(changed.keys().copied().filter(is_inside));
             NameIndex::of(ids.into_iter().filter_map(latest))
         });
         index.rivals_of(app).find_map(conflict)
     }
+}
 
-    fn identity_conflict(&self, before: Option<&App>, app: &App) -> Option<String> {
-        let is_gained = app.naming.has_identity && !before?.naming.has_identity;
-        if !is_gained {
-            return None;
-        }
-        let least = self.services.get(&app.id)?.instances_for_identity();
-        (app.most_instances() < least).then(|| {
-            format!(
-                "An instance could start on other data than before, because the app has had more \
-                 instances. Set instances to at least {least}, and scale down afterwards."
-            )
-        })
+fn identity_conflict(before: Option<&App>, app: &App, apps: Apps<'_>) -> Option<String> {
+    let is_gained = app.naming.has_identity && !before?.naming.has_identity;
+    if !is_gained {
+        return None;
     }
+    let least = apps.services.get(&app.id)?.instances_for_identity();
+    (app.most_instances() < least).then(|| {
+        format!(
+            "An instance could start on other data than before, because the app has had more \
+             instances. Set instances to at least {least}, and scale down afterwards."
+        )
+    })
 }

@@ -50,10 +50,10 @@ impl Services {
             // If the change cancels a running deployment, all apps of that deployment are affected
             // too. They may belong to other teams.
             if cancels
-                && let Some(running) = self.deployments.locking(&app.id)
-                && cancelled.insert(&running.plan.id)
+                && let Some(plan) = self.deployments.plan_locking(&app.id)
+                && cancelled.insert(&plan.id)
             {
-                let others = running.plan.apps.iter();
+                let others = plan.apps.iter();
                 affected.extend(others.map(|other| without_new_tasks(other.id.clone())));
             }
         }

@@ -3,8 +3,9 @@
 use super::{Services, Turn};
 use crate::api::{self, Task};
 use crate::definition::PathId;
-use crate::deployments::Running;
-use crate::service::{Hosts, Service, Timer};
+use crate::routing::Input as ToRouting;
+use crate::service::{Service, Timer};
+use crate::volumes::{Input as ToVolumes, Volumes};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -42,7 +43,7 @@ impl Services {
                 // A new subscription includes only the scheduler's own role, so tell the master
                 // about the roles of the app groups again.
                 self.roles.announce(self.shared.pool.has_region());
-                self.forget_sent_deletions();
+                self.tell_volumes(ToVolumes::Subscribed, turn);
                 // Look for leftover reservations, if the scheduler's roles can have any.
                 if !self.shared.config.role.is_any() || self.roles.have_volumes() {
                     self.shared.sweep(turn.now);
@@ -85,7 +86,9 @@ impl Services {
                 executor_id: executor_id.clone(),
                 data: Arc::clone(data),
             }),
-            Event::Operation { status } => self.on_operation_status(status, turn),
+            Event::Operation { status } => {
+                self.tell_volumes(ToVolumes::OperationStatus(status), turn);
+            }
             Event::Failure {
                 agent_id,
                 executor_id: None,
@@ -105,7 +108,7 @@ impl Services {
     /// agent. A *vacancy* is an agent whose old task was killed and whose new task is not launched
     /// yet. On a lost agent, it would stall the deployment.
     fn on_agent_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
-        let waiting = self.deployments.iter().flat_map(Running::open);
+        let waiting = self.deployments.awaited_apps();
         let is_vacant = |id: &&PathId| {
             self.services
                 .get(*id)
@@ -144,19 +147,16 @@ impl Services {
                     service.on_container_status(&instance, status, cx);
                 }
             });
-            self.on_status_of_volume_task(&task, status, turn);
+            self.tell_volumes(ToVolumes::TaskStatus(&task, status), turn);
             return;
         }
-        if Hosts::is_probe(task_id) {
-            return self.on_host_answer(status, turn);
+        self.tell_volumes(ToVolumes::OtherStatus(status), turn);
+        if Volumes::is_probe(task_id) {
+            return;
         }
-        // Extend the search for volumes, if one is in progress. After the masters were rescued from
-        // a backup, this unknown task may be using a volume that the backup does not list.
-        self.extend_search(turn.now);
         if status.state.is_terminal() {
             turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {
-            self.dispute_volumes_of_unknown_task(status, turn);
             // Tasks are stored before they are launched, so an unknown task is one that the
             // scheduler has given up on. Kill it.
             let agent_id = status.agent_id.clone();
@@ -222,8 +222,8 @@ impl Services {
         can_leave
     }
 
-    /// Passes an expired timer to the handler for its kind. Task timers are postponed until
-    /// reconciliation is complete.
+    /// Passes an expired timer of the apps to the handler for its kind. Task timers are postponed
+    /// until reconciliation is complete.
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
         if matches!(timer, Timer::Task(_)) && !self.shared.is_reconciled {
             // The task may already have reached the awaited state. Wait for reconciliation to
@@ -256,12 +256,6 @@ impl Services {
             Timer::Moves(id) => {
                 self.touch_service(&id, turn, Service::expire_moves);
             }
-            // The keep time of an unattached volume has passed.
-            Timer::Kept(key) => self.expire(&key, turn),
-            Timer::Hosts => self.probe_hosts(turn),
-            // The record of a deletion, or of a volume that never appeared, has expired.
-            Timer::Forget(key) => self.forget_volume(&key, turn),
-            Timer::Search => self.on_search_timer(turn),
             Timer::Vacancies(id) => {
                 self.touch_service(&id, turn, Service::expire_vacancies);
             }
@@ -270,7 +264,7 @@ impl Services {
                     service.on_reservation_timer(&key, cx)
                 });
                 if is_lost == Some(true) {
-                    self.abandon(&id, &key, turn);
+                    self.tell_volumes(ToVolumes::RequestLost(&id, &key), turn);
                 }
             }
             // The master no longer announces maintenance of this agent, so its tasks stay.
@@ -279,15 +273,14 @@ impl Services {
             }
             Timer::Balancer(name) => {
                 self.shared.expire_balancer(&name, turn.now, turn.step);
-                self.ingress.forget_report(&name);
+                self.tell_routing(ToRouting::BalancerExpired(&name), turn);
             }
-            Timer::NetworkDrain(task_id) => self.end_network_drain(&task_id, turn.now),
             Timer::Reconciliation => self.on_reconciled(),
             // A sweep (a period of requesting offers to find leftover reservations) ends. The same
             // timer starts the next one.
             Timer::Sweep if self.shared.is_sweeping => {
                 self.shared.is_sweeping = false;
-                self.forget_unused_hosts(turn);
+                self.tell_volumes(ToVolumes::SweepEnded, turn);
                 let next = turn.now.mono + SWEEP_INTERVAL;
                 self.shared.timers.set(Timer::Sweep, next);
             }

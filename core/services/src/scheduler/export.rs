@@ -2,6 +2,7 @@
 
 use super::{Services, Turn};
 use crate::catalog::Archive;
+use crate::deployments::Input;
 use crate::service::Service;
 use crate::{Config, Writes, keys};
 use alloc::collections::BTreeSet;
@@ -32,8 +33,9 @@ impl Services {
         let mut all = Services::restore(config, now, 1, Rng::from_seed(0, "reader"), entries)?;
         // A leader does this in its first step. Without it, no rolling update would appear paused
         // or waiting for approval.
+        let step = &mut Writes::default();
         for id in Vec::from_iter(all.services.keys().cloned()) {
-            all.load_rollout_plan(&id, now);
+            all.tell_deployments(Input::Converging(&id), &mut Turn { now, step });
         }
         Ok(all)
     }
@@ -55,10 +57,9 @@ impl Services {
         for service in self.services.values() {
             service.store_all(&mut writes);
         }
-        self.store_all_data(&mut writes);
+        self.volumes.store_all(&mut writes);
         self.roles.store_all(&mut writes);
-        self.shared.network.store_all(&mut writes);
-        self.ingress.domains.store_all(&mut writes);
+        self.routing.store_all(&mut writes);
         let written = writes.writes.into_iter();
         written
             .filter_map(|(key, value)| Some((key, value?)))

@@ -1,9 +1,6 @@
 //! The invariants of [`Services`], which hold after every step.
 
 use super::Services;
-use crate::api::ActionKind;
-use crate::definition::PathId;
-use crate::deployments::Running;
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -15,13 +12,16 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
         id: "services.one-deployment-per-app",
         why: "At most one deployment changes an app, and it leads to the app's latest version.",
         cost: Cost::Linear,
-        holds: one_deployment_per_app,
+        holds: |state| state.deployments.check_locks(state.apps_for_deployments()),
     },
     Invariant {
         id: "services.wanted-is-deployed",
         why: "An app that no deployment locks launches its latest version.",
         cost: Cost::Linear,
-        holds: wanted_is_deployed,
+        holds: |state| {
+            let apps = state.apps_for_deployments();
+            state.deployments.check_active_versions(apps)
+        },
     },
     Invariant {
         id: "services.tasks-have-owners",
@@ -51,7 +51,7 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
         id: "services.volumes-have-one-owner",
         why: "A volume belongs to an app, is kept, or is to be deleted, and never two of these.",
         cost: Cost::Linear,
-        holds: Services::volumes_have_one_owner,
+        holds: |state| state.volumes.check_owners(state.apps_for_volumes()),
     },
     Invariant {
         id: "services.network-matches-tasks",
@@ -69,107 +69,16 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
     },
 ];
 
-fn numbers_are_unique(state: &Services) -> Result<(), String> {
-    state.services.values().try_for_each(Service::check_numbers)
-}
-
-/// Checks the incrementally published view of the cluster network against the tasks.
 fn network_matches_tasks(state: &Services) -> Result<(), String> {
-    let network = &state.shared.network;
-    let view = network.view();
     // Apps that are still to converge publish their changes in a later step.
-    if view.settings().is_none() || !state.touched.is_empty() {
+    if !state.touched.is_empty() {
         return Ok(());
     }
-    let mut newest = BTreeMap::new();
-    let services = state.services.values();
-    for task in services.flat_map(|service| service.tasks().all().values()) {
-        if let Some(address) = network.address_of(task) {
-            let known = newest.entry(address).or_insert(task);
-            if (task.staged_at, &task.id) > (known.staged_at, &known.id) {
-                *known = task;
-            }
-        }
-    }
-    for (address, instance) in view.instances() {
-        let task = newest.remove(&address);
-        let actual = task.map(|task| (task.app_id().as_str(), task.accepts_traffic(), task.number));
-        if actual != Some((&*instance.app, instance.is_ready, instance.number)) {
-            return Err(format!(
-                "{address} is published as {instance:?}, but is {actual:?}"
-            ));
-        }
-    }
-    if let Some((address, task)) = newest.first_key_value() {
-        return Err(format!("{} has {address}, and is not published", task.id));
-    }
-    let addresses: BTreeSet<u32> = view.apps().values().map(|app| app.address).collect();
-    if addresses.len() != view.apps().len() {
-        return Err("two apps have the same virtual address".into());
-    }
-    Ok(())
+    state.routing.check_network(state.apps_for_routing())
 }
 
-/// Checks that each deployment holds the locks of its apps and deploys their latest versions, and
-/// that there are no other locks. Also checks that each app for which a deployment waits has an
-/// action in progress. This invariant lets the simulator detect conflicting or stuck deployments.
-fn one_deployment_per_app(state: &Services) -> Result<(), String> {
-    let mut locked = 0;
-    for running in state.deployments.iter() {
-        let id = &running.plan.id;
-        for app in &running.plan.apps {
-            locked += 1;
-            if state
-                .deployments
-                .locking(&app.id)
-                .map(|running| &running.plan.id)
-                != Some(id)
-            {
-                return Err(format!("{id} changes {} without its lock", app.id));
-            }
-            if state.catalog.app(&app.id) != app.after.as_ref() {
-                return Err(format!("{id} deploys an earlier version of {}", app.id));
-            }
-        }
-        let is_idle = |app: &&PathId| {
-            state
-                .services
-                .get(*app)
-                .is_none_or(|s| s.action().is_none())
-        };
-        if let Some(app) = running.open().find(is_idle) {
-            return Err(format!("{id} waits for {app}, which does nothing"));
-        }
-    }
-    match state.deployments.locks() {
-        locks if locks == locked => Ok(()),
-        locks => Err(format!("there are {locks} locks for {locked} apps")),
-    }
-}
-
-/// Checks that each app has a service, and that an unlocked app launches its latest version. Also
-/// checks that an app with an action has no active version exactly if that action is `Stop`. This
-/// invariant lets the simulator detect an accepted change that would never take effect.
-fn wanted_is_deployed(state: &Services) -> Result<(), String> {
-    for wanted in state.catalog.apps(&PathId::root()) {
-        if !state.services.contains_key(&wanted.app.id) {
-            return Err(format!("{} has no service", wanted.app.id));
-        }
-    }
-    for (id, service) in &state.services {
-        let is_settled = service.active() == state.catalog.app(id) && service.action().is_none();
-        if !is_settled && state.deployments.locking(id).is_none() {
-            return Err(format!(
-                "{id} is not locked, and does not launch its latest version"
-            ));
-        }
-        let is_stop = service.action() == Some(ActionKind::Stop);
-        if service.action().is_some() && is_stop != service.active().is_none() {
-            let action = service.action().map_or("", ActionKind::name);
-            return Err(format!("{id} has the action {action}"));
-        }
-    }
-    Ok(())
+fn numbers_are_unique(state: &Services) -> Result<(), String> {
+    state.services.values().try_for_each(Service::check_numbers)
 }
 
 /// Checks that all tasks of removed apps are being killed. This invariant lets the simulator detect
@@ -216,8 +125,10 @@ fn versions_are_kept(state: &Services) -> Result<(), String> {
     let mut needed: BTreeMap<_, u32> = BTreeMap::new();
     let services = state.services.iter();
     let tasks = services.flat_map(|(id, service)| service.references().map(move |v| (id, v)));
-    let deployments = state.deployments.iter().flat_map(Running::references);
-    let others = deployments.chain(tasks).chain(state.kept_references());
+    let deployments = state.deployments.references();
+    let others = deployments
+        .chain(tasks)
+        .chain(state.volumes.kept_references());
     for reference in state.catalog.references().chain(others) {
         *needed.entry(reference).or_default() += 1;
     }
@@ -238,7 +149,7 @@ fn versions_are_kept(state: &Services) -> Result<(), String> {
 /// Checks the cached counts, reservations and per-agent index against the tasks. The scheduler
 /// updates these incrementally, so this invariant lets the simulator detect a missed update.
 fn counts_are_exact(state: &Services) -> Result<(), String> {
-    state.check_indices_of_ingress()?;
+    state.routing.check_indices(state.apps_for_routing())?;
     let mut tasks = 0;
     for (id, service) in &state.services {
         tasks += service.tasks().all().len();

@@ -13,16 +13,9 @@ impl Services {
         let mut parts = BTreeMap::new();
         parts.insert("the catalog".into(), self.catalog.lasting_state());
         parts.insert("the roles".into(), self.roles.lasting_state());
-        parts.insert("the hosts".into(), self.shared.hosts.lasting_state());
-        parts.insert("the kept volumes".into(), format!("{:?}", self.kept));
-        parts.insert("the backups".into(), self.lasting_backups());
-        parts.insert("the ingress".into(), self.ingress.lasting_state());
-        parts.insert("the network".into(), format!("{:?}", self.network()));
-        for running in self.deployments.iter() {
-            let undo = (&running.groups_before, &running.enforced_before);
-            let text = format!("{:?} {undo:?}", running.rollout_state);
-            parts.insert(format!("the deployment {}", running.plan.id), text);
-        }
+        self.deployments.lasting_state(&mut parts);
+        self.volumes.lasting_state(&mut parts);
+        self.routing.lasting_state(&mut parts);
         for (id, service) in &self.services {
             // Skip the empty services that a new leader creates for apps which a current deployment
             // step removes.

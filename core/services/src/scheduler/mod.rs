@@ -1,18 +1,19 @@
-//! [`Services`]: passes requests, events and timeouts to the catalog, the deployments and the apps.
+//! [`Services`], the host of the apps and of three machines: [`crate::deployments`],
+//! [`crate::volumes`] and [`crate::routing`].
+//!
+//! The host passes each request, event and timeout to the apps or machines that it concerns, and
+//! applies the machines' orders. No machine calls another. All of them write to one batch, so that
+//! a kill and the removal of its route, or a volume's old and new record, are stored together.
 //!
 //! Every step ends the same way: the touched apps converge towards their definitions, deployments
 //! advance, offers are used or declined, and kills are sent.
 
 mod affected;
-#[path = "../deployments/approval.rs"]
-mod approval;
-#[path = "../volumes/mod.rs"]
-mod data;
-#[path = "../deployments/steps.rs"]
-mod deploy;
+mod apps;
+mod changes;
+mod deployments;
 mod events;
 mod export;
-mod indices;
 mod invariants;
 mod lasting;
 mod load;
@@ -20,33 +21,26 @@ mod notices;
 mod placement;
 mod pods;
 mod read;
+mod recording;
 mod requests;
 mod roles;
-#[path = "../deployments/rollout.rs"]
-mod rollout;
-#[path = "../routing/mod.rs"]
 mod routing;
-#[path = "../routing/views.rs"]
-mod routing_views;
 mod secrets;
-
-#[cfg(test)]
-pub use data::{trace, trace_backups, trace_records};
+mod volumes;
 
 use crate::api::{ActionKind, Answer, Change, Notices, Output, Request};
 use crate::catalog::Catalog;
 use crate::definition::PathId;
-use crate::deployments::{Deployments, Running};
-use crate::ingress::Ingress;
+use crate::deployments::{Deployments, Input as ToDeployments};
 use crate::keys::CALLBACKS;
-use crate::network::ClusterNetwork;
-use crate::service::{self, Context, Service, Shared};
+use crate::routing::{Input as ToRouting, Routing};
+use crate::service::{self, Service, Shared};
+use crate::volumes::{Input as ToVolumes, Volumes};
 use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
 use tepui_core::message::scheduler::Call;
@@ -65,33 +59,23 @@ const TIMERS_PER_STEP_MAX: usize = 10_000;
 
 /// The scheduler for long-running apps, and all its state: the catalog of definitions, the
 /// deployments, and each app's tasks.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(remote = "Self")]
+#[derive(Clone, Debug)]
 pub struct Services {
-    catalog: Catalog,
     deployments: Deployments,
+    volumes: Volumes,
+    routing: Routing,
+    catalog: Catalog,
     /// One for each app in the catalog, and for each removed app that still has tasks.
     services: BTreeMap<PathId, Service>,
     /// The apps whose state has changed, and that must converge at the end of the step.
     touched: BTreeSet<PathId>,
-    kept: data::KeptVolumes,
-    /// The reason for the failure, while a failed deployment is being cancelled.
-    failure: Option<String>,
+    shared: Shared,
+    /// See [`service::Context::budget`].
+    budget: usize,
     callbacks: BTreeSet<String>,
     framework_id: Option<FrameworkId>,
     roles: roles::Roles,
-    shared: Shared,
-    /// See [`Context::budget`].
-    budget: usize,
-    #[serde(default)]
-    data: data::Records,
-    #[serde(default)]
-    ingress: Ingress,
-    /// How many changes of the cluster network the driver has been told about.
-    #[serde(default)]
-    announced_changes: u64,
     /// What agents have reported about the tasks of each app. It is not stored.
-    #[serde(default)]
     notices: BTreeMap<PathId, Arc<Notices>>,
 }
 
@@ -108,49 +92,14 @@ impl Turn<'_> {
 }
 
 impl Services {
-    /// Calls `act` with an app's service, if there is one. A `Service` is the runtime state of one
-    /// app, including its tasks. This helper builds the `Context` through which its methods reach
-    /// shared state and record writes. Returns the result of `act`, or `None` for an unknown app.
-    fn with_service<T>(
-        &mut self,
-        id: &PathId,
-        turn: &mut Turn<'_>,
-        act: impl FnOnce(&mut Service, &mut Context<'_>) -> T,
-    ) -> Option<T> {
-        let service = self.services.get_mut(id)?;
-        let mut cx = Context {
-            now: turn.now,
-            shared: &mut self.shared,
-            archive: &mut self.catalog.archive,
-            step: turn.step,
-            budget: &mut self.budget,
-        };
-        Some(act(service, &mut cx))
-    }
-
-    /// Like [`Self::with_service`], and also schedules the app to converge at the end of the step.
-    /// To converge is to launch and kill tasks until they match the app's definition, so use this
-    /// whenever `act` may change what the app needs. Returns `None` for an unknown app.
-    fn touch_service<T>(
-        &mut self,
-        id: &PathId,
-        turn: &mut Turn<'_>,
-        act: impl FnOnce(&mut Service, &mut Context<'_>) -> T,
-    ) -> Option<T> {
-        let result = self.with_service(id, turn, act)?;
-        self.touched.insert(id.clone());
-        Some(result)
-    }
-
     /// Runs at the end of every step, which is the handling of one event, request or tick. Fires
     /// due timers, converges the apps that have changed, launches tasks on `offers`, starts
     /// restarts for changed secrets, and sends kills and other calls to the master.
     fn end_step(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
         for _ in 0..TIMERS_PER_STEP_MAX {
-            let Some(timer) = self.shared.timers.pop_due(turn.now.mono) else {
+            if !self.fire_timer(turn) {
                 break;
-            };
-            self.on_timer(timer, turn);
+            }
         }
         self.converge(turn);
         if !offers.is_empty() {
@@ -158,9 +107,9 @@ impl Services {
             self.converge(turn);
         }
         self.restart_for_secrets(turn);
-        self.settle_network(turn);
+        self.tell_routing(ToRouting::StepEnds, turn);
         self.update_framework(&mut turn.step.calls);
-        let awaits_volumes = self.awaits_volumes();
+        let awaits_volumes = self.volumes.awaits_volumes();
         let shared = &mut self.shared;
         let calls = &mut turn.step.calls;
         let wants_offers = !shared.queue.is_empty() || shared.is_sweeping || awaits_volumes;
@@ -179,6 +128,32 @@ impl Services {
         self.kill_containers(first_kill, calls);
         self.revive_by_role(calls);
         self.budget = TASKS_PER_STEP_MAX;
+    }
+
+    /// Fires the earliest timer that is due, and returns whether there was one. For equal deadlines
+    /// the apps go first, then the volumes, and then the routing.
+    fn fire_timer(&mut self, turn: &mut Turn<'_>) -> bool {
+        let next = self.next_timer();
+        let Some(at) = next.filter(|at| *at <= turn.now.mono) else {
+            return false;
+        };
+        if let Some(timer) = self.shared.timers.pop_due(at) {
+            self.on_timer(timer, turn);
+        } else if self.volumes.deadline() == next {
+            self.tell_volumes(ToVolumes::Timeout, turn);
+        } else {
+            self.tell_routing(ToRouting::Timeout, turn);
+        }
+        true
+    }
+
+    fn next_timer(&self) -> Option<Time> {
+        let deadlines = [
+            self.shared.timers.next(),
+            self.volumes.deadline(),
+            self.routing.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Converges each app whose state has changed (is "touched"), which kills and queues tasks as
@@ -200,12 +175,12 @@ impl Services {
                 next => next.or_else(|| waiting.pop_first()),
             };
             let Some(id) = id else { break };
-            self.load_rollout_plan(&id, turn.now);
+            self.tell_deployments(ToDeployments::Converging(&id), turn);
             // Decide whether the app must launch nothing because the state of its volumes is
             // unclear.
-            self.update_data_hold(&id);
+            self.tell_volumes(ToVolumes::Converging(&id), turn);
             let is_finished = self.with_service(&id, turn, Service::converge) == Some(true);
-            self.publish_on_network(&id, turn.now, turn.step);
+            self.publish(&id, turn);
             if self.budget == 0 {
                 // The work budget of this step is used up. The app may have more to do, so queue it
                 // for the next step.
@@ -213,12 +188,12 @@ impl Services {
                 break;
             }
             if is_finished {
-                self.finish_action(&id, turn);
+                self.tell_deployments(ToDeployments::ActionFinished(&id), turn);
             } else {
                 self.evaluate_rollout(&id, turn);
             }
             // If the app waits for volumes, query the master about their agents.
-            self.watch_hosts_of(&id, turn.now);
+            self.tell_volumes(ToVolumes::Converged(&id), turn);
             self.remove_if_terminated(&id, turn);
         }
         self.touched.extend(waiting);
@@ -227,7 +202,7 @@ impl Services {
     /// Whether a deployment locks the app, but has no action for it at the moment.
     fn is_waiting(&self, id: &PathId) -> bool {
         let has_action = self.services.get(id).and_then(Service::action).is_some();
-        !has_action && self.deployments.locking(id).is_some()
+        !has_action && self.deployments.plan_locking(id).is_some()
     }
 
     /// Deletes all state of a removed app once its last task has stopped.
@@ -237,32 +212,23 @@ impl Services {
         if !self.services.get(id).is_some_and(is_empty) || self.catalog.app(id).is_some() {
             return;
         }
-        self.delete_attached_volumes(id, turn);
-        // Drop the stored permissions of the callers who changed the app.
-        self.forget_authors(id, turn);
+        self.tell_volumes(ToVolumes::AppEnded(id), turn);
         self.notices.remove(id);
-        if let Some(service) = self.services.remove(id) {
-            service.terminate(&mut Context {
-                now: turn.now,
-                shared: &mut self.shared,
-                archive: &mut self.catalog.archive,
-                step: turn.step,
-                budget: &mut self.budget,
-            });
-        }
+        self.with_service(id, turn, Service::terminate);
+        self.services.remove(id);
     }
 
     /// Launches the missing tasks of all queued apps on `offers`. The app that has waited longest
     /// chooses first. An app that does not fit leaves the offers to the next one.
     fn use_offers(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
-        self.review_reservations(offers, turn);
+        self.tell_volumes(ToVolumes::Offers(offers), turn);
         // A reservation may have become idle.
         self.converge(turn);
         let queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
         // Record whether there are unattached ("kept") volumes that may be deleted to free disk
         // space. Then create the spares: empty volumes that users have requested ahead of time.
-        self.shared.has_kept_volumes = self.may_reclaim();
-        self.create_spares(turn.now);
+        self.shared.has_kept_volumes = self.volumes.may_reclaim(self.apps_for_volumes());
+        self.tell_volumes(ToVolumes::Placing, turn);
         for id in &queue {
             if self.budget == 0 {
                 break;
@@ -282,7 +248,7 @@ impl Services {
             }
         }
         // Delete unattached volumes early if a waiting app needs their disk space.
-        self.reclaim(&queue, turn);
+        self.tell_volumes(ToVolumes::Placed(&queue), turn);
         // This step has reached its limit on launches and kills, so request new offers for the apps
         // that were not handled yet.
         if self.budget == 0 {
@@ -322,12 +288,9 @@ impl Replicated for Services {
         let mut catalog = Catalog::restore(config, entries)?;
         let mut shared = Shared::new(config, term, &rng);
         shared.restore_balancers(now, entries);
-        shared.network = ClusterNetwork::restore(now, term, entries)?;
-        let apps = catalog.apps(&PathId::root());
-        let ingress = Ingress::restore(now.mono, entries, apps.map(|one| &*one.app))?;
         let deployments = Deployments::restore(entries, &mut catalog.archive)?;
         let mut services = service::restore(now, entries, &mut catalog.archive, &mut shared)?;
-        for action in deployments.iter().flat_map(Running::actions) {
+        for action in deployments.current_actions() {
             match services.get_mut(&action.app) {
                 Some(service) => service.resume(action.kind, now.mono),
                 // The app was removed and has no tasks left, but its deployment step is still
@@ -339,38 +302,32 @@ impl Replicated for Services {
                 }
             }
         }
-        // Load the unattached ("kept") volumes, and then the other records about volumes.
-        let kept = data::restore_kept(now, entries, &mut catalog.archive, &mut shared)?;
-        let data = data::Records::restore(now, entries, &kept, &mut shared)?;
+        let volumes = Volumes::restore(now, entries, &mut catalog.archive)?;
+        let apps = routing::view(&catalog, &services, &shared, &deployments);
+        let routing = Routing::restore(now, term, entries, apps)?;
+        let touched = services.keys().chain(routing.apps_with_address());
         let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
-        let mut restored = Services {
-            touched: services.keys().cloned().collect(),
-            catalog,
+        Ok(Services {
+            touched: touched.cloned().collect(),
             deployments,
+            volumes,
+            routing,
+            catalog,
             services,
-            kept,
-            failure: None,
+            shared,
+            budget: TASKS_PER_STEP_MAX,
             callbacks: callbacks.transpose()?.unwrap_or_default(),
             framework_id: None,
             roles: roles::Roles::restore(entries)?,
-            shared,
-            budget: TASKS_PER_STEP_MAX,
-            data,
-            ingress,
-            announced_changes: 0,
             notices: BTreeMap::new(),
-        };
-        restored.restore_network_view();
-        Ok(restored)
+        })
     }
 
     /// Handles one event from the master, and then finishes the step. If the event contains offers,
     /// they are used while the step is finished.
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Writes) {
         let turn = &mut Turn { now, step };
-        // If the masters were just restored from a backup, mark the records of volumes as
-        // unverified.
-        self.notice_rescue(turn);
+        self.tell_volumes(ToVolumes::StepBegins, turn);
         self.shared.pool.on_event(now, event);
         self.shared.kills.on_event(event);
         self.handle_event(event, turn);
@@ -383,7 +340,7 @@ impl Replicated for Services {
     /// Handles one request, and then finishes the step. A rejected request returns early.
     fn on_request(&mut self, now: Now, request: Request, step: &mut Writes) -> Answer {
         let turn = &mut Turn { now, step };
-        self.notice_rescue(turn);
+        self.tell_volumes(ToVolumes::StepBegins, turn);
         let reply = self.handle_request(request, turn)?;
         self.end_step(&[], turn);
         Ok(reply)
@@ -415,7 +372,7 @@ impl Replicated for Services {
 
     fn on_tick(&mut self, now: Now, step: &mut Writes) {
         let turn = &mut Turn { now, step };
-        self.notice_rescue(turn);
+        self.tell_volumes(ToVolumes::StepBegins, turn);
         self.end_step(&[], turn);
     }
 
@@ -427,7 +384,7 @@ impl Replicated for Services {
             return Some(Time::ZERO);
         }
         let deadlines = [
-            shared.timers.next(),
+            self.next_timer(),
             shared.pool.deadline(),
             shared.kills.deadline(),
         ];

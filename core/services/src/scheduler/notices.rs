@@ -16,12 +16,12 @@ impl Services {
     pub(super) fn take_notice(&mut self, task: &Task, status: &TaskStatus, now: Wall) {
         let app = &task.definition.app;
         if status.state.is_terminal() && needed_sigkill(status) {
-            let deployment = self.deployments.locking(&app.id);
+            let deployment = self.deployments.plan_locking(&app.id);
             let stop = ForcedStop {
                 task_id: status.task_id.clone(),
                 host: task.agent.hostname.clone(),
                 at: now,
-                deployment: deployment.map(|running| running.plan.id.clone()),
+                deployment: deployment.map(|plan| plan.id.clone()),
             };
             self.notices_of(task).forced_stop = Some(stop);
         }

@@ -70,25 +70,9 @@ impl Services {
         app: &AppDifference,
         now: Now,
     ) -> Option<Arc<Definition>> {
-        let after = app.after.as_ref()?;
-        if after.app.rollout.canaries == 0 {
-            return None;
-        }
-        let rollout_state = self.initial_rollout_state(change, deployment);
-        // A rolling update that waits for approval now stays unapproved when it is superseded, so
-        // its fallback version still applies.
-        let awaiting = self
-            .services
-            .get(&app.id)
-            .filter(|service| service.awaits_approval());
-        let last_good = awaiting
-            .and_then(Service::fallback)
-            .cloned()
-            .or_else(|| self.fallback_version(app, &rollout_state, now))?;
-        // `adopts` is true if the tasks of `last_good` can keep running under the new version.
-        let has_canaries =
-            !after.adopts(&last_good) && self.needs_promotion(app, &last_good, &rollout_state);
-        if has_canaries { Some(last_good) } else { None }
+        let apps = self.apps_for_deployments();
+        self.deployments
+            .version_beside_canaries(change, deployment, app, now, apps)
     }
 
     /// Estimates whether new tasks of `app` would work. `is_connected` returns whether an agent is
@@ -142,7 +126,7 @@ impl Services {
         // search for volumes after the masters were restored from a backup, or a choice between
         // copies of its data that a user must make.
         let hold = if definition.app.is_resident() {
-            self.hold_of_volumes(id)
+            self.volumes.hold_of_volumes(id)
         } else {
             None
         };
@@ -159,7 +143,7 @@ impl Services {
         AppPlacement {
             why_no_data,
             is_searching,
-            may_reclaim: self.may_reclaim(),
+            may_reclaim: self.volumes.may_reclaim(self.apps_for_volumes()),
             ..service.into_placement(definition, action, &self.shared.config)
         }
     }
@@ -175,8 +159,8 @@ impl Services {
         let changed = self.change(change, force, true, &mut super::Turn { now, step })?;
         let apps = changed.deployment.apps.iter();
         let locks: BTreeSet<_> = apps
-            .filter_map(|app| self.deployments.locking(&app.id))
-            .map(|running| running.plan.id.clone())
+            .filter_map(|app| self.deployments.plan_locking(&app.id))
+            .map(|plan| plan.id.clone())
             .collect();
         let is_forced = force || matches!(change, Change::Rollback(_) | Change::AutoRevert(_));
         if !locks.is_empty() && !is_forced {

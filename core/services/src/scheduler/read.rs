@@ -59,8 +59,8 @@ impl Services {
             tasks: Arc::clone(service.tasks().all()),
             deployment: self
                 .deployments
-                .locking(id)
-                .map(|running| running.plan.id.clone()),
+                .plan_locking(id)
+                .map(|plan| plan.id.clone()),
             last_failure: service.last_failure().cloned(),
             notices: self.notices.get(id).cloned(),
         })
@@ -144,18 +144,7 @@ impl Services {
     /// results of readiness checks, so that the API can show the deployment's progress.
     #[must_use]
     pub fn deployments(&self) -> Vec<DeploymentView> {
-        let mut views = Vec::new();
-        for running in self.deployments.iter() {
-            let services = running.open().filter_map(|id| self.services.get(id));
-            views.push(DeploymentView {
-                deployment: Arc::clone(&running.plan),
-                step: running.step(),
-                is_paused: running.rollout_state.is_paused,
-                readiness: services.flat_map(Service::readiness_results).collect(),
-            });
-        }
-        views.sort_by_key(|view| view.deployment.version);
-        views
+        self.deployments.views(self.apps_for_deployments())
     }
 
     /// The apps with tasks that are not launched yet, ordered by id. Each entry explains what the
@@ -165,7 +154,7 @@ impl Services {
         // Share the limit on examined offers among the apps, to bound the time of this read.
         let agents_max = EXAMINED_MAX / self.shared.queue.len().max(1);
         let entry = |(id, service): (&PathId, &Service)| {
-            let launching = service.queue_entry(now, &self.shared, agents_max.max(10));
+            let launching = self.launching_entry(service, now, agents_max.max(10));
             launching.or_else(|| self.waiting_for_step_entry(id, service))
         };
         self.services.iter().filter_map(entry).collect()
@@ -176,15 +165,25 @@ impl Services {
     #[must_use]
     pub fn queue_entry(&self, now: Now, id: &PathId) -> Option<QueueEntry> {
         let service = self.services.get(id)?;
-        let launching = service.queue_entry(now, &self.shared, EXAMINED_MAX);
+        let launching = self.launching_entry(service, now, EXAMINED_MAX);
         launching.or_else(|| self.waiting_for_step_entry(id, service))
+    }
+
+    fn launching_entry(
+        &self,
+        service: &Service,
+        now: Now,
+        agents_max: usize,
+    ) -> Option<QueueEntry> {
+        service.queue_entry(now, &self.shared, &self.routing, &self.volumes, agents_max)
     }
 
     /// Returns the queue entry of an app that lacks tasks because its deployment step has not
     /// started. Such an app requests no offers yet. The entry exists so that users who read the
     /// launch queue see why its tasks are missing.
     fn waiting_for_step_entry(&self, id: &PathId, service: &Service) -> Option<QueueEntry> {
-        let sentence = self.why_waiting_for_step(id)?;
+        let apps = self.apps_for_deployments();
+        let sentence = self.deployments.why_waiting_for_step(id, apps)?;
         let definition = self.catalog.app(id)?;
         let existing = service.tasks().all().len();
         let count = (definition.app.instances as usize).saturating_sub(existing);
@@ -203,42 +202,22 @@ impl Services {
         })
     }
 
-    /// Explains that an app waits for an earlier step of its deployment, if it does. The sentence
-    /// is shown to users who ask why the app's new version has not started.
-    fn why_waiting_for_step(&self, id: &PathId) -> Option<String> {
-        let running = self.deployments.locking(id)?;
-        let active = self.services.get(id)?.active().map(|active| active.version);
-        if active == self.catalog.app(id).map(|wanted| wanted.version) {
-            return None;
-        }
-        let mut open = running.open();
-        let first = open.next()?;
-        let others = match open.len() {
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        let step = running.step() + 1;
-        let steps = running.plan.steps.len();
-        Some(format!(
-            "It waits for a dependency: its deployment is in step {step} of {steps}, which is not \
-             finished for {first}{others}."
-        ))
-    }
-
     /// Explains to users why an app differs from its definition: the first reason that applies,
     /// followed by any warnings about failed secrets and an unapproved version. Returns `None` if
     /// it matches, or does not exist.
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
+        let apps = self.apps_for_volumes();
         let state = self
-            .why_data_wait(id)
+            .volumes
+            .why_data_wait(id, apps)
             .or_else(|| service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
-            .or_else(|| self.why_data_conflict(id))
+            .or_else(|| self.volumes.why_data_conflict(id, apps))
             .or_else(|| self.why_deployment_failed(id))
             .or_else(|| service.why_scaled(now))
-            .or_else(|| self.why_no_backup(id));
+            .or_else(|| self.volumes.why_no_backup(id, apps));
         let latest = self.catalog.app(id);
         let warning =
             latest.and_then(|definition| service.secret_warning(definition, &self.shared.secrets));
@@ -285,9 +264,11 @@ impl Services {
     /// deployment. `None` means that no reason was found.
     pub(super) fn why_pending(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
-        let entry = || service.queue_entry(now, &self.shared, EXAMINED_MAX);
-        self.why_waiting_for_step(id)
-            .or_else(|| self.data_wait(id).map(|wait| wait.text))
+        let entry = || self.launching_entry(service, now, EXAMINED_MAX);
+        let data_wait = || self.volumes.data_wait(id, self.apps_for_volumes());
+        self.deployments
+            .why_waiting_for_step(id, self.apps_for_deployments())
+            .or_else(|| data_wait().map(|wait| wait.text))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
             // Check for a missing secret separately, because a rolling update that must kill a task
             // before it can launch one has no entry in the launch queue.

@@ -5,7 +5,6 @@ use crate::api::{Change, Deployment};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
 use crate::service::Service;
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_workload::SecretVersions;
@@ -56,11 +55,10 @@ impl Services {
             .config
             .deployments_max
             .saturating_sub(self.deployments.len());
-        let due = self
-            .shared
-            .with_old_secrets
-            .iter()
-            .filter(|id| self.deployments.locking(id).is_none() && !self.is_unapproved(id));
+        let due =
+            self.shared.with_old_secrets.iter().filter(|id| {
+                self.deployments.plan_locking(id).is_none() && !self.is_unapproved(id)
+            });
         let due: Vec<PathId> = due
             .take(free_slots.min(RESTARTS_PER_STEP_MAX))
             .cloned()
@@ -90,28 +88,6 @@ impl Services {
             .is_some()
     }
 
-    /// Call this when `plan` has failed in the app `failed_in`. Its other apps may be in the middle
-    /// of a restart for changed secrets. If such an app is crashing, this marks the new values as
-    /// failed, so that the rollback does not use them. Returns the marked apps.
-    pub(super) fn mark_secrets_of_others(
-        &mut self,
-        failed_in: &PathId,
-        plan: &Deployment,
-        reverts: bool,
-        turn: &mut Turn<'_>,
-    ) -> BTreeSet<PathId> {
-        let mut marked = BTreeSet::new();
-        for app in plan.apps.iter().filter(|app| app.id != *failed_in) {
-            self.with_service(&app.id, turn, |service, cx| {
-                if service.crashes_with_new_secrets() {
-                    service.mark_secrets_failed(reverts, cx);
-                    marked.insert(app.id.clone());
-                }
-            });
-        }
-        marked
-    }
-
     /// Pins the apps of a rollback to the secret values that worked. Call this before the rollback
     /// is deployed.
     pub(super) fn roll_back_secrets(&mut self, plan: &Deployment, turn: &mut Turn<'_>) {
@@ -120,14 +96,6 @@ impl Services {
                 service.roll_back_secrets(plan.version, cx);
             });
         }
-    }
-
-    /// Whether the app's latest version gets the previous value of every secret that failed.
-    pub(super) fn has_reverted_secrets(&self, id: &PathId) -> bool {
-        let (Some(service), Some(latest)) = (self.services.get(id), self.catalog.app(id)) else {
-            return false;
-        };
-        service.has_reverted_secrets(latest, &self.shared.secrets)
     }
 
     /// Returns a hint for each app in the proposal that refers to a secret which does not exist.

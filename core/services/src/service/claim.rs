@@ -5,7 +5,7 @@
 
 use super::crash_loop::STABLE_AFTER;
 use super::launch::Queued;
-use super::{Service, Shared, Timer};
+use super::{Context, Service, Timer};
 use crate::definition::{App, Definition};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::model::{CLAIM_AGENTS_MAX, Offer};
 use tepui_core::resources::Role;
-use tepui_core::time::{Now, Time};
+use tepui_core::time::Time;
 use tepui_workload::{Census, ClaimRank, ClaimTerms, Needs, Pool};
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -43,7 +43,9 @@ impl Pace {
 impl Service {
     /// Makes, changes or withdraws the claim for the missing tasks, which run `definition`. Call
     /// this only while they may start.
-    pub(super) fn update_claim(&mut self, definition: &Definition, now: Now, shared: &mut Shared) {
+    pub(super) fn update_claim(&mut self, definition: &Definition, cx: &mut Context<'_>) {
+        let now = cx.now;
+        let shared = &mut *cx.shared;
         let Some((queued, census)) = self.queued.as_ref().zip(self.tasks.census()) else {
             return shared.pool.withdraw(self.id.as_str());
         };
@@ -91,7 +93,7 @@ impl Service {
         if prescribed.is_some_and(|agents| !agents.is_empty()) {
             count = 0;
         }
-        terms.avoid.extend(shared.excluded_agents(app));
+        terms.avoid.extend(cx.network.excluded_agents(app));
         terms.avoid.extend(self.move_sources());
         let outdated = self.census_of_outdated(definition);
         let census = outdated.as_ref().unwrap_or(census);

@@ -1,28 +1,25 @@
 //! The state that all apps share, and the context of a step.
 
 use super::drain::Balancers;
-use super::hosts::Hosts;
-use crate::api::{CheckId, Event, Output};
+use crate::api::{Absence, CheckId, Event, Output};
 use crate::catalog::Archive;
 use crate::definition::{App, PathId};
-use crate::network::ClusterNetwork;
 use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use core::time::Duration;
-use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
 use tepui_core::timers::Timers;
-use tepui_network::Join;
 use tepui_workload::{Kills, Network, Pool, SecretVersions};
 
 /// For how long offers are requested in order to find reservations that no instance owns.
 const SWEEP: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The timers of the apps. Those with the same deadline fire in the order of these variants.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// A task's launch timeout, the end of its minimum uptime, or the next stage of its unreachable
     /// strategy.
@@ -39,7 +36,6 @@ pub enum Timer {
     /// The master has stopped sending inverse offers for the agent, so its tasks can stay.
     Stay(AgentId),
     /// Reconciliation has timed out, and the scheduler continues without it.
-    #[serde(rename = "Informed")]
     Reconciliation,
     /// A search for reservations without an owner ends, or the next one begins.
     Sweep,
@@ -50,23 +46,12 @@ pub enum Timer {
     /// A time limit expires for a move of one of the app's tasks to another agent: either the
     /// move's lease, or its choice of the target agent.
     Moves(PathId),
-    /// The retention period of the unattached volume with this key expires.
-    Kept(Arc<str>),
-    /// The next query to the master about agents whose volumes apps are waiting for.
-    Hosts,
-    /// The record of a deletion or of an abandoned reservation expires.
-    Forget(Arc<str>),
-    /// The timer of the search for volumes that follows a rescue of the masters. When it fires, the
-    /// search is either stopped or extended.
-    Search,
-    /// The kill of a task stops waiting for the hosts of the cluster network.
-    NetworkDrain(TaskId),
     /// A large app whose tasks changed too often may claim capacity again.
     Claim(PathId),
 }
 
-/// The state that all apps share. Only the names of load balancers and parts of `hosts` are stored.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The state that all apps share. Only the names of load balancers are stored.
+#[derive(Clone, Debug)]
 pub struct Shared {
     pub config: Config,
     pub term: u64,
@@ -84,7 +69,6 @@ pub struct Shared {
     pub probe_serial: u64,
     /// Whether reconciliation has finished or timed out, so that task states are current. Until
     /// then no ready task is chosen for a kill, because others may have exited unnoticed.
-    #[serde(rename = "is_informed")]
     pub is_reconciled: bool,
     pub is_sweeping: bool,
     pub has_kept_volumes: bool,
@@ -95,10 +79,6 @@ pub struct Shared {
     /// For each app and agent, how many tasks the last [`crate::Request::Prescribe`] assigned to
     /// that agent that have not been launched yet.
     pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
-    #[serde(default)]
-    pub hosts: Hosts,
-    #[serde(default)]
-    pub network: ClusterNetwork,
 }
 
 impl Shared {
@@ -133,26 +113,7 @@ impl Shared {
             secrets: SecretVersions::default(),
             with_old_secrets: BTreeSet::new(),
             prescribed: BTreeMap::new(),
-            hosts: Hosts::default(),
-            network: ClusterNetwork::default(),
         }
-    }
-
-    /// The agents that cannot run `app`, because they cannot use the network that it needs.
-    pub fn excluded_agents(&self, app: &App) -> BTreeSet<AgentId> {
-        if app.network.is_cluster() {
-            self.network.unusable_agents()
-        } else {
-            BTreeSet::new()
-        }
-    }
-
-    /// The network in the launch of an app's task on the cluster network.
-    pub fn joining_network(&self, id: &PathId) -> Network {
-        Network::joining(&Join {
-            group: id.ancestors().next().unwrap_or("/").into(),
-            version: Some(self.network.feed().version()),
-        })
     }
 
     /// Starts a sweep: requests offers for [`SWEEP`], even if no app needs any. Offers are the only
@@ -164,11 +125,32 @@ impl Shared {
     }
 }
 
+/// What an app can read of the cluster network.
+pub trait NetworkAccess {
+    /// The agents that cannot run `app`, because they cannot use the network that it needs.
+    fn excluded_agents(&self, app: &App) -> BTreeSet<AgentId>;
+
+    /// The network in the launch of an app's task on the cluster network.
+    fn joining_network(&self, id: &PathId) -> Network;
+}
+
+/// What an app can read about the agents of its volumes.
+pub trait VolumeHosts {
+    /// Whether any agent with volumes is not in the cluster.
+    fn has_absent(&self) -> bool;
+
+    fn absence(&self, agent_id: &AgentId) -> Option<Absence>;
+
+    /// Whether the agent is registered, and has not offered a volume that an app waits for.
+    fn withholds_volume(&self, agent_id: &AgentId) -> bool;
+}
+
 /// What a [`super::Service`] can access during one step.
 pub struct Context<'a> {
     pub now: Now,
     pub shared: &'a mut Shared,
     pub archive: &'a mut Archive,
+    pub network: &'a dyn NetworkAccess,
     pub step: &'a mut Writes,
     /// How many more tasks this step may launch or kill. This limits the size of the step.
     pub budget: &'a mut usize,

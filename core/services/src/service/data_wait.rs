@@ -1,6 +1,6 @@
 //! Why an app with volumes does not start, and what an operator can do about it.
 
-use super::{Service, Shared};
+use super::{Service, VolumeHosts};
 use crate::api::{Absence, AbsenceKind, ActionKind, DataWarning, KillCause};
 use crate::definition::{PathId, Version};
 use alloc::format;
@@ -93,7 +93,7 @@ impl Service {
     /// `restore_advice` names the backup of a volume, if it has one.
     pub fn data_wait(
         &self,
-        shared: &Shared,
+        hosts: &dyn VolumeHosts,
         restore_advice: &dyn Fn(&str) -> Option<String>,
     ) -> Option<DataWarning> {
         // A hold matters only if the app has a task to launch or to replace.
@@ -110,12 +110,12 @@ impl Service {
                 text,
             });
         }
-        if !shared.hosts.has_absent() || !self.is_resident() {
+        if !hosts.has_absent() || !self.is_resident() {
             return None;
         }
         let mut needed = self.needed_volumes().into_iter();
         needed.find_map(|(key, agent)| {
-            let absence = shared.hosts.absence(&agent.id)?;
+            let absence = hosts.absence(&agent.id)?;
             let advice = restore_advice(&key).unwrap_or_else(|| self.recovery_advice(&key));
             Some(DataWarning {
                 app: self.id.clone(),

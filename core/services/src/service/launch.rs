@@ -95,7 +95,7 @@ impl Service {
             self.find_agents_without_task(&active.app, &cx.shared.pool);
         }
         if can_start && !is_delayed {
-            self.update_claim(active, cx.now, cx.shared);
+            self.update_claim(active, cx);
         } else {
             cx.shared.pool.withdraw(self.id.as_str());
         }
@@ -179,7 +179,7 @@ impl Service {
         self.note_offers_without_task(&active.app, offers, &cx.shared.pool);
         // If the app has acted, it converges again, and only then knows what it still lacks.
         if !has_acted {
-            self.update_claim(&active, cx.now, cx.shared);
+            self.update_claim(&active, cx);
         }
         cx.shared.pool.keep_held(self.id.as_str());
         has_acted
@@ -199,7 +199,7 @@ impl Service {
     ) -> usize {
         // Each launch spends one unit of the step's budget, so the difference is their number.
         let before = *cx.budget;
-        let excluded = cx.shared.excluded_agents(&definition.app);
+        let excluded = cx.network.excluded_agents(&definition.app);
         let exclude = |agent: &Agent| {
             if is_allowed(agent) && !excluded.contains(&agent.id) {
                 None
@@ -385,7 +385,7 @@ impl Service {
                 names::add(&mut member.spec, app, number);
             }
             if app.network.is_cluster() {
-                group.network = cx.shared.joining_network(&self.id);
+                group.network = cx.network.joining_network(&self.id);
                 for member in &mut group.members {
                     member.spec.network.clone_from(&group.network);
                 }
@@ -397,7 +397,7 @@ impl Service {
             spec.labels.extend(pins);
             names::add(&mut spec, app, number);
             if app.network.is_cluster() {
-                spec.join_cluster_network(cx.shared.joining_network(&self.id));
+                spec.join_cluster_network(cx.network.joining_network(&self.id));
             }
             cx.shared
                 .pool

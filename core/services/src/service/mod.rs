@@ -15,8 +15,6 @@ mod data_wait;
 mod drain;
 mod every_agent;
 mod held;
-#[path = "../volumes/hosts/records.rs"]
-mod hosts;
 mod identity;
 mod launch;
 mod lifecycle;
@@ -38,10 +36,9 @@ mod volumes;
 mod why;
 
 pub use approval::Unapproved;
-pub use context::{Context, Shared, Timer};
+pub use context::{Context, NetworkAccess, Shared, Timer, VolumeHosts};
 pub use data_wait::DataHold;
-pub use drain::NETWORK_BALANCER;
-pub use hosts::{Hosts, is_same_host};
+pub use drain::{Balancers, NETWORK_BALANCER};
 pub use pod::outlines;
 #[cfg(test)]
 pub use record::trace;
@@ -410,7 +407,7 @@ impl Service {
     /// Deletes what is stored about a removed app whose last task has ended, and which has no
     /// volumes any more. Also cancels its timers and emits the final event. The scheduler then
     /// forgets the app.
-    pub fn terminate(mut self, cx: &mut Context<'_>) {
+    pub fn terminate(&mut self, cx: &mut Context<'_>) {
         assert!(
             self.reservations().next().is_none(),
             "volumes need an owner"
@@ -419,6 +416,6 @@ impl Service {
         self.dequeue(cx.shared);
         cx.shared.timers.cancel(&Timer::Delay(self.id.clone()));
         record::delete_service(&self.id, cx.step);
-        cx.emit(Event::AppTerminated(self.id));
+        cx.emit(Event::AppTerminated(self.id.clone()));
     }
 }

@@ -3,7 +3,7 @@
 use super::checks::describe;
 use super::drain::Balancers;
 use super::tasks::{Class, Condition};
-use super::{Service, Shared};
+use super::{NetworkAccess, Service, Shared, VolumeHosts};
 use crate::api::{Failure, QueueEntry, Task};
 use alloc::format;
 use alloc::string::String;
@@ -30,7 +30,14 @@ impl Service {
     /// entry in the launch queue that the API shows. Nothing is launched or changed.
     ///
     /// The *census* evaluates the app's placement constraints against its existing instances.
-    pub fn queue_entry(&self, now: Now, shared: &Shared, agents_max: usize) -> Option<QueueEntry> {
+    pub fn queue_entry(
+        &self,
+        now: Now,
+        shared: &Shared,
+        network: &dyn NetworkAccess,
+        hosts: &dyn VolumeHosts,
+        agents_max: usize,
+    ) -> Option<QueueEntry> {
         let pool = &shared.pool;
         let queued = self.queued.as_ref()?;
         let census = self.tasks.census()?;
@@ -50,7 +57,7 @@ impl Service {
         if count == 0 {
             return None;
         }
-        let excluded = shared.excluded_agents(&definition.app);
+        let excluded = network.excluded_agents(&definition.app);
         let exclude = |agent: &tepui_workload::Agent| {
             if excluded.contains(&agent.id) {
                 Some(tepui_workload::Reason::UnfulfilledConstraint)
@@ -73,7 +80,7 @@ impl Service {
             );
         }
         // Replace the explanation about offers if there is a more specific cause.
-        if let Some(wait) = self.data_wait(shared, &|_| None) {
+        if let Some(wait) = self.data_wait(hosts, &|_| None) {
             explanation.sentence = wait.text;
         } else if let Some(why) = self.why_no_secret(shared) {
             explanation.sentence = why;
@@ -88,7 +95,7 @@ impl Service {
                     "It waits for capacity on {host}, which has its persistent volume: move \
                      other tasks away, or lower its resources."
                 ),
-                true if shared.hosts.withholds_volume(&agent.id) => format!(
+                true if hosts.withholds_volume(&agent.id) => format!(
                     "It waits for {host}, which has its persistent volume. The agent is registered \
                      but does not offer the volume: `tepui agents` shows whether it is \
                      disconnected or drained. {}",

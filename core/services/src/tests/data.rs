@@ -458,3 +458,14 @@ fn an_app_gains_its_first_volume_and_keeps_it_in_a_rollback() {
     assert_eq!((host.used(), host.ready("/db")), (volume, 1));
     assert_eq!(host.deletions(), []);
 }
+
+#[test]
+fn a_decoded_scheduler_keeps_a_volume_until_it_expires() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    let key = host.used_key();
+    host.change(Change::DeleteApp(path("/db")));
+    stored::decode_again(&mut host.bench);
+    assert!(host.keys(VolumeState::Kept).contains(&key));
+    host.bench.wait(DAY);
+    assert_eq!(host.deletions(), [(key, DeletionCause::Expired)]);
+}

@@ -283,6 +283,16 @@ fn a_lost_host_delays_a_kill_by_five_seconds_and_later_kills_not_at_all() {
 }
 
 #[test]
+fn a_decoded_scheduler_keeps_its_network_and_stops_waiting_for_a_lost_host() {
+    let (mut bench, _) = draining(&joined("/web", 1), &[]);
+    let view = bench.services.network().clone();
+    stored::decode_again(&mut bench);
+    assert_eq!(*bench.services.network(), view);
+    bench.wait(4 * SECOND);
+    assert_eq!([bench.reap(), bench.reap()], [0, 1]);
+}
+
+#[test]
 fn a_kill_waits_for_both_the_hosts_and_the_load_balancers() {
     let (mut bench, ids) = draining(&joined("/web", 1), &["lb"]);
     confirm(&mut bench, "lb", &ids);

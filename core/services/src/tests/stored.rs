@@ -7,6 +7,13 @@ use tepui_core::resources::Role;
 use tepui_core::wire;
 use tepui_schema::Tracer;
 
+/// Replaces the scheduler by a decoded copy, as the replay of a recording does.
+pub(super) fn decode_again(bench: &mut Bench) {
+    let bytes = wire::encode(&bench.services);
+    bench.services = wire::decode(&bytes).expect("decoded");
+    assert_eq!(wire::encode(&bench.services), bytes);
+}
+
 #[test]
 fn the_schema_only_grows() {
     let mut tracer = Tracer::default();
@@ -16,15 +23,14 @@ fn the_schema_only_grows() {
     tracer.trace::<BTreeSet<String>>(CALLBACKS);
     tracer.trace::<()>(keys::BALANCER);
     tracer.trace::<deployments::RolloutState>(keys::ROLLOUT_STATE);
-    scheduler::trace(&mut tracer);
+    crate::volumes::trace(&mut tracer);
     tracer.trace::<BTreeMap<Role, bool>>(keys::ROLES);
-    scheduler::trace_records(&mut tracer);
+    crate::volumes::trace_records(&mut tracer);
     tracer.trace::<(u64, Config)>(keys::SETTINGS);
     tracer.trace::<BTreeSet<String>>(keys::MISSING);
     tracer.trace::<(u64, BTreeSet<String>)>(keys::MOVES);
-    crate::network::trace(&mut tracer);
-    crate::ingress::trace(&mut tracer);
-    scheduler::trace_backups(&mut tracer);
+    routing::trace(&mut tracer);
+    crate::volumes::trace_backups(&mut tracer);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();

@@ -2,8 +2,8 @@
 
 use super::kept::Keeping;
 use super::stray::{Stray, StrayState};
-use super::{DAY, Services, Turn, of_app, volume_error};
-use crate::api::{Error, KillCause, Retention, VolumeState};
+use super::{Apps, DAY, Order, Turn, Volumes, of_app, volume_error};
+use crate::api::{Error, Retention, VolumeState};
 use crate::definition::{App, Definition, PathId, Version};
 use crate::service::{Detached, Past};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -32,21 +32,25 @@ fn sizes_for(key: &str, stray: &Stray, app: &App) -> Option<Vec<Scalar>> {
     Some(sizes)
 }
 
-impl Services {
+impl Volumes {
     /// Returns the app definition with which the unattached volume `key` can be attached again. A
     /// kept volume has the version that was stored with it. A stray (a volume that was found on an
     /// agent) has none, so it gets the app's current definition if the role and the paths match.
     /// Fails with a message for users otherwise.
-    fn definition_of_unattached(&self, key: &str) -> Result<Arc<Definition>, Error> {
+    fn definition_of_unattached(
+        &self,
+        key: &str,
+        apps: Apps<'_>,
+    ) -> Result<Arc<Definition>, Error> {
         let missing = || volume_error(format!("{key} is not a kept, replaced or spare volume."));
         if let Some(kept) = self.kept.get(key).filter(|kept| kept.agent.is_some()) {
-            return self
+            return apps
                 .catalog
                 .archive
                 .get(&kept.app, kept.version)
                 .ok_or_else(missing);
         }
-        let stray = self.data.strays.get(key);
+        let stray = self.strays.get(key);
         let stray = stray.filter(|stray| stray.state != StrayState::Abandoned);
         let stray = stray.ok_or_else(missing)?;
         let id = PathId::of_volume(key).ok_or_else(missing)?;
@@ -56,14 +60,14 @@ impl Services {
             .map(|volume| &*volume.container_path)
             .collect();
         let needs = format!("the role {} and the volumes {paths:?}", stray.role);
-        let Some(definition) = self.catalog.app(&id) else {
+        let Some(definition) = apps.catalog.app(&id) else {
             return Err(volume_error(format!(
                 "The definition of {id} is not stored. Run it first, with {needs}, and then \
                  undelete {key}."
             )));
         };
         let app = &definition.app;
-        if self.role_of(Some(app)) != stray.role || sizes_for(key, stray, app).is_none() {
+        if apps.role_of(Some(app)) != stray.role || sizes_for(key, stray, app).is_none() {
             let message =
                 format!("{id} cannot use {key}: it needs {needs}, in their original order.");
             return Err(volume_error(message));
@@ -75,21 +79,22 @@ impl Services {
     /// attached volumes `replace`. All must suit the same app, which must not end up with more
     /// volumes than it can use. Returns the newest of the definitions that the volumes belonged to,
     /// from which a removed app is created again.
-    pub(in super::super) fn check_attach(
+    pub fn check_attach(
         &self,
         volumes: &BTreeSet<Arc<str>>,
         replace: &BTreeSet<Arc<str>>,
+        apps: Apps<'_>,
     ) -> Result<Arc<Definition>, Error> {
         let mut definitions = Vec::new();
         for key in volumes {
-            definitions.push(self.definition_of_unattached(key)?);
+            definitions.push(self.definition_of_unattached(key, apps)?);
         }
         let newest = definitions
             .iter()
             .max_by_key(|definition| definition.version)
             .ok_or_else(|| volume_error("Name at least one volume.".into()))?;
         let id = &newest.app.id;
-        let app = &self.catalog.app(id).unwrap_or(newest).app;
+        let app = &apps.catalog.app(id).unwrap_or(newest).app;
         let suits = |definition: &Arc<Definition>| {
             (&definition.app.id, definition.app.has_group_role) == (id, app.has_group_role)
                 && app.can_use_volumes_of(&definition.app)
@@ -98,7 +103,7 @@ impl Services {
             let message = format!("All volumes must have the app, role, paths and types of {id}.");
             return Err(volume_error(message));
         }
-        let attached = self.attached_keys(id);
+        let attached = apps.attached_keys(id);
         if let Some(key) = replace.difference(&attached).next() {
             return Err(volume_error(format!("{key} is not a volume of {id}.")));
         }
@@ -112,20 +117,13 @@ impl Services {
         Ok(Arc::clone(newest))
     }
 
-    /// Returns the keys of the volumes that are attached to an app; none if the app was removed.
-    pub(super) fn attached_keys(&self, id: &PathId) -> BTreeSet<Arc<str>> {
-        let service = self.catalog.app(id).and(self.services.get(id));
-        let attached = service.iter().flat_map(|service| service.reservations());
-        attached.map(|(key, _)| Arc::clone(key)).collect()
-    }
-
     /// Applies [`crate::Change::Attach`]: detaches the volumes `replace` from their app and keeps
     /// them, and attaches `volumes` instead. This may also resolve a *dispute*, in which the app
     /// waits for a user to choose between copies of its data.
     ///
     /// The new volumes inherit the replaced ones' positions in the order of use, so that no
     /// instance starts on a volume that a scale-down had left idle.
-    pub(in super::super) fn swap_volumes(
+    pub(super) fn swap_volumes(
         &mut self,
         volumes: &BTreeSet<Arc<str>>,
         replace: &BTreeSet<Arc<str>>,
@@ -146,9 +144,9 @@ impl Services {
             Some(_) => Retention::Indefinite,
             None => Retention::Timed,
         };
-        let inherited = self.inherited_numbers(volumes, replace);
+        let inherited = self.inherited_numbers(volumes, replace, turn.apps());
         for key in replace {
-            let retention = self.retention_without_app(key, otherwise);
+            let retention = self.retention_without_app(key, otherwise, turn.apps());
             self.detach_as_replaced(key, retention, turn);
         }
         // Sort volumes by the time at which a scale-down stopped their task, latest first. Volumes
@@ -170,7 +168,10 @@ impl Services {
             }
         }
         for key in volumes {
-            let number = inherited.get(key).copied().or(self.number_of_volume(key));
+            let number = inherited
+                .get(key)
+                .copied()
+                .or(self.number_of_volume(key, turn.apps()));
             self.attach_as(key, number, turn);
         }
         if resolves_dispute && let Some(id) = id {
@@ -179,10 +180,10 @@ impl Services {
     }
 
     /// The number of the instance that an attached volume belongs to, or that a kept one had.
-    pub(in super::super) fn number_of_volume(&self, key: &str) -> Option<u32> {
+    pub(super) fn number_of_volume(&self, key: &str, apps: Apps<'_>) -> Option<u32> {
         match self.kept.get(key) {
             Some(kept) => kept.number,
-            None => self.services.get(&PathId::of_volume(key)?)?.number_of(key),
+            None => apps.user_of(key)?.number_of(key),
         }
     }
 
@@ -192,13 +193,16 @@ impl Services {
         &self,
         volumes: &BTreeSet<Arc<str>>,
         replace: &BTreeSet<Arc<str>>,
+        apps: Apps<'_>,
     ) -> BTreeMap<Arc<str>, u32> {
-        let numbers = replace.iter().filter_map(|key| self.number_of_volume(key));
+        let numbers = replace
+            .iter()
+            .filter_map(|key| self.number_of_volume(key, apps));
         let mut vacant: BTreeSet<u32> = numbers.collect();
         let mut inherited = BTreeMap::new();
         let mut others = Vec::new();
         for key in volumes {
-            if let Some(number) = self.number_of_volume(key)
+            if let Some(number) = self.number_of_volume(key, apps)
                 && vacant.remove(&number)
             {
                 inherited.insert(Arc::clone(key), number);
@@ -218,18 +222,19 @@ impl Services {
     /// to an app, but has a stored definition. A *stray* was found on an agent, and has none. Both
     /// kinds can be disputed.
     fn end_disputes_if_decided(&mut self, id: &PathId, turn: &mut Turn<'_>) {
-        let instances = self
+        let apps = turn.apps();
+        let instances = apps
             .catalog
             .app(id)
             .map_or(0, |definition| definition.app.most_instances());
         // Do not end the disputes while some instances lack a volume, or while the app is suspended
         // (zero instances), because it is then unknown how many volumes the app needs.
-        if instances == 0 || self.attached_keys(id).len() < instances as usize {
+        if instances == 0 || turn.apps().attached_keys(id).len() < instances as usize {
             return;
         }
         let kept =
             of_app(&self.kept, id).filter(|(_, volume)| volume.retention == Retention::Disputed);
-        let strays = of_app(&self.data.strays, id).filter(|(_, stray)| stray.is_disputed());
+        let strays = of_app(&self.strays, id).filter(|(_, stray)| stray.is_disputed());
         let disputed = kept.map(|(key, _)| key).chain(strays.map(|(key, _)| key));
         for key in disputed.cloned().collect::<Vec<_>>() {
             self.keep_indefinitely(&key, turn);
@@ -240,7 +245,7 @@ impl Services {
     /// volume is either a kept one or a stray, so only one of the two updates applies.
     fn keep_indefinitely(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         self.set_retention(key, Retention::Indefinite, turn);
-        if let Some(mut stray) = self.data.strays.get(key).cloned() {
+        if let Some(mut stray) = self.strays.get(key).cloned() {
             stray.state = StrayState::SetAside;
             self.put_stray(key, stray, turn);
         }
@@ -249,9 +254,9 @@ impl Services {
     /// Returns the retention for a volume that is being detached: `Lost` if its agent is absent,
     /// and `otherwise` if not. Users cannot inspect a volume on an absent agent, so it must not
     /// expire.
-    fn retention_without_app(&self, key: &str, otherwise: Retention) -> Retention {
-        let home = self.recorded_agent_id(key);
-        match home.and_then(|agent_id| self.shared.hosts.absence(agent_id)) {
+    fn retention_without_app(&self, key: &str, otherwise: Retention, apps: Apps<'_>) -> Retention {
+        let home = self.recorded_agent_id(key, apps);
+        match home.and_then(|agent_id| self.hosts.absence(agent_id)) {
             Some(_) => Retention::Lost,
             None => otherwise,
         }
@@ -266,21 +271,19 @@ impl Services {
         retention: Retention,
         turn: &mut Turn<'_>,
     ) {
-        let definition = PathId::of_volume(key).and_then(|id| self.catalog.app(&id).cloned());
+        let definition =
+            PathId::of_volume(key).and_then(|id| turn.apps().catalog.app(&id).cloned());
         let Some(definition) = definition else {
             return;
         };
-        if self.attached_agent(key).is_none() {
+        if turn.apps().attached_agent(key).is_none() {
             return;
         }
-        self.touch_service(&definition.app.id, turn, |service, cx| {
-            let task_id = service.task_on(key)?.id.clone();
-            service.kill(&task_id, KillCause::Requested, cx)
-        });
+        turn.order(Order::KillTaskOn(&definition.app.id, key));
         let keeping = Keeping {
             state: VolumeState::Replaced,
             since: Version(turn.now.wall),
-            time: self.shared.config.keep_volumes.max(DAY),
+            time: turn.apps().config.keep_volumes.max(DAY),
             retention,
         };
         self.keep(key, &definition, keeping, turn);
@@ -289,13 +292,15 @@ impl Services {
     /// Attaches an unattached volume to the app that its key names, so that a task is launched on
     /// its data. The volume is either a stray (found on an agent, without a stored definition) or
     /// kept (detached earlier). Does nothing if the app does not exist.
-    pub(in super::super) fn attach(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
-        self.attach_as(key, self.number_of_volume(key), turn);
+    pub(super) fn attach(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
+        let number = self.number_of_volume(key, turn.apps());
+        self.attach_as(key, number, turn);
     }
 
     /// Like [`Self::attach`], for the instance with this number if that has no volume.
     fn attach_as(&mut self, key: &Arc<str>, number: Option<u32>, turn: &mut Turn<'_>) {
-        let definition = PathId::of_volume(key).and_then(|id| self.catalog.app(&id).cloned());
+        let definition =
+            PathId::of_volume(key).and_then(|id| turn.apps().catalog.app(&id).cloned());
         let Some(definition) = definition else {
             return;
         };
@@ -311,7 +316,7 @@ impl Services {
                 past,
             }
         } else if let Some(agent) = self.kept.get(key).and_then(|kept| kept.agent.clone())
-            && let created_with = self.definition_of_unattached(key)
+            && let created_with = self.definition_of_unattached(key, turn.apps())
             && let Some(mut kept) = self.remove_kept(key, turn)
         {
             // A spare has never had a task. Record which volumes it has, because the app may have
@@ -332,35 +337,32 @@ impl Services {
         } else {
             return;
         };
-        let id = &definition.app.id;
-        self.touch_service(id, turn, |service, cx| {
-            service.attach(key, detached, cx);
-            service.restore_number(key, number, &definition.app, cx);
+        turn.order(Order::Attach {
+            app: &definition.app,
+            key,
+            detached,
+            number,
         });
     }
 
     /// Handles [`crate::Request::SetAside`]: keeps the volume indefinitely, and lets its app
     /// continue without it. The volume may be attached or unattached. Fails if it is unknown, is a
     /// spare, or is used by a reachable task.
-    pub(in super::super) fn set_aside(
-        &mut self,
-        key: &Arc<str>,
-        turn: &mut Turn<'_>,
-    ) -> Result<(), Error> {
+    pub(super) fn set_aside(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Result<(), Error> {
         let missing = || Error::NoVolume(key.as_ref().into());
         let id = PathId::of_volume(key).ok_or_else(missing)?;
-        if self.attached_keys(&id).contains(key) {
-            if let Some(task) = self.services[&id].task_on(key)
+        if turn.apps().attached_keys(&id).contains(key) {
+            if let Some(task) = turn.apps().services[&id].task_on(key)
                 && task.unreachable_since.is_none()
             {
                 let message = format!("{} uses this volume: scale {id} down first.", task.id);
                 return Err(volume_error(message));
             }
-            let retention = self.retention_without_app(key, Retention::Indefinite);
+            let retention = self.retention_without_app(key, Retention::Indefinite, turn.apps());
             self.detach_as_replaced(key, retention, turn);
             // Forget which agents are known to have copies of this volume, so that a clone of its
             // host may now provide it.
-            self.shared.hosts.forget_copies(key, turn.step);
+            self.hosts.forget_copies(key, turn.step);
             return Ok(());
         }
         let state = self.kept.get(key).map(|kept| kept.state);
@@ -368,12 +370,12 @@ impl Services {
             let message = format!("{key} is a spare volume: attach it or wipe it.");
             return Err(volume_error(message));
         }
-        let stray = self.data.strays.get(key).map(|stray| stray.state);
+        let stray = self.strays.get(key).map(|stray| stray.state);
         if state.is_none() && matches!(stray, None | Some(StrayState::Abandoned)) {
             return Err(missing());
         }
         self.keep_indefinitely(key, turn);
-        self.shared.hosts.forget_copies(key, turn.step);
+        self.hosts.forget_copies(key, turn.step);
         Ok(())
     }
 }

@@ -1,22 +1,23 @@
 //! Deletes volumes. Each deletion is stored until the agent confirms it.
 
-use super::{DAY, Services, Turn, after, restored_deadline, volume_error};
+use super::{DAY, Order, Timer, Turn, Volumes, after, restored_deadline, volume_error};
 use crate::api::{Deletion, DeletionCause, Error, Event};
-use crate::definition::{App, PathId};
+use crate::definition::PathId;
 use crate::keys::{self, DELETION};
-use crate::service::{Service, Shared, Timer};
+use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
-use tepui_core::ids::{AgentId, OperationId, UpdateId};
+use tepui_core::ids::{AgentId, OperationId};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{OperationState, OperationStatus};
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Now;
+use tepui_core::timers::Timers;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::Agent;
 
@@ -64,13 +65,13 @@ impl Deletions {
     pub(super) fn restore(
         now: Now,
         entries: &Entries,
-        shared: &mut Shared,
+        timers: &mut Timers<Timer>,
     ) -> Result<Deletions, DecodeError> {
         let mut deletions = Deletions::default();
         for (key, bytes) in keys::with_prefix(entries, DELETION) {
             let record: DeletionRecord = wire::decode(bytes)?;
             let end = restored_deadline(now, after(record.deletion.at, RECORD_LIFETIME));
-            shared.timers.set(Timer::Forget(key.into()), end);
+            timers.set(Timer::Forget(key.into()), end);
             deletions.insert(record);
         }
         Ok(deletions)
@@ -111,11 +112,10 @@ impl Deletions {
     }
 }
 
-impl Services {
+impl Volumes {
     /// The deletions that agents have not carried out yet.
-    #[must_use]
     pub fn pending_deletions(&self) -> Vec<Arc<Deletion>> {
-        let deletions = &self.data.deletions;
+        let deletions = &self.deletions;
         let orders = deletions.pending.iter().map(|key| &deletions.orders[key]);
         orders.map(|record| Arc::clone(&record.deletion)).collect()
     }
@@ -123,12 +123,7 @@ impl Services {
     /// Schedules the deletion of a volume, whether it is attached to an app or not: replaces its
     /// record by a stored deletion, and requests offers. The data is destroyed when the agent next
     /// offers the volume, so a task may still be stopping on it.
-    pub(in super::super) fn delete(
-        &mut self,
-        key: &Arc<str>,
-        cause: DeletionCause,
-        turn: &mut Turn<'_>,
-    ) {
+    pub(super) fn delete(&mut self, key: &Arc<str>, cause: DeletionCause, turn: &mut Turn<'_>) {
         let Some(app) = PathId::of_volume(key) else {
             return;
         };
@@ -151,20 +146,14 @@ impl Services {
         };
         self.store_deletion(record, turn);
         let end = turn.now.mono + RECORD_LIFETIME;
-        self.shared.timers.set(Timer::Forget(Arc::clone(key)), end);
-        self.shared.sweep(turn.now);
+        self.timers.set(Timer::Forget(Arc::clone(key)), end);
+        turn.order(Order::Sweep);
     }
 
     fn store_deletion(&mut self, record: DeletionRecord, turn: &mut Turn<'_>) {
         let name = keys::key(DELETION, &record.deletion.key);
         turn.step.put(name, wire::encode(&record));
-        self.data.deletions.insert(record);
-    }
-
-    /// Returns the role of the app's group if the app uses it, and the scheduler's role otherwise.
-    pub(super) fn role_of(&self, app: Option<&App>) -> Role {
-        let own = app.and_then(App::group_role);
-        own.unwrap_or(&self.shared.config.role).clone()
+        self.deletions.insert(record);
     }
 
     /// Removes the scheduler's record of the volume `key`, as the first step of its deletion, and
@@ -187,8 +176,9 @@ impl Services {
         }
         // A kept volume: a spare, or one that was detached from its app.
         if let Some(kept) = self.kept.get(key) {
-            let definition = self.catalog.archive.get(app, kept.version);
-            let role = self.role_of(definition.as_ref().map(|definition| &*definition.app));
+            let apps = turn.apps();
+            let definition = apps.catalog.archive.get(app, kept.version);
+            let role = apps.role_of(definition.as_ref().map(|definition| &*definition.app));
             let kept = self.remove_kept(key, turn)?;
             return Some(Location {
                 agent_id: kept.agent_id,
@@ -198,9 +188,10 @@ impl Services {
             });
         }
         // In the remaining case, the volume is still attached to the app, so detach it.
-        let definition = self.services.get(app)?.active();
-        let role = self.role_of(definition.map(|definition| &*definition.app));
-        let detached = self.touch_service(app, turn, |service, cx| service.detach(key, cx))??;
+        let apps = turn.apps();
+        let definition = apps.services.get(app)?.active();
+        let role = apps.role_of(definition.map(|definition| &*definition.app));
+        let detached = turn.detach(app, key)?;
         Some(Location {
             agent_id: detached.agent.id.clone(),
             agent: Some(detached.agent),
@@ -211,16 +202,13 @@ impl Services {
 
     /// Handles [`crate::Request::Wipe`]: schedules the deletion of a volume at a user's request.
     /// Fails if the volume is unknown, or if it is attached and a task uses it.
-    pub(in super::super) fn wipe_volume(
-        &mut self,
-        key: &Arc<str>,
-        turn: &mut Turn<'_>,
-    ) -> Result<(), Error> {
+    pub(super) fn wipe_volume(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Result<(), Error> {
         let missing = || Error::NoVolume(key.as_ref().into());
         let id = PathId::of_volume(key).ok_or_else(missing)?;
-        self.recorded_agent_id(key).ok_or_else(missing)?;
-        if self.attached_agent(key).is_some()
-            && let Some(task) = self.services[&id].task_on(key)
+        self.recorded_agent_id(key, turn.apps())
+            .ok_or_else(missing)?;
+        if turn.apps().attached_agent(key).is_some()
+            && let Some(task) = turn.apps().services[&id].task_on(key)
         {
             let message = format!("{} uses this volume: scale {id} down first.", task.id);
             return Err(volume_error(message));
@@ -232,18 +220,19 @@ impl Services {
     /// Schedules the deletion of the volumes that are still attached to a removed app. There are
     /// some only if `keep_volumes` was zero when the app was removed. Otherwise they were detached
     /// then, to be kept, and this does not affect them.
-    pub(in super::super) fn delete_attached_volumes(&mut self, id: &PathId, turn: &mut Turn<'_>) {
-        let own = self
+    pub(super) fn delete_attached_volumes(&mut self, id: &PathId, turn: &mut Turn<'_>) {
+        let apps = turn.apps();
+        let own = apps
             .services
             .get(id)
             .into_iter()
             .flat_map(Service::reservations);
         let keys: Vec<Arc<str>> = own.map(|(key, _)| Arc::clone(key)).collect();
         for key in &keys {
-            if self.services[id].is_unverified(key) {
+            if turn.apps().services[id].is_unverified(key) {
                 // The record comes from a backup, and the removal may have been undone since. So
                 // only drop the record: the volume is listed as unknown when it is offered.
-                self.with_service(id, turn, |service, cx| service.detach(key, cx));
+                turn.order(Order::Forget(id, key));
             } else {
                 self.delete(key, DeletionCause::AppRemoved, turn);
             }
@@ -252,36 +241,37 @@ impl Services {
 
     /// Sends `DESTROY` for an offered reservation whose deletion is scheduled, and remembers the
     /// operation, so that its confirmation can complete the deletion.
-    pub(super) fn carry_out_deletion(&mut self, key: &Arc<str>, agent_id: &AgentId, now: Now) {
-        let Some(record) = self.data.deletions.orders.get(key) else {
+    pub(super) fn carry_out_deletion(
+        &mut self,
+        key: &Arc<str>,
+        agent_id: &AgentId,
+        turn: &mut Turn<'_>,
+    ) {
+        let Some(record) = self.deletions.orders.get(key) else {
             return;
         };
         // The cause is part of the id because the masters' timeline shows it.
         let cause = record.deletion.cause.name();
-        let id = format!("{cause}.{}", UpdateId::draw(&mut self.shared.rng));
+        let id = format!("{cause}.{}", turn.host.random_id());
         let id = OperationId::new(&id).expect("a cause and a UUID form a valid operation id");
         // Track the operation only if its success should remove the deletion record. The record
         // must stay if the offer has no volumes, or is from before a teardown of the framework:
         // otherwise a later offer of the reservation's CPUs would look like another scheduler's.
-        let offered = self.shared.pool.offered(key, agent_id);
+        let offered = turn.apps().pool.offered(key, agent_id);
         if offered
             .is_some_and(|offered| offered.is_of_this_framework && !offered.volumes.is_empty())
         {
-            self.data.deletions.record_sent(key, &id);
+            self.deletions.record_sent(key, &id);
         }
-        self.shared.pool.destroy(key, agent_id, id);
+        turn.host.pool().destroy(key, agent_id, id);
         // The operations may be lost, so request another offer to check the result.
-        self.shared.sweep(now);
+        turn.order(Order::Sweep);
     }
 
     /// Acknowledges the status of an operation, and forgets a volume once its `DESTROY` has
     /// finished. The agent resends a status until it is acknowledged. The deletion's record exists
     /// only to retry the `DESTROY`, so it is not needed after that has succeeded.
-    pub(in super::super) fn on_operation_status(
-        &mut self,
-        status: &OperationStatus,
-        turn: &mut Turn<'_>,
-    ) {
+    pub(super) fn on_operation_status(&mut self, status: &OperationStatus, turn: &mut Turn<'_>) {
         let Some(operation_id) = &status.operation_id else {
             return;
         };
@@ -292,7 +282,7 @@ impl Services {
                 update_id,
             });
         }
-        let Some(key) = self.data.deletions.by_operation.get(operation_id).cloned() else {
+        let Some(key) = self.deletions.by_operation.get(operation_id).cloned() else {
             return;
         };
         match status.state {
@@ -306,8 +296,8 @@ impl Services {
             | OperationState::Unknown => {
                 // A confirmation may never arrive, so the next offer decides. A retry alone is not
                 // enough: if its `CREATE` was lost too, the volume is never offered again.
-                self.data.deletions.forget_sent(&key);
-                self.shared.sweep(turn.now);
+                self.deletions.forget_sent(&key);
+                turn.order(Order::Sweep);
             }
         }
     }
@@ -316,8 +306,8 @@ impl Services {
     /// is on it. This happens when a previous leader received the confirmation. The record stays,
     /// in case the volume reappears. Call this when offers arrive.
     pub(super) fn notice_missing_deletions(&mut self, turn: &mut Turn<'_>) {
-        let deletions = &self.data.deletions;
-        let pool = &self.shared.pool;
+        let deletions = &self.deletions;
+        let pool = turn.apps().pool;
         let mut missing = Vec::new();
         for key in &deletions.pending {
             let record = &deletions.orders[key];
@@ -335,7 +325,7 @@ impl Services {
                 let mut agents = pool.new_agents().iter();
                 agents.any(|agent| Some(&agent.hostname) == host && lacks_volume(&agent.id))
             };
-            if is_missing && !self.has_task_on(key) {
+            if is_missing && !turn.apps().has_task_on(key) {
                 missing.push(record.clone());
             }
         }
@@ -347,21 +337,21 @@ impl Services {
 
     /// Forgets which `DESTROY` operations are in flight. Call this after subscribing, because the
     /// master may have lost their results.
-    pub(in super::super) fn forget_sent_deletions(&mut self) {
-        self.data.deletions.sent.clear();
-        self.data.deletions.by_operation.clear();
+    pub(super) fn forget_sent_deletions(&mut self) {
+        self.deletions.sent.clear();
+        self.deletions.by_operation.clear();
     }
 
     /// Removes the deletion record or the stray record of a volume, and cancels its expiry timer.
     /// Call this when the agent has confirmed the deletion, or the record has expired.
-    pub(in super::super) fn forget_volume(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
-        let deletions = &mut self.data.deletions;
+    pub(super) fn forget_volume(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
+        let deletions = &mut self.deletions;
         if deletions.orders.remove(key).is_some() {
             deletions.pending.remove(key);
             deletions.forget_sent(key);
             turn.step.delete(keys::key(DELETION, key));
         }
         self.remove_stray(key, turn);
-        self.shared.timers.cancel(&Timer::Forget(Arc::clone(key)));
+        self.timers.cancel(&Timer::Forget(Arc::clone(key)));
     }
 }

@@ -4,21 +4,22 @@
 //! Only their disk space stays reserved. A reservation moves between an app and this list within
 //! one step, so it always has an owner.
 
-use super::{DAY, Services, Turn, after, restored_deadline, volume_error};
+use super::{DAY, Order, Timer, Turn, Volumes, after, restored_deadline, volume_error};
 use crate::api::{DeletionCause, Error, Retention, VolumeState};
 use crate::catalog::Archive;
 use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, KEPT};
-use crate::service::{Past, Shared, Timer, spare_needs};
+use crate::service::{Past, spare_needs};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
-use tepui_core::ids::{AgentId, UpdateId};
+use tepui_core::ids::AgentId;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Wall};
+use tepui_core::timers::Timers;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Agent, Fit, Needs, OfferedReservation};
 
@@ -89,7 +90,7 @@ pub fn restore(
     now: Now,
     entries: &Entries,
     archive: &mut Archive,
-    shared: &mut Shared,
+    timers: &mut Timers<Timer>,
 ) -> Result<KeptVolumes, DecodeError> {
     let mut all = KeptVolumes::new();
     for (key, bytes) in keys::with_prefix(entries, KEPT) {
@@ -103,17 +104,17 @@ pub fn restore(
         archive.retain(&kept.app, kept.version);
         if kept.retention == Retention::Timed {
             let end = restored_deadline(now, kept.until);
-            shared.timers.set(Timer::Kept(key.into()), end);
+            timers.set(Timer::Kept(key.into()), end);
         }
         if kept.may_be_lost() {
-            shared.timers.set(Timer::Hosts, now.mono);
+            timers.set(Timer::Hosts, now.mono);
         }
         all.insert(key.into(), kept);
     }
     Ok(all)
 }
 
-impl Services {
+impl Volumes {
     /// Adds or updates the record of a kept (unattached) volume, and stores it. Cancels its expiry
     /// unless its retention is `Timed`. The volume's app converges afterwards, because the record
     /// may block or unblock its launches.
@@ -121,17 +122,17 @@ impl Services {
         if kept.retention != Retention::Timed {
             // Release 0.2.0 ignores the retention, and would delete the volume at `until`.
             kept.until = after(turn.now.wall, NO_END);
-            self.shared.timers.cancel(&Timer::Kept(Arc::clone(key)));
+            self.timers.cancel(&Timer::Kept(Arc::clone(key)));
         }
         // `Lost` means that the app continued without the volume while its agent was absent.
         if kept.retention == Retention::Lost {
-            self.data.lost.insert(Arc::clone(key));
+            self.lost.insert(Arc::clone(key));
         } else {
-            self.data.lost.remove(key);
+            self.lost.remove(key);
         }
         turn.step.put(keys::key(KEPT, key), wire::encode(&kept));
         self.kept.insert(Arc::clone(key), kept);
-        self.touch_app_of(key, turn);
+        turn.converge_app_of(key);
     }
 
     /// Stores the record of a volume that is no longer attached to its app, and sets a timer so
@@ -139,13 +140,12 @@ impl Services {
     /// app's definition is retained in the archive for that purpose, and offers are requested so
     /// that the reservation is seen in its new state.
     fn add_kept(&mut self, key: &Arc<str>, kept: Kept, time: Duration, turn: &mut Turn<'_>) {
-        self.catalog.archive.retain(&kept.app, kept.version);
-        self.shared
-            .timers
+        turn.order(Order::RetainVersion(&kept.app, kept.version));
+        self.timers
             .set(Timer::Kept(Arc::clone(key)), turn.now.mono + time);
-        self.shared.sweep(turn.now);
+        turn.order(Order::Sweep);
         if kept.may_be_lost() {
-            self.watch_host_of_replaced(key, turn.now);
+            self.watch_host_of_replaced(key, turn);
         }
         self.put_kept(key, kept, turn);
     }
@@ -202,7 +202,7 @@ impl Services {
         kept.until = until;
         kept.retention = Retention::Timed;
         let end = restored_deadline(turn.now, kept.until);
-        self.shared.timers.set(Timer::Kept(Arc::clone(key)), end);
+        self.timers.set(Timer::Kept(Arc::clone(key)), end);
         self.put_kept(key, kept, turn);
     }
 
@@ -211,21 +211,19 @@ impl Services {
     /// such as that it is attached or deleted.
     pub(super) fn remove_kept(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Option<Kept> {
         let kept = self.kept.remove(key)?;
-        self.data.lost.remove(key);
+        self.lost.remove(key);
         turn.step.delete(keys::key(KEPT, key));
-        self.catalog
-            .archive
-            .release(&kept.app, kept.version, turn.step);
-        self.shared.timers.cancel(&Timer::Kept(Arc::clone(key)));
+        turn.order(Order::ReleaseVersion(&kept.app, kept.version));
+        self.timers.cancel(&Timer::Kept(Arc::clone(key)));
         // Request offers (a "sweep"), so that the reservation is seen and handled in its new state.
-        self.shared.sweep(turn.now);
-        self.touch_app_of(key, turn);
+        turn.order(Order::Sweep);
+        turn.converge_app_of(key);
         Some(kept)
     }
 
     /// Handles the end of a volume's keep time. Deletes the volume, unless that could lose data
     /// that no user has had a chance to look at.
-    pub(in super::super) fn expire(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
+    pub(super) fn expire(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         let Some(kept) = self.kept.get(key) else {
             return;
         };
@@ -237,10 +235,10 @@ impl Services {
         // Do not delete the volume until a full retention period has passed since the masters were
         // rescued. Its record may come from a backup, and after that backup the volume may have
         // been undeleted and detached again.
-        if let Some(rescued_at) = self.data.search.rescued_at()
+        if let Some(rescued_at) = self.search.rescued_at()
             && kept.since.0 <= rescued_at
         {
-            let earliest = after(rescued_at, self.shared.config.keep_volumes.max(DAY));
+            let earliest = after(rescued_at, turn.apps().config.keep_volumes.max(DAY));
             if kept.until < earliest {
                 self.resume_keep_time(key, earliest, turn);
                 return;
@@ -260,9 +258,8 @@ impl Services {
         turn: &mut Turn<'_>,
     ) {
         let id = &definition.app.id;
-        let number = self.number_of_volume(key);
-        let detached = self.touch_service(id, turn, |service, cx| service.detach(key, cx));
-        let Some(detached) = detached.flatten() else {
+        let number = self.number_of_volume(key, turn.apps());
+        let Some(detached) = turn.detach(id, key) else {
             return;
         };
         let kept = Kept {
@@ -286,7 +283,7 @@ impl Services {
     /// Detaches all volumes of an app that is being removed, and keeps them for the time
     /// `keep_volumes`, so that the removal can be undone. `since` is the version of the change that
     /// removes the app.
-    pub(in super::super) fn keep_volumes_of_removed(
+    pub(super) fn keep_volumes_of_removed(
         &mut self,
         app: &Definition,
         since: Version,
@@ -295,14 +292,14 @@ impl Services {
         let keeping = Keeping {
             state: VolumeState::Kept,
             since,
-            time: self.shared.config.keep_volumes,
+            time: turn.apps().config.keep_volumes,
             retention: Retention::Timed,
         };
         if keeping.time.is_zero() {
             // The volumes stay attached, and are deleted once the app's tasks have stopped.
             return;
         }
-        let service = self.services.get(&app.app.id);
+        let service = turn.apps().services.get(&app.app.id);
         let keys = service.iter().flat_map(|service| service.reservations());
         for key in keys.map(|(key, _)| Arc::clone(key)).collect::<Vec<_>>() {
             self.keep(&key, app, keeping, turn);
@@ -310,7 +307,7 @@ impl Services {
     }
 
     /// Returns the keys of the volumes whose apps were removed by the change with this version.
-    pub(in super::super) fn kept_since(&self, version: Version) -> Vec<Arc<str>> {
+    pub(super) fn kept_since(&self, version: Version) -> Vec<Arc<str>> {
         let all = self.kept.iter();
         let left = all.filter(|(_, kept)| kept.state == VolumeState::Kept && kept.since == version);
         left.map(|(key, _)| Arc::clone(key)).collect()
@@ -319,13 +316,14 @@ impl Services {
     /// Handles [`crate::Request::Spare`]: records a *spare*, which is a set of empty volumes for
     /// one instance of an app, to be filled and attached later. They are created when `agent_id`
     /// next sends an offer, and expire after a day. Returns their key.
-    pub(in super::super) fn add_spare(
+    pub(super) fn add_spare(
         &mut self,
         id: &PathId,
         agent_id: AgentId,
         turn: &mut Turn<'_>,
     ) -> Result<Arc<str>, Error> {
-        let definition = self
+        let apps = turn.apps();
+        let definition = apps
             .catalog
             .app(id)
             .ok_or_else(|| Error::NoApp(id.clone()))?;
@@ -354,7 +352,7 @@ impl Services {
             is_unseen: false,
             number: None,
         };
-        let key = format!("{}.{}", id.flat(), UpdateId::draw(&mut self.shared.rng));
+        let key = format!("{}.{}", id.flat(), turn.host.random_id());
         let key: Arc<str> = key.into();
         self.add_kept(&key, kept, DAY, turn);
         Ok(key)
@@ -379,21 +377,23 @@ impl Services {
             // The offer has no volumes. Either a task is still stopping on them, or their creation
             // was lost. Only in the second case can the reservation be released.
             let is_unverified = matches!(before.retention, Retention::Unverified(_));
-            if !is_being_created && !is_unverified && !self.has_task_on(key) {
-                self.unreserve(key, agent_id, turn.now);
+            if !is_being_created && !is_unverified && !turn.apps().has_task_on(key) {
+                turn.unreserve(key, agent_id);
             }
             return;
         }
-        let pool = &mut self.shared.pool;
         if !is_being_created {
             // Shrink the reservation to empty needs. This releases its CPUs and memory, and leaves
             // only the volumes.
+            let pool = turn.host.pool();
             pool.fit(turn.now, key, agent_id, &Needs::default(), None);
-        } else if let Some(definition) = self.catalog.archive.get(&before.app, before.version) {
+        } else if let Some(definition) =
+            turn.apps().catalog.archive.get(&before.app, before.version)
+        {
             // If the spare (volumes that are created ahead of time for one instance) has several
             // volumes, wait until all of them are offered.
-            let needs = spare_needs(&definition, &self.shared.config);
-            if !pool.has_volumes(key, agent_id, &needs) {
+            let needs = spare_needs(&definition, turn.apps().config);
+            if !turn.apps().pool.has_volumes(key, agent_id, &needs) {
                 return;
             }
         }
@@ -417,16 +417,19 @@ impl Services {
 
     /// Creates the spares (empty volumes that a user requested ahead of time) that do not exist
     /// yet, if their agents' offers have enough space. Call this when offers arrive.
-    pub(in super::super) fn create_spares(&mut self, now: Now) {
-        let Shared { pool, config, .. } = &mut self.shared;
+    pub(super) fn create_spares(&self, turn: &mut Turn<'_>) {
+        let now = turn.now;
         let mut is_waiting = false;
         for (key, kept) in self.kept.iter().filter(|(_, kept)| kept.agent.is_none()) {
-            let Some(definition) = self.catalog.archive.get(&kept.app, kept.version) else {
+            let Some(definition) = turn.apps().catalog.archive.get(&kept.app, kept.version) else {
                 continue;
             };
+            let config = turn.apps().config;
             let needs = spare_needs(&definition, config);
+            let principal = config.principal.clone();
+            let pool = turn.host.pool();
             let on = &kept.agent_id;
-            let fit = pool.fit(now, key, on, &needs, config.principal.as_deref());
+            let fit = pool.fit(now, key, on, &needs, principal.as_deref());
             if matches!(fit, Fit::Exact | Fit::Changed) {
                 is_waiting = true;
                 // Call `reuse` only for its side effect, which is to create the volumes. The
@@ -437,11 +440,11 @@ impl Services {
         if is_waiting {
             // Check again in a second, because only a later offer can confirm that the requested
             // volumes were created.
-            pool.wake_at(now.mono + Duration::from_secs(1));
+            turn.host.pool().wake_at(now.mono + Duration::from_secs(1));
         }
     }
 
-    pub(in super::super) fn kept_references(&self) -> impl Iterator<Item = (&PathId, Version)> {
+    pub fn kept_references(&self) -> impl Iterator<Item = (&PathId, Version)> {
         self.kept.values().map(|kept| (&kept.app, kept.version))
     }
 }

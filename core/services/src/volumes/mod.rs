@@ -1,4 +1,4 @@
-//! Protects the data in persistent volumes, by two rules.
+//! The volumes machine protects the data in persistent volumes, by two rules.
 //!
 //! 1. A volume is deleted only if a deletion with a [`DeletionCause`](crate::DeletionCause) is
 //!    stored. Only [`deletion`] stores these and sends `DESTROY`. A volume without a record is
@@ -6,8 +6,21 @@
 //! 2. An app starts on an empty or older copy of its data only if a user has requested that.
 //!    Otherwise it waits, either for the agent of its volume or under a [`DataHold`].
 //!
+//! **State.** A volume has exactly one record. While it is *attached*, that is a reservation of its
+//! app, which launches tasks on it. Otherwise the record is in [`Volumes`]: the volume is *kept*
+//! (with a stored definition), a *stray* (without one), or due for deletion. Only this machine
+//! moves a volume between these records. It also has all backups, the state of the agents with
+//! volumes, and its own timers.
+//!
+//! **Inputs** are [`Input`] and [`Request`]. It reads the apps through [`Apps`].
+//!
+//! **Outputs** are an [`Order`] or a call of its [`Host`], replies, events about volumes and
+//! backups, calls to the master, and writes under the keys `kept:`, `stray:`, `deletion:`,
+//! `absent:`, `copies:`, `authors:`, `search`, `backup:` and `backup-schedule:`.
+//!
 //! | module | contents |
 //! |---|---|
+//! | [`interface`] | inputs, outputs and the view of the apps |
 //! | [`kept`] | volumes of removed apps, replaced volumes, and spares |
 //! | [`stray`] | volumes without a stored definition |
 //! | [`attach`] | requests that attach volumes to an app, or detach them |
@@ -22,20 +35,23 @@ mod attach;
 mod backups;
 mod deletion;
 mod hosts;
+mod interface;
 mod kept;
 mod reclaim;
 mod rescue;
 mod stray;
 mod views;
 
-pub(super) use kept::{KeptVolumes, restore as restore_kept};
+pub use hosts::Hosts;
+pub use interface::{Apps, Host, Input, Order, Request, Timer, Turn};
+pub use kept::KeptVolumes;
 
-use super::{Services, Turn};
 use crate::Writes;
-use crate::api::{Error, Retention};
+use crate::api::{Absence, Error, Retention};
+use crate::catalog::Archive;
 use crate::definition::PathId;
 use crate::keys::{AUTHORS, KEPT, STRAY, key};
-use crate::service::{DataHold, Hosts, Service, Shared};
+use crate::service::{DataHold, Service, VolumeHosts};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -47,6 +63,7 @@ use tepui_core::ids::AgentId;
 use tepui_core::model::Offer;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Time, Wall};
+use tepui_core::timers::Timers;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Agent, OfferedReservation};
 
@@ -56,10 +73,17 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A new leader's clock may be far ahead, so nothing expires for this long after an election.
 const NEW_LEADER_WAITS: Duration = Duration::from_secs(3600);
 
-/// All of the scheduler's records about volumes, except for volumes that are attached to an app or
-/// retained after being detached.
+/// The records of all volumes that are not attached to an app, of backups, and of agents.
+///
+/// A recording has the skipped fields in other places: see [`Volumes::recorded_apart`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Records {
+pub struct Volumes {
+    #[serde(skip)]
+    kept: KeptVolumes,
+    #[serde(skip)]
+    hosts: Hosts,
+    #[serde(skip)]
+    timers: Timers<Timer>,
     deletions: deletion::Deletions,
     strays: BTreeMap<Arc<str>, stray::Stray>,
     authors: BTreeMap<PathId, reclaim::Authors>,
@@ -68,7 +92,6 @@ pub(super) struct Records {
     lost: BTreeSet<Arc<str>>,
     /// The apps that may currently be waiting for one of their idle volumes.
     waiting: BTreeSet<PathId>,
-    #[serde(default)]
     backups: backups::Backups,
 }
 
@@ -81,7 +104,7 @@ pub fn trace(tracer: &mut tepui_schema::Tracer) {
 #[cfg(test)]
 pub fn trace_records(tracer: &mut tepui_schema::Tracer) {
     use crate::keys::{ABSENT, AUTHORS, COPIES, DELETION, SEARCH, STRAY};
-    tracer.trace::<crate::Absence>(ABSENT);
+    tracer.trace::<Absence>(ABSENT);
     tracer.trace::<alloc::vec::Vec<Arc<Agent>>>(COPIES);
     tracer.trace::<deletion::DeletionRecord>(DELETION);
     tracer.trace::<stray::Stray>(STRAY);
@@ -96,31 +119,17 @@ pub fn trace_backups(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<backups::BackupSchedule>(crate::keys::BACKUP_SCHEDULE);
 }
 
-impl Records {
-    /// Loads the stored records about volumes under a new leader, and sets their timers. The
-    /// records of absent and cloned agents go into `shared`.
-    ///
-    /// `kept` contains the unattached volumes that have a stored definition; *strays* have none.
-    /// The *authors* of an app are the permissions of the callers who changed it.
-    pub(super) fn restore(
-        now: Now,
-        entries: &Entries,
-        kept: &KeptVolumes,
-        shared: &mut Shared,
-    ) -> Result<Records, DecodeError> {
-        shared.hosts = Hosts::restore(entries)?;
-        let lost = kept
-            .iter()
-            .filter(|(_, volume)| volume.retention == Retention::Lost);
-        Ok(Records {
-            deletions: deletion::Deletions::restore(now, entries, shared)?,
-            strays: stray::restore(now, entries, shared)?,
-            authors: reclaim::restore(entries)?,
-            search: rescue::SearchState::restore(now, entries, shared)?,
-            lost: lost.map(|(key, _)| Arc::clone(key)).collect(),
-            waiting: BTreeSet::new(),
-            backups: backups::Backups::restore(entries)?,
-        })
+impl VolumeHosts for Volumes {
+    fn has_absent(&self) -> bool {
+        self.hosts.has_absent()
+    }
+
+    fn absence(&self, agent_id: &AgentId) -> Option<Absence> {
+        self.hosts.absence(agent_id)
+    }
+
+    fn withholds_volume(&self, agent_id: &AgentId) -> bool {
+        self.hosts.withholds_volume(agent_id)
     }
 }
 
@@ -154,83 +163,116 @@ fn of_app<'a, V>(
     similar.filter(move |(key, _)| PathId::of_volume(key).as_ref() == Some(id))
 }
 
-impl Services {
-    /// Writes all records about unattached volumes, deletions and their agents.
-    /// [`Services::entries`] uses this to regenerate the stored entries.
-    ///
-    /// A *kept* volume is not attached to an app, but has a stored definition. A *stray* was found
-    /// on an agent, and has none. The *authors* of an app are the permissions of the callers who
-    /// changed it.
-    pub(super) fn store_all_data(&self, writes: &mut Writes) {
+impl Volumes {
+    /// Loads the stored records under a new leader, sets their timers, and retains the definitions
+    /// of kept volumes in `archive`.
+    pub fn restore(
+        now: Now,
+        entries: &Entries,
+        archive: &mut Archive,
+    ) -> Result<Volumes, DecodeError> {
+        let mut timers = Timers::default();
+        let kept = kept::restore(now, entries, archive, &mut timers)?;
+        let lost = kept
+            .iter()
+            .filter(|(_, volume)| volume.retention == Retention::Lost);
+        Ok(Volumes {
+            hosts: Hosts::restore(entries)?,
+            deletions: deletion::Deletions::restore(now, entries, &mut timers)?,
+            strays: stray::restore(now, entries, &mut timers)?,
+            authors: reclaim::restore(entries)?,
+            search: rescue::SearchState::restore(now, entries, &mut timers)?,
+            lost: lost.map(|(key, _)| Arc::clone(key)).collect(),
+            waiting: BTreeSet::new(),
+            backups: backups::Backups::restore(entries)?,
+            kept,
+            timers,
+        })
+    }
+
+    /// Writes the entries that [`Self::restore`] reads.
+    pub fn store_all(&self, writes: &mut Writes) {
         for (name, kept) in &self.kept {
             writes.put(key(KEPT, name), wire::encode(kept));
         }
-        for (name, stray) in &self.data.strays {
+        for (name, stray) in &self.strays {
             writes.put(key(STRAY, name), wire::encode(stray));
         }
-        for (id, authors) in &self.data.authors {
+        for (id, authors) in &self.authors {
             writes.put(key(AUTHORS, id), wire::encode(authors));
         }
-        self.data.deletions.store_all(writes);
-        self.data.backups.store_all(writes);
+        self.deletions.store_all(writes);
+        self.backups.store_all(writes);
         self.store_search(writes);
-        self.shared.hosts.store_all(writes);
+        self.hosts.store_all(writes);
     }
 
-    /// Returns the agent of a volume that is attached to an app.
-    pub(super) fn attached_agent(&self, key: &str) -> Option<&Arc<Agent>> {
-        self.services.get(&PathId::of_volume(key)?)?.agent_of(key)
+    /// Adds the stored state to the `parts` of [`crate::Services::lasting_state`].
+    pub fn lasting_state(&self, parts: &mut BTreeMap<String, String>) {
+        parts.insert("the hosts".into(), self.hosts.lasting_state());
+        parts.insert("the kept volumes".into(), format!("{:?}", self.kept));
+        parts.insert("the backups".into(), self.lasting_backups());
+    }
+
+    /// The fields that a recording has apart from the others.
+    pub fn recorded_apart(&self) -> (&KeptVolumes, &Hosts, &Timers<Timer>) {
+        (&self.kept, &self.hosts, &self.timers)
+    }
+
+    /// Completes a deserialised machine with the fields that were [apart](Self::recorded_apart).
+    pub fn rejoined(self, kept: KeptVolumes, hosts: Hosts, timers: Timers<Timer>) -> Volumes {
+        Volumes {
+            kept,
+            hosts,
+            timers,
+            ..self
+        }
     }
 
     /// Returns the agent of a kept, stray or attached volume. `None` for a spare that is not
     /// created yet.
-    fn agent_with(&self, key: &str) -> Option<&Arc<Agent>> {
+    fn agent_with<'a>(&'a self, key: &str, apps: Apps<'a>) -> Option<&'a Arc<Agent>> {
         let kept = self.kept.get(key).and_then(|kept| kept.agent.as_ref());
-        let stray = self.data.strays.get(key).map(|stray| &stray.agent);
-        kept.or(stray).or_else(|| self.attached_agent(key))
+        let stray = self.strays.get(key).map(|stray| &stray.agent);
+        kept.or(stray).or_else(|| apps.attached_agent(key))
     }
 
     /// Returns the id of the agent on which a kept, stray or attached volume is recorded.
-    fn recorded_agent_id(&self, key: &str) -> Option<&AgentId> {
+    fn recorded_agent_id<'a>(&'a self, key: &str, apps: Apps<'a>) -> Option<&'a AgentId> {
         if let Some(kept) = self.kept.get(key) {
             return Some(&kept.agent_id);
         }
-        let stray = self.data.strays.get(key).map(|stray| &stray.agent);
-        Some(&stray.or_else(|| self.attached_agent(key))?.id)
-    }
-
-    fn has_task_on(&self, key: &Arc<str>) -> bool {
-        let service = PathId::of_volume(key).and_then(|id| self.services.get(&id));
-        service.is_some_and(|service| service.task_on(key).is_some())
+        let stray = self.strays.get(key).map(|stray| &stray.agent);
+        Some(&stray.or_else(|| apps.attached_agent(key))?.id)
     }
 
     /// Whether the scheduler must keep receiving offers, in order to see a volume as soon as it is
     /// offered.
-    pub(super) fn awaits_volumes(&self) -> bool {
-        self.data.deletions.has_pending()
-            || self.data.search.is_open()
-            || !self.data.lost.is_empty()
-            || self.shared.hosts.duplicates().len() > 0
+    pub fn awaits_volumes(&self) -> bool {
+        self.deletions.has_pending()
+            || self.search.is_open()
+            || !self.lost.is_empty()
+            || self.hosts.duplicates().len() > 0
     }
 
     /// Handles the reservations in new offers, by comparing each with the scheduler's records. Also
     /// records that the offering agents are present, and notices deleted volumes that are no longer
     /// offered. Call this before tasks are placed on the offers.
-    pub(super) fn review_reservations(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
+    fn review_reservations(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
         for offer in offers {
-            self.shared.hosts.set_present(&offer.agent_id, turn.step);
+            self.hosts.set_present(&offer.agent_id, turn.step);
         }
-        let is_first = !self.data.search.has_offers;
-        self.data.search.has_offers = true;
+        let is_first = !self.search.has_offers;
+        self.search.has_offers = true;
         // Extend the search for volumes at the first offer, and whenever a new agent appears. After
         // the masters were restored from a backup, such an agent may have volumes that the backup
         // does not list.
-        if is_first || !self.shared.pool.new_agents().is_empty() {
+        if is_first || !turn.apps().pool.new_agents().is_empty() {
             self.extend_search(turn.now);
         }
         self.notice_missing_deletions(turn);
-        for (key, agent_id) in self.shared.pool.reservations() {
-            if let Some(offered) = self.shared.pool.offered(&key, &agent_id) {
+        for (key, agent_id) in turn.apps().pool.reservations() {
+            if let Some(offered) = turn.apps().pool.offered(&key, &agent_id) {
                 self.review_reservation(&key, &offered, turn);
             }
         }
@@ -245,10 +287,10 @@ impl Services {
         offered: &OfferedReservation,
         turn: &mut Turn<'_>,
     ) {
-        if self.data.deletions.contains(key) {
-            return self.carry_out_deletion(key, &offered.agent.id, turn.now);
+        if self.deletions.contains(key) {
+            return self.carry_out_deletion(key, &offered.agent.id, turn);
         }
-        let Some(home) = self.recorded_agent_id(key).cloned() else {
+        let Some(home) = self.recorded_agent_id(key, turn.apps()).cloned() else {
             return self.on_unrecorded(key, offered, turn);
         };
         // Another agent than the recorded one offers the volume. Continue only if it is the same
@@ -257,33 +299,24 @@ impl Services {
             return;
         }
         if !offered.volumes.is_empty() {
-            self.shared.hosts.on_volume_offered(&offered.agent.id);
+            self.hosts.on_volume_offered(&offered.agent.id);
             self.verify_backup_record(key, offered, turn);
         }
         if self.kept.contains_key(key) {
             self.on_kept_offered(key, offered, turn);
-        } else if self.data.strays.contains_key(key) {
+        } else if self.strays.contains_key(key) {
             self.on_stray_offered(key, offered, turn);
         } else if let Some(id) = PathId::of_volume(key) {
-            let agent_id = &offered.agent.id;
-            self.touch_service(&id, turn, |service, cx| {
-                service.on_reservation_offered(key, agent_id, cx);
-            });
+            turn.order(Order::Confirm(&id, key, &offered.agent.id));
         }
-    }
-
-    /// Releases a reservation that has no volumes, and therefore no data.
-    fn unreserve(&mut self, key: &str, agent_id: &AgentId, now: Now) {
-        self.shared.pool.unreserve(key, agent_id);
-        // The operation may be lost, so request another offer to check the result.
-        self.shared.sweep(now);
     }
 
     /// Recomputes the app's data hold: the reason, if any, for which an app with volumes must not
     /// launch tasks, because they could get an empty or older copy of its data. Call this before
     /// [`Service::converge`].
-    pub(super) fn update_data_hold(&mut self, id: &PathId) {
-        let active = self.services.get(id).and_then(|service| service.active());
+    fn update_data_hold(&self, id: &PathId, turn: &mut Turn<'_>) {
+        let apps = turn.apps();
+        let active = apps.services.get(id).and_then(|service| service.active());
         // A rollback has dropped a volume that no instance has yet. It must not be created while
         // that rollback waits for its turn.
         let has_fewer_volumes = |newest: &Arc<crate::Definition>| {
@@ -293,27 +326,23 @@ impl Services {
         // A *resident* app is one with persistent volumes.
         let hold = if !active.is_some_and(|active| active.app.is_resident()) {
             None
-        } else if self.catalog.app(id).is_none_or(has_fewer_volumes) {
+        } else if apps.catalog.app(id).is_none_or(has_fewer_volumes) {
             Some(DataHold::Removed)
         } else {
             self.hold_of_volumes(id)
         };
-        if let Some(service) = self.services.get_mut(id) {
-            service.set_data_hold(hold);
-        }
+        turn.order(Order::Hold(id, hold));
     }
 
-    /// Whether agents are still being searched for volumes after a rescue of the masters. Apps with
-    /// volumes start no task until the search is over.
-    #[must_use]
+    /// See [`crate::Services::is_searching`].
     pub fn is_searching(&self) -> bool {
-        self.data.search.is_open()
+        self.search.is_open()
     }
 
     /// Returns what blocks the launches of an app with volumes: a disputed volume, or the search
     /// after a rescue.
-    pub(super) fn hold_of_volumes(&self, id: &PathId) -> Option<DataHold> {
-        let searching = self.data.search.open_since().map(DataHold::Searching);
+    pub fn hold_of_volumes(&self, id: &PathId) -> Option<DataHold> {
+        let searching = self.search.open_since().map(DataHold::Searching);
         self.dispute_of(id).or(searching)
     }
 
@@ -327,7 +356,7 @@ impl Services {
         let kept = of_app(&self.kept, id)
             .filter(|(_, volume)| volume.retention == Retention::Disputed)
             .filter_map(|(key, kept)| Some((kept.since.0, key, kept.agent.as_ref()?)));
-        let strays = of_app(&self.data.strays, id)
+        let strays = of_app(&self.strays, id)
             .filter(|(_, stray)| stray.is_disputed())
             .map(|(key, stray)| (stray.since, key, &stray.agent));
         let (since, key, agent) = kept.chain(strays).max_by_key(|(since, ..)| *since)?;
@@ -338,25 +367,17 @@ impl Services {
         })
     }
 
-    /// Schedules the app that owns the volume `key` to converge at the end of the step, because its
-    /// `DataHold` (the reason why it must not launch tasks) may have changed.
-    fn touch_app_of(&mut self, key: &str, turn: &mut Turn<'_>) {
-        if let Some(id) = PathId::of_volume(key) {
-            self.touch_service(&id, turn, |_, _| ());
-        }
-    }
-
     /// Checks the invariant that no volume has two records. With two records, a volume that an app
     /// uses could expire or be destroyed.
     ///
     /// A volume is either attached to an app, *kept* (unattached, with a stored definition), a
     /// *stray* (found on an agent, without one), or scheduled for deletion.
-    pub(super) fn volumes_have_one_owner(&self) -> Result<(), String> {
-        let attached = self.services.values().flat_map(Service::reservations);
-        let others = self.kept.keys().chain(self.data.strays.keys());
+    pub(crate) fn check_owners(&self, apps: Apps<'_>) -> Result<(), String> {
+        let attached = apps.services.values().flat_map(Service::reservations);
+        let others = self.kept.keys().chain(self.strays.keys());
         let mut seen = BTreeSet::new();
         for key in attached.map(|(key, _)| key).chain(others) {
-            if !seen.insert(key) || self.data.deletions.contains(key) {
+            if !seen.insert(key) || self.deletions.contains(key) {
                 return Err(format!("{key} has two records"));
             }
         }

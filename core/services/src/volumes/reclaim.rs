@@ -1,6 +1,6 @@
 //! Deletes kept volumes early if an app needs their disk space and [`Reclaim`] allows it.
 
-use super::{Services, Turn};
+use super::{Apps, Turn, Volumes};
 use crate::Reclaim;
 use crate::api::{DeletionCause, Deployment, Retention, VolumeState};
 use crate::corrupt;
@@ -56,11 +56,11 @@ fn needs_disk(app: &App) -> bool {
     app.is_resident() || !app.disk.is_zero()
 }
 
-impl Services {
+impl Volumes {
     /// Records the caller's permissions for each app that `plan` creates or changes, as those of an
     /// *author* of the app. If the app later lacks disk space, the volumes of a removed app are
     /// deleted for it only if all its authors could have wiped them.
-    pub(in super::super) fn record_author(
+    pub(super) fn record_author(
         &mut self,
         plan: &Deployment,
         permissions: &Rights,
@@ -80,7 +80,7 @@ impl Services {
             // scales the app adds the caller to them. Any other change replaces all previous
             // authors.
             let mut authors = if is_scaled {
-                self.authors_of(&app.id).to_vec()
+                self.authors_of(&app.id, turn.apps()).to_vec()
             } else {
                 Vec::new()
             };
@@ -103,18 +103,18 @@ impl Services {
                 }
                 authors = alloc::vec![merged];
             }
-            if self.shared.config.reclaim == Reclaim::Never || !needs_disk(&after.app) {
+            if turn.apps().config.reclaim == Reclaim::Never || !needs_disk(&after.app) {
                 // The authors of this app's changes are not tracked, so delete any that were
                 // recorded. Tracking may resume later, and outdated authors must not count then.
                 self.forget_authors(&app.id, turn);
                 continue;
             }
-            if authors == self.authors_of(&app.id) {
+            if authors == self.authors_of(&app.id, turn.apps()) {
                 continue;
             }
             turn.step
                 .put(keys::key(AUTHORS, &app.id), wire::encode(&authors));
-            self.data.authors.insert(app.id.clone(), authors);
+            self.authors.insert(app.id.clone(), authors);
         }
     }
 
@@ -122,28 +122,28 @@ impl Services {
     /// app may reclaim a kept volume only if all of them could wipe it, so an empty list allows
     /// everything. An app without a record comes from an earlier release or an insecure cluster,
     /// and the `reclaim` setting decides for it.
-    fn authors_of(&self, id: &PathId) -> &[Rights] {
-        match (self.data.authors.get(id), self.shared.config.reclaim) {
+    fn authors_of(&self, id: &PathId, apps: Apps<'_>) -> &[Rights] {
+        match (self.authors.get(id), apps.config.reclaim) {
             (Some(authors), _) => authors,
             (None, Reclaim::Always) => &[],
             (None, Reclaim::ByPermission | Reclaim::Never) => NO_PERMISSION,
         }
     }
 
-    pub(in super::super) fn forget_authors(&mut self, id: &PathId, turn: &mut Turn<'_>) {
-        if self.data.authors.remove(id).is_some() {
+    pub(super) fn forget_authors(&mut self, id: &PathId, turn: &mut Turn<'_>) {
+        if self.authors.remove(id).is_some() {
             turn.step.delete(keys::key(AUTHORS, id));
         }
     }
 
-    pub(in super::super) fn may_reclaim(&self) -> bool {
-        self.shared.config.reclaim != Reclaim::Never && !self.kept.is_empty()
+    pub fn may_reclaim(&self, apps: Apps<'_>) -> bool {
+        apps.config.reclaim != Reclaim::Never && !self.kept.is_empty()
     }
 
     /// Whether all users who wrote the app `waiting` have permission to wipe the volumes of the app
     /// `owner`.
-    fn could_wipe(&self, waiting: &PathId, owner: &PathId) -> bool {
-        let authors = self.authors_of(waiting);
+    fn could_wipe(&self, waiting: &PathId, owner: &PathId, apps: Apps<'_>) -> bool {
+        let authors = self.authors_of(waiting, apps);
         if waiting == owner {
             // Every other author, even an unknown one, needed `run` on this app to change it.
             return !authors.iter().any(only_deploys);
@@ -156,13 +156,13 @@ impl Services {
     /// Frees disk space for the `waiting` apps by deleting kept (unattached) volumes before they
     /// expire. For each agent that offers such volumes, finds the first app that would fit there
     /// without some of them and whose authors could wipe them, and deletes those, oldest first.
-    pub(in super::super) fn reclaim(&mut self, waiting: &[PathId], turn: &mut Turn<'_>) {
-        if !self.may_reclaim() {
+    pub(super) fn reclaim(&mut self, waiting: &[PathId], turn: &mut Turn<'_>) {
+        if !self.may_reclaim(turn.apps()) {
             return;
         }
-        let rescued_at = self.data.search.rescued_at();
+        let rescued_at = self.search.rescued_at();
         let mut offered: BTreeMap<AgentId, Vec<(Version, Arc<str>, PathId)>> = BTreeMap::new();
-        for (key, agent_id) in self.shared.pool.reservations() {
+        for (key, agent_id) in turn.apps().pool.reservations() {
             // Never reclaim a spare volume: data is being copied into it, and it may hold the only
             // copy of that data. Nor one whose record is from a backup of the masters: a user may
             // have set it aside after that backup.
@@ -181,21 +181,20 @@ impl Services {
         agents.iter_mut().for_each(|(_, volumes)| volumes.sort());
         agents.sort_by(|(_, one), (_, other)| one.cmp(other));
         for (agent_id, volumes) in agents {
-            let Some(agent) = self.shared.pool.agent(&agent_id).cloned() else {
+            let Some(agent) = turn.apps().pool.agent(&agent_id).cloned() else {
                 continue;
             };
             let chosen = waiting.iter().find_map(|id| {
                 let allowed = volumes
                     .iter()
-                    .filter(|(_, _, owner)| self.could_wipe(id, owner));
+                    .filter(|(_, _, owner)| self.could_wipe(id, owner, turn.apps()));
                 let keys: Vec<Arc<str>> = allowed.map(|(_, key, _)| Arc::clone(key)).collect();
-                self.with_service(id, turn, |service, cx| {
-                    service.volumes_to_reclaim(&agent, &keys, cx)
-                })?
+                turn.host
+                    .volumes_to_reclaim(id, &agent, &keys, turn.now, turn.step)
             });
             for key in chosen.iter().flatten() {
                 self.delete(key, DeletionCause::Reclaimed, turn);
-                self.carry_out_deletion(key, &agent_id, turn.now);
+                self.carry_out_deletion(key, &agent_id, turn);
             }
         }
     }

@@ -5,11 +5,10 @@
 //! Offers show what has happened since the backup: an attached volume has CPUs and memory reserved
 //! beside it, while a replaced or kept volume does not.
 
-use super::{Services, Turn};
+use super::{Order, Timer, Turn, Volumes};
 use crate::api::{Retention, Task, VolumeState};
 use crate::definition::{PathId, Version};
 use crate::keys::SEARCH;
-use crate::service::{Shared, Timer};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -17,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::model::TaskStatus;
 use tepui_core::scheduler::replicated::{Entries, RESCUED};
 use tepui_core::time::{Now, Time, Wall};
+use tepui_core::timers::Timers;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::OfferedReservation;
 
@@ -51,7 +51,7 @@ impl SearchState {
     pub(super) fn restore(
         now: Now,
         entries: &Entries,
-        shared: &mut Shared,
+        timers: &mut Timers<Timer>,
     ) -> Result<SearchState, DecodeError> {
         let mut state = SearchState {
             last: entries
@@ -70,7 +70,7 @@ impl SearchState {
             });
         }
         if state.is_open() {
-            shared.timers.set(Timer::Search, now.mono + QUIET_FOR);
+            timers.set(Timer::Search, now.mono + QUIET_FOR);
         }
         Ok(state)
     }
@@ -96,18 +96,18 @@ impl SearchState {
     }
 }
 
-impl Services {
+impl Volumes {
     /// Marks the records of attached and kept volumes as unverified, if this is the first step
     /// after the masters were restored from a backup (a rescue). The agents may have newer data, so
     /// no volume expires until an offer has confirmed its record. Call this first in each step.
-    pub(in super::super) fn notice_rescue(&mut self, turn: &mut Turn<'_>) {
-        if !core::mem::take(&mut self.data.search.is_new) {
+    pub(super) fn notice_rescue(&mut self, turn: &mut Turn<'_>) {
+        if !core::mem::take(&mut self.search.is_new) {
             return;
         }
         turn.step.delete(RESCUED.into());
         self.store_search(turn.step);
         let mut attached: Vec<(PathId, Arc<str>)> = Vec::new();
-        for (id, service) in &self.services {
+        for (id, service) in turn.apps().services {
             attached.extend(
                 service
                     .reservations()
@@ -115,9 +115,7 @@ impl Services {
             );
         }
         for (id, key) in &attached {
-            self.with_service(id, turn, |service, cx| {
-                service.set_unverified(key, true, cx);
-            });
+            turn.order(Order::SetUnverified(id, key, true));
         }
         for (key, kept) in self.kept.clone() {
             if kept.state == VolumeState::Spare {
@@ -139,57 +137,58 @@ impl Services {
     }
 
     pub(super) fn store_search(&self, writes: &mut crate::Writes) {
-        if let Some(search) = &self.data.search.last {
+        if let Some(search) = &self.search.last {
             writes.put(SEARCH.into(), wire::encode(search));
         }
     }
 
     /// Extends the search for volumes after a rescue of the masters, if one is open, up to its
     /// limit. Call this when an agent or an unknown task appears, because it may have volumes.
-    pub(in super::super) fn extend_search(&mut self, now: Now) {
-        if self.data.search.is_open() {
-            let end = (now.mono + QUIET_FOR).min(self.data.search.ends_by);
-            self.shared.timers.set(Timer::Search, end);
+    pub(super) fn extend_search(&mut self, now: Now) {
+        if self.search.is_open() {
+            let end = (now.mono + QUIET_FOR).min(self.search.ends_by);
+            self.timers.set(Timer::Search, end);
         }
     }
 
     /// Handles the timer of the search for volumes after a rescue of the masters. Ends the search,
     /// which lets apps with volumes launch again. Postpones that while no agent has been seen, or
     /// while unknown tasks are still being killed and the search is within its time limit.
-    pub(in super::super) fn on_search_timer(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn on_search_timer(&mut self, turn: &mut Turn<'_>) {
         // The volume of an unknown task is offered only after the task has been killed.
-        let mut kills = self.shared.kills.tasks();
-        let has_unknown_tasks = kills.any(|(task_id, _)| self.task(&task_id).is_none());
+        let mut kills = turn.apps().kills.tasks();
+        let has_unknown_tasks = kills.any(|(task_id, _)| !turn.apps().has_task(&task_id));
         drop(kills);
-        let is_early = turn.now.mono < self.data.search.ends_by;
-        let has_seen_agents = self.shared.is_reconciled && self.data.search.has_offers;
+        let is_early = turn.now.mono < self.search.ends_by;
+        let has_seen_agents = turn.apps().is_reconciled && self.search.has_offers;
         if !has_seen_agents || (has_unknown_tasks && is_early) {
             let next = turn.now.mono + QUIET_FOR;
-            return self.shared.timers.set(Timer::Search, next);
+            return self.timers.set(Timer::Search, next);
         }
-        if let Some(search) = &mut self.data.search.last {
+        if let Some(search) = &mut self.search.last {
             search.is_over = true;
         }
         self.store_search(turn.step);
-        self.touched.extend(self.services.keys().cloned());
+        turn.order(Order::ConvergeAll);
     }
 
     /// Marks volumes as disputed if an unknown task may be running on them, although the backup of
     /// the masters lists them as left over from a scale-down. The app would otherwise return to the
     /// volumes that it used at the time of the backup. Offers cannot show this change, because an
     /// idle volume keeps its CPUs and memory.
-    pub(in super::super) fn dispute_volumes_of_unknown_task(
+    pub(super) fn dispute_volumes_of_unknown_task(
         &mut self,
         status: &TaskStatus,
         turn: &mut Turn<'_>,
     ) {
-        if !self.data.search.was_rescued() {
+        if !self.search.was_rescued() {
             return;
         }
         let Some(id) = PathId::of_task(&Task::instance_of(&status.task_id)) else {
             return;
         };
-        let (Some(definition), Some(service)) = (self.catalog.app(&id), self.services.get(&id))
+        let (Some(definition), Some(service)) =
+            (turn.apps().catalog.app(&id), turn.apps().services.get(&id))
         else {
             return;
         };
@@ -246,7 +245,8 @@ impl Services {
         let Some(id) = PathId::of_volume(key) else {
             return;
         };
-        if !self
+        let apps = turn.apps();
+        if !apps
             .services
             .get(&id)
             .is_some_and(|service| service.is_unverified(key))
@@ -254,9 +254,7 @@ impl Services {
             return;
         }
         if belongs_to_app {
-            self.with_service(&id, turn, |service, cx| {
-                service.set_unverified(key, false, cx);
-            });
+            turn.order(Order::SetUnverified(&id, key, false));
         } else {
             // Detach the volume: the backup records it as attached, but it was detached after the
             // backup was taken.

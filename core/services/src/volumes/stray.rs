@@ -1,9 +1,8 @@
 //! Strays: volumes without a stored definition. They are kept until a user wipes or undeletes them.
 
-use super::{DAY, Services, Turn, after, restored_deadline};
+use super::{DAY, Timer, Turn, Volumes, after, restored_deadline};
 use crate::definition::PathId;
 use crate::keys::{self, STRAY};
-use crate::service::{Shared, Timer};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -11,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Wall};
+use tepui_core::timers::Timers;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Agent, Needs, OfferedReservation, OfferedVolume};
 
@@ -48,33 +48,33 @@ impl Stray {
 pub(super) fn restore(
     now: Now,
     entries: &Entries,
-    shared: &mut Shared,
+    timers: &mut Timers<Timer>,
 ) -> Result<BTreeMap<Arc<str>, Stray>, DecodeError> {
     let mut strays = BTreeMap::new();
     for (key, bytes) in keys::with_prefix(entries, STRAY) {
         let stray: Stray = wire::decode(bytes)?;
         if stray.state == StrayState::Abandoned {
             let end = restored_deadline(now, after(stray.since, DAY));
-            shared.timers.set(Timer::Forget(key.into()), end);
+            timers.set(Timer::Forget(key.into()), end);
         }
         strays.insert(key.into(), stray);
     }
     Ok(strays)
 }
 
-impl Services {
+impl Volumes {
     /// Adds or updates the record of a stray (a volume without a stored definition), and stores it.
     /// If the stray is abandoned, which means that it was requested but never appeared in an offer,
     /// its record expires after a day. Other records never expire.
     pub(super) fn put_stray(&mut self, key: &Arc<str>, stray: Stray, turn: &mut Turn<'_>) {
         let timer = Timer::Forget(Arc::clone(key));
         match stray.state {
-            StrayState::Abandoned => self.shared.timers.set(timer, turn.now.mono + DAY),
-            StrayState::Unknown | StrayState::SetAside => self.shared.timers.cancel(&timer),
+            StrayState::Abandoned => self.timers.set(timer, turn.now.mono + DAY),
+            StrayState::Unknown | StrayState::SetAside => self.timers.cancel(&timer),
         }
         turn.step.put(keys::key(STRAY, key), wire::encode(&stray));
-        self.data.strays.insert(Arc::clone(key), stray);
-        self.touch_app_of(key, turn);
+        self.strays.insert(Arc::clone(key), stray);
+        turn.converge_app_of(key);
     }
 
     /// Removes and returns the record of a stray. The volume itself is not deleted. A stray is a
@@ -82,10 +82,10 @@ impl Services {
     /// attached to an app, scheduled for deletion or forgotten. Its app converges afterwards,
     /// because the stray may have blocked its launches.
     pub(super) fn remove_stray(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Option<Stray> {
-        let stray = self.data.strays.remove(key)?;
+        let stray = self.strays.remove(key)?;
         turn.step.delete(keys::key(STRAY, key));
-        self.shared.timers.cancel(&Timer::Forget(Arc::clone(key)));
-        self.touch_app_of(key, turn);
+        self.timers.cancel(&Timer::Forget(Arc::clone(key)));
+        turn.converge_app_of(key);
         Some(stray)
     }
 
@@ -103,14 +103,14 @@ impl Services {
         if !offered.is_of_this_framework {
             // The reservation belongs to another scheduler with the same role, unless this
             // scheduler created it under a framework id that was lost in a rescue.
-            let definition = app.as_ref().and_then(|id| self.catalog.app(id));
+            let definition = app.as_ref().and_then(|id| turn.apps().catalog.app(id));
             let has_namesake = definition.is_some_and(|definition| definition.app.is_resident());
-            if !has_namesake || !self.data.search.was_rescued() || offered.volumes.is_empty() {
+            if !has_namesake || !self.search.was_rescued() || offered.volumes.is_empty() {
                 return;
             }
         }
         if offered.volumes.is_empty() {
-            return self.unreserve(key, &offered.agent.id, turn.now);
+            return turn.unreserve(key, &offered.agent.id);
         }
         if app.is_none() {
             // The reservation's key contains no app id, so its volumes cannot be recorded under any
@@ -139,11 +139,11 @@ impl Services {
         offered: &OfferedReservation,
         turn: &mut Turn<'_>,
     ) {
-        let Some(before) = self.data.strays.get(key) else {
+        let Some(before) = self.strays.get(key) else {
             return;
         };
         if offered.volumes.is_empty() {
-            return self.unreserve(key, &offered.agent.id, turn.now);
+            return turn.unreserve(key, &offered.agent.id);
         }
         let mut stray = before.clone();
         stray.agent = Arc::clone(&offered.agent);
@@ -154,9 +154,7 @@ impl Services {
             StrayState::Abandoned => stray.state = StrayState::SetAside,
             // The stored state was restored from a backup, and the volumes were attached to an app
             // after that backup was taken. So their state is now unknown.
-            StrayState::SetAside
-                if offered.has_other_resources && self.data.search.was_rescued() =>
-            {
+            StrayState::SetAside if offered.has_other_resources && self.search.was_rescued() => {
                 stray.state = StrayState::Unknown;
             }
             StrayState::SetAside | StrayState::Unknown => {}
@@ -166,22 +164,21 @@ impl Services {
         }
         // Shrink the reservation to empty `Needs`. This releases its CPUs and memory, and leaves
         // only its volumes.
-        self.shared
-            .pool
-            .fit(turn.now, key, &offered.agent.id, &Needs::default(), None);
+        let pool = turn.host.pool();
+        pool.fit(turn.now, key, &offered.agent.id, &Needs::default(), None);
     }
 
     /// Gives up a requested reservation that no offer or task has confirmed in time: detaches it,
     /// so that the app requests a new one. It is remembered as an abandoned stray, so that it does
     /// not block the app if it appears after all.
-    pub(in super::super) fn abandon(&mut self, id: &PathId, key: &Arc<str>, turn: &mut Turn<'_>) {
-        let Some(service) = self.services.get(id) else {
+    pub(super) fn abandon(&mut self, id: &PathId, key: &Arc<str>, turn: &mut Turn<'_>) {
+        let apps = turn.apps();
+        let Some(service) = apps.services.get(id) else {
             return;
         };
         let is_unverified = service.is_unverified(key);
-        let role = self.role_of(service.active().map(|definition| &*definition.app));
-        let detached = self.touch_service(id, turn, |service, cx| service.detach(key, cx));
-        let Some(detached) = detached.flatten() else {
+        let role = apps.role_of(service.active().map(|definition| &*definition.app));
+        let Some(detached) = turn.detach(id, key) else {
             return;
         };
         // A reservation that was restored from a backup may have been used after that backup. Do

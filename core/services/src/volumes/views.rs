@@ -1,10 +1,10 @@
 //! Lists volumes for users, and warns about those that need attention.
 
+use super::hosts::is_same_host;
 use super::stray::StrayState;
-use super::{Services, of_app};
+use super::{Apps, Volumes, of_app};
 use crate::api::{DataWarning, Retention, StrayView, VolumeState, VolumeView};
 use crate::definition::{PathId, Version};
-use crate::service::is_same_host;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -12,18 +12,15 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::time::Wall;
 
-impl Services {
-    /// Lists the volumes that have a definition: first the attached ones, ordered by app, then the
-    /// "kept" ones, which are not attached to an app: those of removed apps, replaced ones, and
-    /// spares.
-    #[must_use]
-    pub fn volumes(&self) -> Vec<VolumeView> {
-        let hosts = &self.shared.hosts;
+impl Volumes {
+    /// See [`crate::Services::volumes`].
+    pub fn volumes(&self, apps: Apps<'_>) -> Vec<VolumeView> {
+        let hosts = &self.hosts;
         let mut views = Vec::new();
-        for (id, service) in &self.services {
+        for (id, service) in apps.services {
             for (key, agent) in service.reservations() {
                 let task = service.task_on(key);
-                let definition = task.map(|task| &task.definition).or(self.catalog.app(id));
+                let definition = task.map(|task| &task.definition).or(apps.catalog.app(id));
                 views.extend(definition.map(|definition| VolumeView {
                     key: Arc::clone(key),
                     definition: Arc::clone(definition),
@@ -40,9 +37,9 @@ impl Services {
             }
         }
         for (key, kept) in &self.kept {
-            let service = self.services.get(&kept.app);
+            let service = apps.services.get(&kept.app);
             let task = service.and_then(|service| service.task_on(key));
-            let definition = self.catalog.archive.get(&kept.app, kept.version);
+            let definition = apps.catalog.archive.get(&kept.app, kept.version);
             views.extend(definition.map(|definition| VolumeView {
                 key: Arc::clone(key),
                 definition,
@@ -60,12 +57,10 @@ impl Services {
         views
     }
 
-    /// Lists the strays for users: volumes that exist on an agent, but have no stored definition.
-    /// Abandoned ones, which were requested but never appeared, are left out.
-    #[must_use]
+    /// See [`crate::Services::strays`].
     pub fn strays(&self) -> Vec<StrayView> {
         let mut views = Vec::new();
-        for (key, stray) in &self.data.strays {
+        for (key, stray) in &self.strays {
             if let Some(app) = PathId::of_volume(key)
                 && stray.state != StrayState::Abandoned
             {
@@ -84,47 +79,46 @@ impl Services {
     }
 
     /// Lists all problems with volumes that need an operator's attention, critical ones first.
-    #[must_use]
-    pub fn data_warnings(&self) -> Vec<DataWarning> {
+    pub fn data_warnings(&self, apps: Apps<'_>) -> Vec<DataWarning> {
         let mut warnings = Vec::new();
-        for id in self.services.keys() {
-            warnings.extend(self.data_wait(id));
+        for id in apps.services.keys() {
+            warnings.extend(self.data_wait(id, apps));
         }
         let waiting: BTreeSet<PathId> =
             warnings.iter().map(|warning| warning.app.clone()).collect();
         // Also check the apps with a volume that two agents offer (a duplicate), that has no stored
         // definition (a stray), or that is not attached (kept).
-        let duplicates = self.shared.hosts.duplicates().map(|(key, _)| key);
-        let others = self.data.strays.keys().chain(duplicates);
-        let mut apps: BTreeSet<PathId> = others.filter_map(|key| PathId::of_volume(key)).collect();
-        apps.extend(self.kept.values().map(|kept| kept.app.clone()));
-        for app in &apps {
+        let duplicates = self.hosts.duplicates().map(|(key, _)| key);
+        let others = self.strays.keys().chain(duplicates);
+        let mut ids: BTreeSet<PathId> = others.filter_map(|key| PathId::of_volume(key)).collect();
+        ids.extend(self.kept.values().map(|kept| kept.app.clone()));
+        for app in &ids {
             // The loop above has reported the dispute of an app that waits.
-            let conflicts = self.conflicts(app).into_iter();
+            let conflicts = self.conflicts(app, apps).into_iter();
             let is_reported = waiting.contains(app) && self.dispute_of(app).is_some();
             warnings.extend(conflicts.skip(usize::from(is_reported)));
         }
-        let others = self.backup_warnings();
+        let others = self.backup_warnings(apps);
         warnings.extend(others.filter(|one| !waiting.contains(&one.app)).cloned());
         warnings.sort_by_key(|warning| !warning.is_critical);
         warnings
     }
 
     /// Returns a warning if an app waits for its data.
-    pub(in super::super) fn data_wait(&self, id: &PathId) -> Option<DataWarning> {
-        let restore_advice = |key: &str| self.restore_advice(id, key);
-        let service = self.services.get(id)?;
-        service.data_wait(&self.shared, &restore_advice)
+    pub fn data_wait(&self, id: &PathId, apps: Apps<'_>) -> Option<DataWarning> {
+        let restore_advice = |key: &str| self.restore_advice(id, key, apps);
+        let service = apps.services.get(id)?;
+        service.data_wait(self, &restore_advice)
     }
 
     /// Returns the first warning about the volumes of an app, if it has persistent volumes. The
     /// warning says that several copies of the app's data exist, and is shown to users as part of
     /// the app's status.
-    pub(in super::super) fn why_data_conflict(&self, id: &PathId) -> Option<String> {
-        if !self.catalog.app(id)?.app.is_resident() {
+    pub fn why_data_conflict(&self, id: &PathId, apps: Apps<'_>) -> Option<String> {
+        if !apps.catalog.app(id)?.app.is_resident() {
             return None;
         }
-        let first = self.conflicts(id).into_iter().next();
+        let first = self.conflicts(id, apps).into_iter().next();
         first.map(|warning| warning.text)
     }
 
@@ -134,10 +128,10 @@ impl Services {
     /// A volume is *disputed* if it may have newer data than the attached ones, so that a user must
     /// choose. It is *lost* if the app continued without it while its agent was absent. `self.kept`
     /// contains unattached volumes.
-    fn conflicts(&self, app: &PathId) -> Vec<DataWarning> {
+    fn conflicts(&self, app: &PathId, apps: Apps<'_>) -> Vec<DataWarning> {
         let mut found = Vec::new();
         if let Some((since, mut text)) = self.dispute_of(app).and_then(|hold| hold.explain(app)) {
-            if self.catalog.app(app).is_none() {
+            if apps.catalog.app(app).is_none() {
                 text.push_str(" The app does not exist: run its definition first.");
             }
             found.push((since, text));
@@ -147,7 +141,7 @@ impl Services {
                 found.push((at, returned(key, &agent.hostname, Version(at))));
             }
         }
-        found.extend(self.copies(app));
+        found.extend(self.copies(app, apps));
         let warning = |(since, text)| DataWarning {
             app: app.clone(),
             is_critical: false,
@@ -159,21 +153,21 @@ impl Services {
     }
 
     /// Explains why an app waits for its data, and names any copies that a user could choose.
-    pub(in super::super) fn why_data_wait(&self, id: &PathId) -> Option<String> {
-        let mut texts = alloc::vec![self.data_wait(id)?.text];
-        texts.extend(self.copies(id).into_iter().map(|(_, text)| text));
+    pub fn why_data_wait(&self, id: &PathId, apps: Apps<'_>) -> Option<String> {
+        let mut texts = alloc::vec![self.data_wait(id, apps)?.text];
+        texts.extend(self.copies(id, apps).into_iter().map(|(_, text)| text));
         Some(texts.join(" "))
     }
 
     /// The warnings about those volumes of an app that two agents offer.
-    fn copies(&self, app: &PathId) -> Vec<(Wall, String)> {
+    fn copies(&self, app: &PathId, apps: Apps<'_>) -> Vec<(Wall, String)> {
         let mut found = Vec::new();
-        for (key, duplicate) in self.shared.hosts.duplicates() {
+        for (key, duplicate) in self.hosts.duplicates() {
             if PathId::of_volume(key).as_ref() == Some(app)
-                && let Some(home) = self.agent_with(key)
+                && let Some(home) = self.agent_with(key, apps)
             {
                 let other = &duplicate.agent.hostname;
-                let text = match self.shared.hosts.absence(&home.id) {
+                let text = match self.hosts.absence(&home.id) {
                     Some(_) => copied(key, &home.hostname, other),
                     None if is_same_host(home, &duplicate.agent) => rejoined(key, other),
                     None => duplicated(key, &home.hostname, other),

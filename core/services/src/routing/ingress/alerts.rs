@@ -3,7 +3,7 @@
 use super::Ingress;
 use crate::api::{RoutingAlert, RoutingAlertKind, Validity};
 use crate::definition::{App, PathId, Tls, Version};
-use crate::network::POLLING;
+use crate::routing::network::POLLING;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;

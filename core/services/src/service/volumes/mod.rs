@@ -2,7 +2,7 @@
 //! run there.
 //!
 //! A reservation is stored before it is requested. It leaves its app only through
-//! [`Service::detach`], and the scheduler's `data` module decides what happens to it then.
+//! [`Service::detach`], and [`crate::volumes`] decides what happens to it then.
 
 mod attach;
 mod confirm;

@@ -20,7 +20,7 @@ mod schedule;
 mod stores;
 mod views;
 
-use super::{Services, Turn};
+use super::{Apps, Turn, Volumes};
 use crate::Writes;
 use crate::api::{
     Answer, Backup, BackupCopy, BackupJob, BackupRequest, DataWarning, DeletionCause, Reply,
@@ -164,33 +164,18 @@ impl Backups {
     }
 }
 
-impl Services {
-    /// Whether the driver must send [`BackupRequest::Poll`]. After a rescue of the masters, agents
-    /// may have backups of apps that the records do not contain.
-    #[must_use]
-    pub fn has_backup_work(&self) -> bool {
-        let backups = &self.data.backups;
+impl Volumes {
+    /// See [`crate::Services::has_backup_work`].
+    pub fn has_backup_work(&self, apps: Apps<'_>) -> bool {
+        let backups = &self.backups;
         !backups.records.is_empty()
             || !backups.schedules.is_empty()
             || !backups.copies.is_empty()
-            || self.data.search.was_rescued()
-            || self.apps_with_backup_policy().next().is_some()
+            || self.search.was_rescued()
+            || apps.with_backup_policy().next().is_some()
     }
 
-    fn apps_with_backup_policy(&self) -> impl Iterator<Item = &PathId> {
-        let apps = self.services.keys();
-        apps.filter(|id| self.backup_policy(id).is_some())
-    }
-
-    fn backup_policy(&self, id: &PathId) -> Option<&crate::BackupPolicy> {
-        self.catalog.app(id)?.app.backup.as_ref()
-    }
-
-    pub(in super::super) fn handle_backups(
-        &mut self,
-        request: BackupRequest,
-        turn: &mut Turn<'_>,
-    ) -> Answer {
+    pub(super) fn handle_backups(&mut self, request: BackupRequest, turn: &mut Turn<'_>) -> Answer {
         match request {
             BackupRequest::Poll => return Ok(Reply::BackupJobs(self.poll_backups(turn))),
             BackupRequest::Listed {
@@ -207,16 +192,16 @@ impl Services {
     }
 
     fn poll_backups(&mut self, turn: &mut Turn<'_>) -> Vec<BackupJob> {
-        self.plan_listings(turn.now);
+        self.plan_listings(turn.now, turn.apps());
         self.update_schedules(turn);
         // During the search after a rescue, it is not known yet which volumes the apps use.
-        if self.shared.is_reconciled && !self.is_searching() {
+        if turn.apps().is_reconciled && !self.is_searching() {
             self.start_backups(turn);
             self.expire_backups(turn);
         }
         self.plan_backup_deletions(turn);
-        self.update_backup_warnings(turn.now.wall);
-        let backups = &self.data.backups;
+        self.update_backup_warnings(turn.now.wall, turn.apps());
+        let backups = &self.backups;
         let mut jobs = backups.stores.jobs();
         jobs.extend(backups.copies.values().cloned().map(BackupJob::Copy));
         for id in &backups.deleting {
@@ -225,9 +210,9 @@ impl Services {
         jobs
     }
 
-    /// Formats the stored state, as a part of [`Services::lasting_state`].
-    pub(in super::super) fn lasting_backups(&self) -> String {
-        let backups = &self.data.backups;
+    /// Formats the stored state, as a part of [`crate::Services::lasting_state`].
+    pub(super) fn lasting_backups(&self) -> String {
+        let backups = &self.backups;
         format!("{:?} {:?}", backups.records, backups.schedules)
     }
 }

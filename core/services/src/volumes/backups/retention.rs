@@ -1,7 +1,7 @@
 //! Deletes backups. Each deletion is stored until the agent confirms it.
 
 use super::super::DAY;
-use super::{Services, Turn, elapsed};
+use super::{Turn, Volumes, elapsed};
 use crate::api::{Availability, BackupOrigin, DeletionCause, Error, Event};
 use crate::keys::{self, BACKUP};
 use alloc::sync::Arc;
@@ -16,14 +16,14 @@ const DELETION_WAIT: Duration = DAY.saturating_mul(30);
 /// The wait before an agent that failed to delete a backup is asked again.
 const RETRY: Duration = Duration::from_secs(5);
 
-impl Services {
+impl Volumes {
     /// Deletes each scheduled backup of an attached volume that has `keep` newer ones. Only backups
     /// that their agents have confirmed count as newer.
     pub(super) fn expire_backups(&mut self, turn: &mut Turn<'_>) {
-        let backups = &self.data.backups;
+        let backups = &self.backups;
         let mut expired = Vec::new();
         for key in backups.schedules.keys() {
-            let Some(policy) = self.policy_of_volume(key) else {
+            let Some(policy) = turn.apps().policy_of_volume(key) else {
                 continue;
             };
             let all = backups.of_volume(key);
@@ -48,7 +48,7 @@ impl Services {
 
     /// Handles [`crate::BackupRequest::Wipe`].
     pub(super) fn wipe_backup(&mut self, id: &str, turn: &mut Turn<'_>) -> Result<(), Error> {
-        let Some(record) = self.data.backups.records.get(id) else {
+        let Some(record) = self.backups.records.get(id) else {
             return Err(Error::NoVolume(id.into()));
         };
         if record.deletion.is_none() {
@@ -58,7 +58,7 @@ impl Services {
     }
 
     fn delete_backup(&mut self, id: &str, cause: DeletionCause, turn: &mut Turn<'_>) {
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         let mut record = backups.records[id].clone();
         record.deletion = Some((cause, turn.now.wall));
         turn.emit(Event::BackupDeleted(Arc::clone(&record.backup), cause));
@@ -66,7 +66,7 @@ impl Services {
     }
 
     pub(super) fn plan_backup_deletions(&mut self, turn: &mut Turn<'_>) {
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         let mut abandoned = Vec::new();
         for (id, record) in &backups.records {
             let Some((_, decided_at)) = record.deletion else {
@@ -91,7 +91,7 @@ impl Services {
 
     /// Handles [`crate::BackupRequest::Deleted`].
     pub(super) fn on_backup_deleted(&mut self, id: &str, is_done: bool, turn: &mut Turn<'_>) {
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         if !backups.deleting.remove(id) {
             return;
         }

@@ -1,19 +1,19 @@
 //! Decides when a backup is made, and records the results.
 
-use super::super::volume_error;
-use super::{BACKUPS_MAX, BackupFailure, BackupRecord, BackupSchedule, Services, Turn, elapsed};
+use super::super::{Apps, Order, volume_error};
+use super::{BACKUPS_MAX, BackupFailure, BackupRecord, BackupSchedule, Turn, Volumes, elapsed};
 use crate::api::{
     Availability, Backup, BackupCommand, BackupCopy, BackupLabel, BackupOrigin, CopyFailure, Error,
     Event,
 };
-use crate::definition::{BackupPolicy, PathId};
+use crate::definition::PathId;
 use crate::keys::{self, BACKUP_SCHEDULE};
 use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
-use tepui_core::ids::{AgentId, UpdateId};
+use tepui_core::ids::AgentId;
 use tepui_core::time::{Wall, doubled};
 
 /// The maximum number of attempts in progress. An agent is the source of at most one.
@@ -29,38 +29,34 @@ const HOST_WAIT: Duration = Duration::from_secs(10);
 const NO_HOST: &str = "no other host can store it. A backup needs an upgraded agent on another \
                        host, with free disk space";
 
-impl Services {
+impl Volumes {
     /// Gives a schedule to each attached volume whose app has a policy, and removes those that are
     /// no longer needed.
     pub(super) fn update_schedules(&mut self, turn: &mut Turn<'_>) {
         let mut added = Vec::new();
-        for id in self.apps_with_backup_policy() {
-            let keys = self.services[id].reservations().map(|(key, _)| key);
-            let new = keys.filter(|key| !self.data.backups.schedules.contains_key(*key));
+        for id in turn.apps().with_backup_policy() {
+            let keys = turn.apps().services[id].reservations().map(|(key, _)| key);
+            let new = keys.filter(|key| !self.backups.schedules.contains_key(*key));
             added.extend(new.cloned());
         }
         for key in &added {
             let schedule = BackupSchedule::new(turn.now.wall);
-            self.data.backups.put_schedule(key, schedule, turn.step);
+            self.backups.put_schedule(key, schedule, turn.step);
         }
         let mut unneeded = Vec::new();
-        for (key, schedule) in &self.data.backups.schedules {
-            let has_policy = self.policy_of_volume(key).is_some();
+        for (key, schedule) in &self.backups.schedules {
+            let has_policy = turn.apps().policy_of_volume(key).is_some();
             // Without a policy, the schedule of a request stays to report its failure.
             let is_used = has_policy || schedule.is_requested || schedule.failure.is_some();
-            if !is_used || self.attached_agent(key).is_none() {
+            if !is_used || turn.apps().attached_agent(key).is_none() {
                 unneeded.push(Arc::clone(key));
             }
         }
         for key in &unneeded {
-            self.data.backups.schedules.remove(key);
-            self.data.backups.without_host.remove(key);
+            self.backups.schedules.remove(key);
+            self.backups.without_host.remove(key);
             turn.step.delete(keys::key(BACKUP_SCHEDULE, key));
         }
-    }
-
-    pub(super) fn policy_of_volume(&self, key: &str) -> Option<&BackupPolicy> {
-        self.backup_policy(&PathId::of_volume(key)?)
     }
 
     /// Handles [`crate::BackupRequest::Make`].
@@ -69,10 +65,10 @@ impl Services {
         id: &PathId,
         turn: &mut Turn<'_>,
     ) -> Result<(), Error> {
-        if self.catalog.app(id).is_none() {
+        if turn.apps().catalog.app(id).is_none() {
             return Err(Error::NoApp(id.clone()));
         }
-        let keys = self.attached_keys(id);
+        let keys = turn.apps().attached_keys(id);
         if keys.is_empty() {
             return Err(volume_error(format!("{id} has no volume to back up.")));
         }
@@ -80,7 +76,7 @@ impl Services {
             let message = format!("It is not decided which data {id} uses: see `tepui why {id}`.");
             return Err(volume_error(message));
         }
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         for key in &keys {
             let all = backups.of_volume(key);
             if all.filter(|one| one.origin == BackupOrigin::Manual).count() >= MANUAL_MAX {
@@ -102,9 +98,11 @@ impl Services {
     /// starves while the limits are reached.
     pub(super) fn start_backups(&mut self, turn: &mut Turn<'_>) {
         let mut due = Vec::new();
-        for (key, schedule) in &self.data.backups.schedules {
-            if schedule.is_requested || self.is_backup_due(key, schedule, turn.now.wall) {
-                let backups = self.data.backups.of_volume(key);
+        for (key, schedule) in &self.backups.schedules {
+            if schedule.is_requested
+                || self.is_backup_due(key, schedule, turn.now.wall, turn.apps())
+            {
+                let backups = self.backups.of_volume(key);
                 let last = backups.map(|backup| backup.label.taken_at).max();
                 let failed = schedule.failure.as_ref().map(|failure| failure.at);
                 due.push((!schedule.is_requested, last.max(failed), Arc::clone(key)));
@@ -112,7 +110,7 @@ impl Services {
         }
         due.sort();
         for (_, _, key) in &due {
-            if self.data.backups.copies.len() < COPIES_MAX {
+            if self.backups.copies.len() < COPIES_MAX {
                 self.start_backup(key, turn);
             }
         }
@@ -120,14 +118,20 @@ impl Services {
 
     /// Whether the policy asks for a backup of this volume now. A stopped instance gets none,
     /// because equal copies would only replace the older ones.
-    fn is_backup_due(&self, key: &Arc<str>, schedule: &BackupSchedule, now: Wall) -> bool {
+    fn is_backup_due(
+        &self,
+        key: &Arc<str>,
+        schedule: &BackupSchedule,
+        now: Wall,
+        apps: Apps<'_>,
+    ) -> bool {
         let Some(id) = PathId::of_volume(key) else {
             return false;
         };
-        let Some(policy) = self.backup_policy(&id) else {
+        let Some(policy) = apps.backup_policy(&id) else {
             return false;
         };
-        let task = self.services.get(&id).and_then(|one| one.task_on(key));
+        let task = apps.services.get(&id).and_then(|one| one.task_on(key));
         if !task.is_some_and(|task| task.is_ready() && task.kill.is_none()) {
             return false;
         }
@@ -140,7 +144,7 @@ impl Services {
                 return false;
             }
         }
-        let backups = &self.data.backups;
+        let backups = &self.backups;
         let period = policy.period_of(now);
         !backups.of_volume(key).any(|backup| {
             let is_lost = matches!(
@@ -157,13 +161,13 @@ impl Services {
         let Some(id) = PathId::of_volume(key) else {
             return;
         };
-        let Some(definition) = self.catalog.app(&id).cloned() else {
+        let Some(definition) = turn.apps().catalog.app(&id).cloned() else {
             return;
         };
-        let Some(source) = self.attached_agent(key).cloned() else {
+        let Some(source) = turn.apps().attached_agent(key).cloned() else {
             return;
         };
-        let backups = &self.data.backups;
+        let backups = &self.backups;
         let is_busy = backups
             .copies
             .values()
@@ -190,7 +194,7 @@ impl Services {
         let serial = next.max(u64::try_from(turn.now.wall.0).unwrap_or(0));
         // The volume of a stopped instance is consistent without the command.
         let mut command = None;
-        if let Some(task) = self.services[&id].task_on(key)
+        if let Some(task) = turn.apps().services[&id].task_on(key)
             && let Some(policy) = &definition.app.backup
             && let Some(text) = &policy.command
         {
@@ -201,37 +205,37 @@ impl Services {
             });
         }
         // An instance lacks the volumes that were added to the app until it has restarted.
-        let volumes = match self.services[&id].sizes_of(key).len() {
+        let volumes = match turn.apps().services[&id].sizes_of(key).len() {
             0 => definition.app.persistent_volumes().len(),
             count => count,
         };
         let copy = BackupCopy {
             label: BackupLabel {
-                id: UpdateId::draw(&mut self.shared.rng).to_string().into(),
+                id: turn.host.random_id().to_string().into(),
                 volume: Arc::clone(key),
                 serial,
                 taken_at: turn.now.wall,
             },
             source,
             target,
-            role: self.role_of(Some(&definition.app)),
+            role: turn.apps().role_of(Some(&definition.app)),
             volumes,
             command,
-            is_live: self.services[&id].task_on(key).is_some(),
+            is_live: turn.apps().services[&id].task_on(key).is_some(),
             is_manual,
         };
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         backups.without_host.remove(key);
         let id = Arc::clone(&copy.label.id);
         backups.copies.insert(id, Arc::new(copy));
     }
 
     fn wait_for_backup_host(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         let Some(since) = backups.without_host.get(key) else {
             backups.without_host.insert(Arc::clone(key), turn.now.mono);
             // An agent is not known yet if it joined while offers were suppressed.
-            return self.shared.sweep(turn.now);
+            return turn.order(Order::Sweep);
         };
         let mut schedule = backups.schedules[key].clone();
         let is_recorded = matches!(&schedule.failure, Some(failure) if failure.attempts == 0);
@@ -255,7 +259,7 @@ impl Services {
         result: Result<u64, CopyFailure>,
         turn: &mut Turn<'_>,
     ) {
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         let Some(copy) = backups.copies.remove(id) else {
             return;
         };
@@ -301,7 +305,7 @@ impl Services {
         target: Option<AgentId>,
         turn: &mut Turn<'_>,
     ) {
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         let Some(mut schedule) = backups.schedules.get(key).cloned() else {
             return;
         };

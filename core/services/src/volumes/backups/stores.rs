@@ -3,7 +3,7 @@
 //! The master does not report lost agents on which the scheduler has no task. So only an agent that
 //! has returned a listing counts as present. That also leaves out agents of earlier releases.
 
-use super::{BACKUPS_MAX, BackupRecord, Backups, Services, Turn};
+use super::{Apps, BACKUPS_MAX, BackupRecord, Backups, Turn, Volumes};
 use crate::api::{Availability, Backup, BackupJob, BackupListing, BackupOrigin, StoredBackup};
 use crate::definition::PathId;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -168,15 +168,15 @@ impl Backups {
     }
 }
 
-impl Services {
-    pub(super) fn plan_listings(&mut self, now: Now) {
-        let pool = &self.shared.pool;
+impl Volumes {
+    pub(super) fn plan_listings(&mut self, now: Now, apps: Apps<'_>) {
+        let pool = apps.pool;
         let Backups {
             stores,
             records,
             by_agent,
             ..
-        } = &mut self.data.backups;
+        } = &mut self.backups;
         if stores.next_scan <= now.mono {
             stores.next_scan = now.mono + SCAN_INTERVAL;
             pool.agents().for_each(|agent| stores.add(agent));
@@ -207,7 +207,7 @@ impl Services {
         listing: Option<BackupListing>,
         turn: &mut Turn<'_>,
     ) {
-        let backups = &mut self.data.backups;
+        let backups = &mut self.backups;
         if backups.stores.listing.get(agent_id) != Some(&serial) {
             return;
         }

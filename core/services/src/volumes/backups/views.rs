@@ -1,7 +1,7 @@
 //! Lists backups for users, warns about missing ones, and chooses the one that a restore uses.
 
 use super::super::{after, of_app};
-use super::{BackupSchedule, Services, elapsed};
+use super::{Apps, BackupSchedule, Volumes, elapsed};
 use crate::api::{Availability, Backup, BackupOrigin, BackupStatus, BackupView, DataWarning};
 use crate::definition::{App, PathId, Version};
 use alloc::collections::BTreeMap;
@@ -17,11 +17,10 @@ const LATENESS_MIN: Duration = Duration::from_secs(10);
 /// How many attempts in a row must fail for a warning. The first often meets a starting database.
 const FAILURES_FOR_WARNING: u32 = 3;
 
-impl Services {
+impl Volumes {
     /// Lists all backups, ordered by volume, the newest first.
-    #[must_use]
     pub fn backups(&self) -> Vec<BackupView> {
-        let backups = &self.data.backups;
+        let backups = &self.backups;
         let mut views = Vec::new();
         for ids in backups.by_volume.values() {
             let mut records = Vec::from_iter(ids.iter().map(|id| &backups.records[id]));
@@ -36,16 +35,12 @@ impl Services {
     }
 
     /// The backup with this id.
-    #[must_use]
     pub fn backup(&self, id: &str) -> Option<&Arc<Backup>> {
-        Some(&self.data.backups.records.get(id)?.backup)
+        Some(&self.backups.records.get(id)?.backup)
     }
 
-    /// Whether changing an app from `before` to `after` can make its existing backups expire
-    /// sooner, or lets backups of other contents take their place. Removing the setting cannot:
-    /// without it nothing expires.
-    #[must_use]
-    pub fn endangers_backups(&self, before: Option<&App>, after: &App) -> bool {
+    /// See [`crate::Services::endangers_backups`].
+    pub fn endangers_backups(&self, before: Option<&App>, after: &App, apps: Apps<'_>) -> bool {
         let Some(new) = &after.backup else {
             return false;
         };
@@ -56,20 +51,19 @@ impl Services {
         {
             return false;
         }
-        self.attached_keys(&after.id).iter().any(|key| {
-            let mut own = self.data.backups.of_volume(key);
+        apps.attached_keys(&after.id).iter().any(|key| {
+            let mut own = self.backups.of_volume(key);
             own.any(|backup| backup.origin == BackupOrigin::Scheduled)
         })
     }
 
     /// Lists the attached volumes that have or need backups.
-    #[must_use]
-    pub fn backup_statuses(&self) -> Vec<BackupStatus> {
+    pub fn backup_statuses(&self, apps: Apps<'_>) -> Vec<BackupStatus> {
         let mut statuses = Vec::new();
-        for (id, service) in &self.services {
+        for (id, service) in apps.services {
             for (key, _) in service.reservations() {
-                let schedule = self.data.backups.schedules.get(key);
-                let newest = self.backup_for_restore(id, key);
+                let schedule = self.backups.schedules.get(key);
+                let newest = self.backup_for_restore(id, key, apps);
                 if schedule.is_none() && newest.is_none() {
                     continue;
                 }
@@ -89,13 +83,13 @@ impl Services {
     /// The newest backup of the data in the attached volume `key`, even if it cannot be read now:
     /// only a user may choose an older one. A volume without backups of its own continues the data
     /// of the app's earlier volumes, but with several instances it is not known of which.
-    fn backup_for_restore(&self, id: &PathId, key: &str) -> Option<&Arc<Backup>> {
-        let backups = &self.data.backups;
+    fn backup_for_restore(&self, id: &PathId, key: &str, apps: Apps<'_>) -> Option<&Arc<Backup>> {
+        let backups = &self.backups;
         let newest_of = |key: &str| backups.of_volume(key).max_by_key(|backup| rank(backup));
         if let Some(own) = newest_of(key) {
             return Some(own);
         }
-        if self.services.get(id)?.reservations().nth(1).is_some() {
+        if apps.services.get(id)?.reservations().nth(1).is_some() {
             return None;
         }
         let mut newest: Option<&Arc<Backup>> = None;
@@ -107,8 +101,13 @@ impl Services {
     }
 
     /// The sentence that names the command for an app whose volume `key` is out of reach.
-    pub(in super::super::super) fn restore_advice(&self, id: &PathId, key: &str) -> Option<String> {
-        let backup = self.backup_for_restore(id, key)?;
+    pub(in crate::volumes) fn restore_advice(
+        &self,
+        id: &PathId,
+        key: &str,
+        apps: Apps<'_>,
+    ) -> Option<String> {
+        let backup = self.backup_for_restore(id, key, apps)?;
         Some(format!(
             "If the data is lost, `tepui volumes restore {id}` starts the app from its newest \
              backup, of {} on {}. `tepui volumes set-aside {key}` starts it without that data.",
@@ -118,24 +117,27 @@ impl Services {
     }
 
     /// At most one warning for each app whose backups are not as its definition asks.
-    pub(in super::super) fn backup_warnings(&self) -> impl Iterator<Item = &DataWarning> {
-        let all = self.data.backups.warnings.values();
-        all.filter(|warning| self.backup_policy(&warning.app).is_some())
+    pub(in crate::volumes) fn backup_warnings<'a>(
+        &'a self,
+        apps: Apps<'a>,
+    ) -> impl Iterator<Item = &'a DataWarning> {
+        let all = self.backups.warnings.values();
+        all.filter(move |warning| apps.backup_policy(&warning.app).is_some())
     }
 
-    pub(in super::super::super) fn why_no_backup(&self, id: &PathId) -> Option<String> {
-        self.backup_policy(id)?;
-        Some(self.data.backups.warnings.get(id)?.text.clone())
+    pub fn why_no_backup(&self, id: &PathId, apps: Apps<'_>) -> Option<String> {
+        apps.backup_policy(id)?;
+        Some(self.backups.warnings.get(id)?.text.clone())
     }
 
-    pub(super) fn update_backup_warnings(&mut self, now: Wall) {
+    pub(super) fn update_backup_warnings(&mut self, now: Wall, apps: Apps<'_>) {
         let mut warnings = BTreeMap::new();
-        for (key, schedule) in &self.data.backups.schedules {
-            if let Some(warning) = self.backup_warning(key, schedule, now) {
+        for (key, schedule) in &self.backups.schedules {
+            if let Some(warning) = self.backup_warning(key, schedule, now, apps) {
                 warnings.entry(warning.app.clone()).or_insert(warning);
             }
         }
-        self.data.backups.warnings = warnings;
+        self.backups.warnings = warnings;
     }
 
     fn backup_warning(
@@ -143,12 +145,13 @@ impl Services {
         key: &Arc<str>,
         schedule: &BackupSchedule,
         now: Wall,
+        apps: Apps<'_>,
     ) -> Option<DataWarning> {
         let app = PathId::of_volume(key)?;
-        let policy = self.backup_policy(&app)?;
+        let policy = apps.backup_policy(&app)?;
         // A stopped instance writes nothing, and one that cannot start is reported for that.
-        self.services.get(&app)?.task_on(key)?;
-        let backups = &self.data.backups;
+        apps.services.get(&app)?.task_on(key)?;
+        let backups = &self.backups;
         let usable = backups.of_volume(key).filter(|backup| {
             let availability = backups.stores.availability(backup);
             matches!(

@@ -1,9 +1,13 @@
-//! Tracks the agents that have volumes. The records are in [`Hosts`](crate::service::Hosts).
+//! Tracks the agents that have volumes. The records are in [`Hosts`].
 
-use super::{Services, Turn};
+mod records;
+
+pub use records::{Hosts, is_same_host};
+
+use super::{Order, Timer, Turn, Volumes};
 use crate::api::{Absence, AbsenceKind, Retention, Task};
 use crate::definition::PathId;
-use crate::service::{Service, Timer, is_same_host};
+use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,10 +18,10 @@ use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::time::Now;
 use tepui_workload::OfferedReservation;
 
-/// How often [`Services::probe_hosts`] queries the master about an agent.
+/// How often [`Volumes::probe_hosts`] queries the master about an agent.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
-impl Services {
+impl Volumes {
     /// Schedules the next query to the master about the agents of awaited volumes for `after` from
     /// now, unless an earlier one is scheduled. The answers show whether an agent is unreachable or
     /// gone, which decides whether another agent may take its volumes over. Keeping the earlier
@@ -25,32 +29,32 @@ impl Services {
     fn plan_probes(&mut self, after: Duration, now: Now) {
         let at = now.mono + after;
         if self
-            .shared
             .timers
             .at(&Timer::Hosts)
             .is_none_or(|planned| at < planned)
         {
-            self.shared.timers.set(Timer::Hosts, at);
+            self.timers.set(Timer::Hosts, at);
         }
     }
 
     /// Starts probing the agents of an app's volumes if the app is waiting for them. Call this
     /// after [`Service::converge`].
-    pub(in super::super) fn watch_hosts_of(&mut self, id: &PathId, now: Now) {
-        if self.services.get(id).is_some_and(Service::awaits_volumes) {
-            self.data.waiting.insert(id.clone());
-            self.plan_probes(PROBE_INTERVAL, now);
+    pub(super) fn watch_hosts_of(&mut self, id: &PathId, turn: &mut Turn<'_>) {
+        let apps = turn.apps();
+        if apps.services.get(id).is_some_and(Service::awaits_volumes) {
+            self.waiting.insert(id.clone());
+            self.plan_probes(PROBE_INTERVAL, turn.now);
         }
     }
 
     /// Starts probing the agent of a volume that has just been replaced.
-    pub(super) fn watch_host_of_replaced(&mut self, key: &Arc<str>, now: Now) {
+    pub(super) fn watch_host_of_replaced(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         // An agent without a task may be absent already, because no status has reported that.
-        let after = match self.has_task_on(key) {
+        let after = match turn.apps().has_task_on(key) {
             true => PROBE_INTERVAL,
             false => Duration::ZERO,
         };
-        self.plan_probes(after, now);
+        self.plan_probes(after, turn.now);
     }
 
     /// Decides whether the agent that offers the volume `key` may take it over from `home`, the
@@ -67,7 +71,7 @@ impl Services {
         let agent = &offered.agent;
         let now = turn.now;
         let has_moved = self
-            .agent_with(key)
+            .agent_with(key, turn.apps())
             .is_some_and(|previous| !is_same_host(previous, agent));
         // An unattached ("kept") volume that waits to expire counts as used, because rolling back
         // the removal of its app reattaches it without checking its host.
@@ -75,8 +79,8 @@ impl Services {
             .kept
             .get(key)
             .is_some_and(|kept| kept.retention == Retention::Timed);
-        let is_used = self.attached_agent(key).is_some() || is_timed;
-        let hosts = &mut self.shared.hosts;
+        let is_used = turn.apps().attached_agent(key).is_some() || is_timed;
+        let hosts = &mut self.hosts;
         let is_successor = match hosts.absence(home).map(|absence| absence.kind) {
             // The recorded agent is still in the cluster, so this is a different host.
             None => false,
@@ -105,21 +109,20 @@ impl Services {
     /// Queries the master for the state of each agent whose volume an app waits for, a second agent
     /// offers, or a user has just replaced. Repeats periodically while there are such agents. The
     /// query reconciles a made-up task on the agent, and the master's answer shows its state.
-    pub(in super::super) fn probe_hosts(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn probe_hosts(&mut self, turn: &mut Turn<'_>) {
         let unseen = self.agents_of_unseen_volumes(turn.now.wall);
         let mut agents: BTreeSet<AgentId> = unseen.cloned().collect();
-        let services = &self.services;
-        let hosts = &mut self.shared.hosts;
+        let services = turn.apps().services;
+        let hosts = &mut self.hosts;
         hosts.expire_duplicates(turn.now.mono);
-        self.data
-            .waiting
+        self.waiting
             .retain(|id| services.get(id).is_some_and(Service::awaits_volumes));
         let duplicates = hosts.duplicates();
         agents.extend(duplicates.map(|(_, duplicate)| duplicate.home.clone()));
-        if agents.is_empty() && self.data.waiting.is_empty() {
+        if agents.is_empty() && self.waiting.is_empty() {
             return;
         }
-        for id in &self.data.waiting {
+        for id in &self.waiting {
             let awaited = services[id].awaited_agents(turn.now);
             agents.extend(awaited.iter().map(|agent| agent.id.clone()));
         }
@@ -128,10 +131,10 @@ impl Services {
             // A gone or removed agent can only come back by sending offers, so it needs no probe.
             let kind = hosts.absence(&agent_id).map(|absence| absence.kind);
             if matches!(kind, None | Some(AbsenceKind::Unreachable)) {
-                tasks.push((hosts.probe(&agent_id, self.shared.term), Some(agent_id)));
+                tasks.push((hosts.probe(&agent_id, turn.apps().term), Some(agent_id)));
             }
         }
-        if self.shared.is_reconciled && !tasks.is_empty() {
+        if turn.apps().is_reconciled && !tasks.is_empty() {
             turn.step.call(Call::Reconcile { tasks });
         }
         self.plan_probes(PROBE_INTERVAL, turn.now);
@@ -140,16 +143,12 @@ impl Services {
     /// Handles the master's answer to a probe: a made-up task that was reconciled to learn the
     /// state of an agent with volumes. Records the agent as absent or as registered. Ignores the
     /// answer to an earlier probe.
-    pub(in super::super) fn on_host_answer(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
+    pub(super) fn on_host_answer(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
         let Some(agent_id) = &status.agent_id else {
             return;
         };
         let is_final = status.state != TaskState::Unreachable;
-        if !self
-            .shared
-            .hosts
-            .on_answer(agent_id, &status.task_id, is_final)
-        {
+        if !self.hosts.on_answer(agent_id, &status.task_id, is_final) {
             return;
         }
         let kind = match status.state {
@@ -159,9 +158,7 @@ impl Services {
             // Any other state means that the agent is registered and does not have the task, so
             // record that the agent is present.
             _ => {
-                self.shared
-                    .hosts
-                    .on_registered(agent_id, turn.now.mono, turn.step);
+                self.hosts.on_registered(agent_id, turn.now.mono, turn.step);
                 return;
             }
         };
@@ -181,20 +178,19 @@ impl Services {
     ) {
         let since = status.unreachable_at.unwrap_or(turn.now.wall);
         if self
-            .shared
             .hosts
             .set_absent(agent_id, Absence { kind, since }, turn.step)
         {
             // Request offers (a "sweep"): another agent that offered this agent's volumes may now
             // take them over.
-            self.shared.sweep(turn.now);
+            turn.order(Order::Sweep);
             self.mark_unseen_volumes_lost(agent_id, turn);
         }
     }
 
     /// Updates what is known about a volume and its agent from the status of the task on it. Call
     /// this after the status was handled, with the task as it was before.
-    pub(in super::super) fn on_status_of_volume_task(
+    pub(super) fn on_status_of_volume_task(
         &mut self,
         task: &Task,
         status: &TaskStatus,
@@ -216,27 +212,24 @@ impl Services {
                 // If the volume's record was restored from a backup and is not verified yet, the
                 // agent id that is gone may be only the previous id of a host that is still in the
                 // cluster.
-                let service = self.services.get(task.app_id());
+                let service = turn.apps().services.get(task.app_id());
                 let is_verified = service.is_some_and(|service| !service.is_unverified(key));
                 // As in Marathon, the instance restarts with an empty volume. Unlike there, the old
                 // volume is not deleted.
-                if self.shared.config.keep_volumes.is_zero() && is_verified {
+                if turn.apps().config.keep_volumes.is_zero() && is_verified {
                     self.detach_as_replaced(key, Retention::Lost, turn);
                 }
             }
             TaskState::Running => {
-                self.shared.hosts.set_present(agent_id, turn.step);
+                self.hosts.set_present(agent_id, turn.step);
                 // A task runs on the volume, so the record from the backup is still correct.
-                self.with_service(task.app_id(), turn, |service, cx| {
-                    service.set_unverified(key, false, cx);
-                });
+                turn.order(Order::SetUnverified(task.app_id(), key, false));
             }
             _ => {}
         }
         // Only statuses that come from the agent itself have an update id.
         if status.update_id.is_some() {
-            self.shared
-                .hosts
+            self.hosts
                 .on_sign_of_life(agent_id, turn.now.mono, turn.step);
         }
     }
@@ -244,22 +237,19 @@ impl Services {
     /// Drops the records about agents that have left the cluster, or whose disk is a copy of
     /// another agent's, once the scheduler tracks no volume on them. Runs periodically, so that
     /// those records do not grow forever.
-    pub(in super::super) fn forget_unused_hosts(&mut self, turn: &mut Turn<'_>) {
-        if self.shared.hosts.is_empty() {
+    pub(super) fn forget_unused_hosts(&mut self, turn: &mut Turn<'_>) {
+        if self.hosts.is_empty() {
             return;
         }
-        let attached = self.services.values().flat_map(Service::reservations);
-        let strays = self
-            .data
-            .strays
-            .iter()
-            .map(|(key, stray)| (key, &stray.agent));
+        let apps = turn.apps();
+        let attached = apps.services.values().flat_map(Service::reservations);
+        let strays = self.strays.iter().map(|(key, stray)| (key, &stray.agent));
         let others = attached.chain(strays).map(|(key, agent)| (key, &agent.id));
         let kept = self.kept.iter().map(|(key, kept)| (key, &kept.agent_id));
         let mut volumes = BTreeMap::new();
         for (key, agent_id) in others.chain(kept) {
             volumes.insert(Arc::clone(key), agent_id.clone());
         }
-        self.shared.hosts.retain(&volumes, turn.step);
+        self.hosts.retain(&volumes, turn.step);
     }
 }

@@ -1,0 +1,154 @@
+//! Rejects changes of apps that the network or the load balancers could not serve.
+
+use super::{Apps, Routing};
+use crate::api::{Change, Error, Problem};
+use crate::catalog::Proposal;
+use crate::definition::PathId;
+use crate::{Config, balancer_labels};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_network::Zone;
+
+impl Routing {
+    /// Checks a change before it is committed.
+    pub fn check(&self, change: &Change, proposal: &Proposal, apps: Apps<'_>) -> Result<(), Error> {
+        // Restoring an app must always be possible. `why` and the alerts then explain what is not
+        // served.
+        if matches!(
+            change,
+            Change::Rollback(_) | Change::AutoRevert(_) | Change::Attach { .. }
+        ) {
+            return Ok(());
+        }
+        self.check_names(change, proposal, apps)?;
+        check_published_ports(change, proposal, apps.config)
+    }
+
+    /// Rejects a change that needs a disabled or full network, or takes another app's domain or
+    /// name.
+    fn check_names(
+        &self,
+        change: &Change,
+        proposal: &Proposal,
+        apps: Apps<'_>,
+    ) -> Result<(), Error> {
+        let mut problems = Vec::new();
+        let mut report = |id: &PathId, path: &str, message: String| {
+            let is_one_app = matches!(change, Change::Apps { apps, .. } if apps.len() == 1);
+            if is_one_app {
+                problems.push(Problem::new(path, message));
+            } else {
+                problems.push(Problem::new("/", format!("{id}: {message}")));
+            }
+        };
+        let network = &self.network;
+        let mut count = network.apps().len();
+        for app in &proposal.apps {
+            let id = &app.id;
+            let [was_joined, is_joined] = [&app.before, &app.after].map(|version| {
+                version
+                    .as_ref()
+                    .is_some_and(|one| one.app.network.is_cluster())
+            });
+            // A rollback can leave an app without an address. Users must still be able to stop it.
+            if was_joined || !is_joined || network.has_app(id) {
+                continue;
+            }
+            count += 1;
+            let message = match network.settings() {
+                None => String::from(
+                    "The cluster network is disabled. An administrator can run `tepui network \
+                     enable`. For a CNI network, give the network's name.",
+                ),
+                Some(settings) if count > settings.apps_max() => format!(
+                    "The cluster network {} has addresses for only {} apps.",
+                    settings.subnet,
+                    settings.apps_max()
+                ),
+                Some(_) => continue,
+            };
+            report(id, "/networks", message);
+        }
+        for (id, index, why) in self.ingress.domains.refusals(&proposal.apps) {
+            report(&id, &format!("/publish({index})"), why);
+        }
+        for (id, index, domain) in self.domains_taken_from_labels(proposal) {
+            let why = format!(
+                "An app of another top-level group serves {domain} with a HAPROXY_n_VHOST or \
+                 HAPROXY_n_PORT label. That group must remove the label, or publish and share the \
+                 domain."
+            );
+            report(&id, &format!("/publish({index})"), why);
+        }
+        for refusal in self.naming_refusals(proposal, apps) {
+            report(refusal.app, refusal.path, refusal.why);
+        }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Invalid(problems))
+        }
+    }
+
+    /// The newly published domains and ports that another group serves by a label. Labels have no
+    /// owner, but publishing the same name would take that group's traffic.
+    fn domains_taken_from_labels(&self, proposal: &Proposal) -> Vec<(PathId, usize, String)> {
+        let mut new = Vec::new();
+        for after in proposal.apps.iter().filter_map(|app| app.after.as_ref()) {
+            for (index, publication) in after.app.routing.published.iter().enumerate() {
+                let name = publication.name();
+                if self.ingress.domains.owner_of(&name).is_none() {
+                    new.push((after.app.id.clone(), index, name));
+                }
+            }
+        }
+        if new.is_empty() {
+            return new;
+        }
+        let changed: BTreeSet<&PathId> = proposal.apps.iter().map(|app| &app.id).collect();
+        let ingress = &self.ingress;
+        new.retain(|(id, _, name)| {
+            let own = Zone::of_app(id.as_str());
+            let mut losers = ingress.labelled.losers(name, &ingress.domains);
+            losers.any(|other| !changed.contains(other) && Zone::of_app(other.as_str()) != own)
+        });
+        new
+    }
+}
+
+/// Rejects a change that gives an app a port that apps may not publish. An app that has such a
+/// port already keeps it, so that it can still be changed.
+fn check_published_ports(
+    change: &Change,
+    proposal: &Proposal,
+    config: &Config,
+) -> Result<(), Error> {
+    let is_one_app = matches!(change, Change::Apps { apps, .. } if apps.len() == 1);
+    let mut problems = Vec::new();
+    for app in &proposal.apps {
+        let Some(after) = &app.after else { continue };
+        let kept = match &app.before {
+            Some(before) => config.forbidden_ports(&before.app),
+            None => BTreeSet::new(),
+        };
+        let wanted = config.forbidden_ports(&after.app);
+        let Some(&port) = wanted.difference(&kept).next() else {
+            continue;
+        };
+        let why = config.why_not_publishable(port);
+        problems.push(if !is_one_app {
+            Problem::new("/", format!("{}: {why}", app.id))
+        } else if balancer_labels::ports(&after.app.labels).any(|own| own == port) {
+            Problem::new("/labels", why)
+        } else {
+            Problem::new("/publish", why)
+        });
+    }
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Invalid(problems))
+    }
+}
