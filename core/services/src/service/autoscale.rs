@@ -9,7 +9,8 @@ use super::tasks::Class;
 use super::{Context, Service};
 use crate::api::{LoadView, Traffic};
 use crate::definition::{Autoscale, Definition};
-use alloc::collections::BTreeMap;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -33,9 +34,31 @@ const TOLERANCE_PERCENT: u64 = 10;
 
 const LOAD_IS_SUITED: &str = "Its instances suit its load.";
 
+/// Who measures the load of one app, and what they have reported.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Metrics {
+    /// The load balancers that have reported traffic for the app. All of them must report before it
+    /// scales down.
+    reporters: BTreeSet<Arc<str>>,
+    load: Option<Box<Load>>,
+}
+
+impl Metrics {
+    pub fn restore(reporters: BTreeSet<Arc<str>>) -> Metrics {
+        Metrics {
+            reporters,
+            load: None,
+        }
+    }
+
+    pub fn reporters(&self) -> &BTreeSet<Arc<str>> {
+        &self.reporters
+    }
+}
+
 /// The CPU and traffic measurements by which one app is autoscaled. They are held only in memory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Load {
+struct Load {
     cpu: BTreeMap<TaskId, (u64, Time)>,
     traffic: BTreeMap<Arc<str>, (Traffic, Time)>,
     /// When each load balancer that may still have traffic was first found to be unregistered.
@@ -122,7 +145,7 @@ impl Service {
     ///
     /// Without this, a deployment would shrink a busy app to the number in its definition.
     pub(super) fn adapt_autoscaling(&mut self, before: Option<&Definition>) {
-        self.load = None;
+        self.metrics.load = None;
         let rules = self.autoscale();
         let (before, after, rules) = match (before, self.active.as_deref(), rules) {
             (Some(before), Some(after), Some(rules)) if before.app.instances > 0 => {
@@ -131,13 +154,13 @@ impl Service {
             // The app is new, was suspended or does not autoscale: use the definition's number.
             _ => {
                 self.scaled = None;
-                self.reporters.clear();
+                self.metrics.reporters.clear();
                 return;
             }
         };
         // Labels select the load balancers of an app, so different ones may report from now on.
         if before.app.labels != after.app.labels {
-            self.reporters.clear();
+            self.metrics.reporters.clear();
         }
         if before.app.instances != after.app.instances {
             // No measurement supports scaling down yet, so keep the higher number.
@@ -156,7 +179,7 @@ impl Service {
 
     /// Resets an autoscaled app to the number of instances in its definition.
     pub fn rescale(&mut self, cx: &mut Context<'_>) {
-        self.load = None;
+        self.metrics.load = None;
         if self.scaled.take().is_some() {
             self.store(cx);
         }
@@ -170,7 +193,7 @@ impl Service {
     /// the last task of a report.
     pub fn on_cpu_use(&mut self, task_id: TaskId, milli: u64, now: Now) {
         if self.measures_cpu() && self.tasks.get(&task_id).is_some() {
-            let load = self.load.get_or_insert_default();
+            let load = self.metrics.load.get_or_insert_default();
             load.cpu.insert(task_id, (milli, now.mono));
         }
     }
@@ -180,10 +203,10 @@ impl Service {
     /// balancers report. Does nothing for an app without autoscaling.
     pub fn on_traffic(&mut self, balancer: &Arc<str>, traffic: Traffic, cx: &mut Context<'_>) {
         if self.autoscale().is_some() {
-            let load = self.load.get_or_insert_default();
+            let load = self.metrics.load.get_or_insert_default();
             load.traffic
                 .insert(Arc::clone(balancer), (traffic, cx.now.mono));
-            if self.reporters.insert(Arc::clone(balancer)) {
+            if self.metrics.reporters.insert(Arc::clone(balancer)) {
                 self.store(cx);
             }
             self.autoscale_to_load(cx);
@@ -199,7 +222,7 @@ impl Service {
     /// request rate and open requests over the load balancers. Each sum also says whether every
     /// source has reported.
     fn sums(&self, now: Now) -> Sums {
-        let Some(load) = &self.load else {
+        let Some(load) = &self.metrics.load else {
             return Sums::default();
         };
         // Count only ready tasks: a starting task uses its CPU for startup, not for requests.
@@ -209,7 +232,7 @@ impl Service {
         // instance that is not ready is unknown.
         cpu.is_complete &= cpu.parts >= u64::from(self.placed());
         let sum_traffic = |metric: fn(&Traffic) -> u64| {
-            let values = self.reporters.iter().map(|name| {
+            let values = self.metrics.reporters.iter().map(|name| {
                 let (traffic, at) = load.traffic.get(name)?;
                 Some((metric(traffic), *at))
             });
@@ -222,19 +245,19 @@ impl Service {
         }
     }
 
-    /// Removes load balancers that have unregistered from `self.reporters`, the set whose reports
+    /// Removes load balancers that have unregistered from `reporters`, the set whose reports
     /// the app needs before it may scale down. A load balancer that may still have traffic stays
     /// for up to [`UNREGISTERED_MAX`], unless the set is too large.
     ///
     /// Without this, a retired load balancer would prevent scaling down forever.
     fn forget_reporters(&mut self, cx: &mut Context<'_>) {
-        let Some(load) = &mut self.load else {
+        let Some(load) = &mut self.metrics.load else {
             return;
         };
-        let count = self.reporters.len();
+        let count = self.metrics.reporters.len();
         let balancers = &cx.shared.balancers;
         let now = cx.now.mono;
-        self.reporters.retain(|name| {
+        self.metrics.reporters.retain(|name| {
             if balancers.has(name) {
                 return true;
             }
@@ -246,10 +269,11 @@ impl Service {
                 .or_insert(now);
             !was_idle && now.since(since) < UNREGISTERED_MAX && count <= REPORTERS_MAX
         });
-        load.traffic.retain(|name, _| self.reporters.contains(name));
+        load.traffic
+            .retain(|name, _| self.metrics.reporters.contains(name));
         load.unregistered_since
-            .retain(|name, _| self.reporters.contains(name) && !balancers.has(name));
-        if self.reporters.len() < count {
+            .retain(|name, _| self.metrics.reporters.contains(name) && !balancers.has(name));
+        if self.metrics.reporters.len() < count {
             self.store(cx);
         }
     }
@@ -265,7 +289,7 @@ impl Service {
         let Some(rules) = self.autoscale() else {
             return;
         };
-        let Some(load) = &mut self.load else {
+        let Some(load) = &mut self.metrics.load else {
             return;
         };
         load.cpu.retain(|id, _| self.tasks.get(id).is_some());
@@ -292,7 +316,9 @@ impl Service {
         let may_sleep = may_scale_down && rules.min == 0 && !is_deploying && enough <= 1;
         let has_requests = sums.request_rate.milli > 0 || sums.open_requests.milli > 0;
 
-        let Some(load) = &mut self.load else { return };
+        let Some(load) = &mut self.metrics.load else {
+            return;
+        };
         if now.since(load.evaluated_at) > FRESH {
             // The load between two distant reports is unknown, so the waiting periods restart.
             load.low = None;
@@ -386,7 +412,7 @@ impl Service {
             ..
         } = self.sums(now);
         // Since when fewer instances would be enough, and the most that were needed since then.
-        let low = self.load.as_ref().and_then(|load| load.low);
+        let low = self.metrics.load.as_ref().and_then(|load| load.low);
         let sentence: String = match low {
             _ if wanted == 0 => "It sleeps, and the next request starts it.".into(),
             _ if rules.cpu.is_some() && !cpu.is_complete => {

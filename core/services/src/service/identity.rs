@@ -16,12 +16,13 @@ use super::{Context, Service};
 use crate::Config;
 use crate::api::{KillCause, Task};
 use crate::definition::{App, Definition};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_workload::Agent;
 
@@ -37,6 +38,34 @@ fn was_ever_ready(task: &Task) -> bool {
 
 fn is_unhealthy(task: &Task) -> bool {
     task.health.iter().any(|health| health.alive == Some(false))
+}
+
+/// The numbers of one app that outlive its tasks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Numbers {
+    /// The number of the instance that each reservation belongs to. It may still list reservations
+    /// that were detached, so read it with [`Service::number_of`].
+    of_volumes: BTreeMap<Arc<str>, u32>,
+    order: NumberOrder,
+}
+
+impl Numbers {
+    pub fn restore(of_volumes: BTreeMap<Arc<str>, u32>, order: NumberOrder) -> Numbers {
+        Numbers { of_volumes, order }
+    }
+
+    pub fn of_volumes(&self) -> &BTreeMap<Arc<str>, u32> {
+        &self.of_volumes
+    }
+
+    pub fn order(&self) -> &NumberOrder {
+        &self.order
+    }
+
+    /// Numbers a new reservation. The caller stores the app.
+    pub fn assign(&mut self, key: &Arc<str>, number: u32) {
+        self.of_volumes.insert(Arc::clone(key), number);
+    }
 }
 
 impl Service {
@@ -59,7 +88,7 @@ impl Service {
     /// The number of an attached reservation.
     pub fn number_of(&self, key: &str) -> Option<u32> {
         self.agent_of(key)?;
-        self.volume_numbers.get(key).copied()
+        self.numbers.of_volumes.get(key).copied()
     }
 
     fn numbers_of_volumes(&self) -> impl Iterator<Item = u32> {
@@ -92,7 +121,7 @@ impl Service {
 
     /// Whether the app has an identity, and no instance with this number.
     pub(super) fn is_surplus_number(&self, number: Option<u32>) -> bool {
-        let is_surplus = |number| self.number_order.position(number) >= self.wanted();
+        let is_surplus = |number| self.numbers.order.position(number) >= self.wanted();
         self.has_identity() && number.is_some_and(is_surplus)
     }
 
@@ -100,9 +129,9 @@ impl Service {
     /// the result.
     pub(super) fn review_number_order(&mut self) {
         if self.has_identity() {
-            self.number_order.sort_first(self.wanted());
+            self.numbers.order.sort_first(self.wanted());
         } else {
-            self.number_order = NumberOrder::default();
+            self.numbers.order = NumberOrder::default();
         }
     }
 
@@ -113,7 +142,7 @@ impl Service {
             && self.has_identity()
             && !self.is_surplus_number(task.number)
         {
-            self.number_order.move_to(number, self.wanted() - 1);
+            self.numbers.order.move_to(number, self.wanted() - 1);
             self.store(cx);
         }
     }
@@ -127,11 +156,11 @@ impl Service {
         app: &App,
         cx: &mut Context<'_>,
     ) {
-        let mut is_changed = self.volume_numbers.remove(key).is_some();
+        let mut is_changed = self.numbers.of_volumes.remove(key).is_some();
         if let Some(number) = number
             && !self.numbers_of_volumes().any(|used| used == number)
         {
-            self.volume_numbers.insert(Arc::clone(key), number);
+            self.numbers.of_volumes.insert(Arc::clone(key), number);
             is_changed = true;
         }
         if app.naming.has_identity {
@@ -149,7 +178,7 @@ impl Service {
         let keys = self.reservations().map(|(key, _)| key);
         let current = keys.filter(|key| self.rank_of(key).is_none());
         let mut used: BTreeSet<u32> = current.filter_map(|key| self.number_of(key)).collect();
-        let order = &mut self.number_order;
+        let order = &mut self.numbers.order;
         let mut left_out = Vec::from_iter(used.iter().copied());
         left_out.retain(|number| order.position(*number) >= instances);
         let instance_tasks = self.tasks.members(Class::is_instance);
@@ -167,7 +196,7 @@ impl Service {
     /// Gives each reservation without a number the lowest unused one, in the order of their use.
     /// Drops the numbers of detached reservations.
     pub(super) fn number_volumes(&mut self, cx: &mut Context<'_>) {
-        let mut numbers = core::mem::take(&mut self.volume_numbers);
+        let mut numbers = core::mem::take(&mut self.numbers.of_volumes);
         let listed = numbers.len();
         numbers.retain(|key, _| self.agent_of(key).is_some());
         let mut is_changed = numbers.len() < listed;
@@ -179,7 +208,7 @@ impl Service {
             numbers.extend(keys.into_iter().cloned().zip(unused(&used)));
             is_changed = true;
         }
-        self.volume_numbers = numbers;
+        self.numbers.of_volumes = numbers;
         if is_changed {
             self.store(cx);
         }
@@ -234,7 +263,7 @@ impl Service {
     /// How many of the wanted numbers have no task, not even one that is stopping.
     pub(super) fn free_number_count(&self) -> usize {
         let held = self.held_numbers();
-        let wanted = self.number_order.first(self.wanted());
+        let wanted = self.numbers.order.first(self.wanted());
         wanted.filter(|number| !held.contains(number)).count()
     }
 
@@ -266,7 +295,7 @@ impl Service {
         if !self.has_identity() {
             return Some(unused(&used).take(count).collect());
         }
-        let wanted = self.number_order.first(self.wanted());
+        let wanted = self.numbers.order.first(self.wanted());
         Some(
             wanted
                 .filter(|number| !used.contains(number))

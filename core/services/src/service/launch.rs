@@ -210,7 +210,7 @@ impl Service {
         let numbers = self.new_numbers(count.min(before), &cx.shared.config);
         let count = numbers.as_ref().map_or(count.min(before), Vec::len);
         let mut numbers = numbers.into_iter().flatten();
-        let numbered_volumes = self.volume_numbers.len();
+        let numbered_volumes = self.numbers.of_volumes().len();
         let id = self.id.clone();
         let demand = Demand {
             exclude: &exclude,
@@ -247,12 +247,12 @@ impl Service {
             {
                 let number = numbers.next();
                 if let Some(number) = number {
-                    self.volume_numbers.insert(Arc::clone(&key), number);
+                    self.numbers.assign(&key, number);
                 }
                 self.launch(task_id, definition, &reserved, Some(key), number, cx);
             }
         }
-        if self.volume_numbers.len() > numbered_volumes {
+        if self.numbers.of_volumes().len() > numbered_volumes {
             self.store(cx);
         }
         before - *cx.budget

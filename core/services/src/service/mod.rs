@@ -52,7 +52,7 @@ pub use volumes::{Detached, Past};
 use crate::api::{ActionKind, Event, FailedDeployment, Failure, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -111,21 +111,13 @@ pub struct Service {
     distrusted: Vec<Version>,
     /// The number of instances that autoscaling has chosen for the app.
     scaled: Option<u32>,
-    /// The load balancers that have reported traffic for the app. All of them must report before it
-    /// scales down.
-    reporters: BTreeSet<Arc<str>>,
-    load: Option<Box<autoscale::Load>>,
+    metrics: autoscale::Metrics,
     moves: BTreeMap<TaskId, moves::Move>,
     #[serde(rename = "room")]
     resize: resize::ResizeState,
     #[serde(default)]
     data_hold: Option<DataHold>,
-    /// The number of the instance that each reservation belongs to. It may still list reservations
-    /// that were detached, so read it with [`Service::number_of`].
-    #[serde(default)]
-    volume_numbers: BTreeMap<Arc<str>, u32>,
-    #[serde(default)]
-    number_order: identity::NumberOrder,
+    numbers: identity::Numbers,
 }
 
 impl Service {
@@ -152,13 +144,11 @@ impl Service {
             failed_deployment: None,
             distrusted: Vec::new(),
             scaled: None,
-            reporters: BTreeSet::new(),
-            load: None,
+            metrics: autoscale::Metrics::default(),
             moves: BTreeMap::new(),
             resize: resize::ResizeState::default(),
             data_hold: None,
-            volume_numbers: BTreeMap::new(),
-            number_order: identity::NumberOrder::default(),
+            numbers: identity::Numbers::default(),
         }
     }
 
@@ -195,9 +185,13 @@ impl Service {
         });
         let versions = (active, unapproved, &self.unproven, &self.distrusted);
         let secrets = (&self.secrets, &self.secret_state);
-        let scaling = (self.scaled, &self.reporters);
+        let scaling = (self.scaled, self.metrics.reporters());
         let delay = (self.delay.map(Delay::stored), self.crash_loop());
-        let reservations = (&self.reservations, &self.volume_numbers, &self.number_order);
+        let reservations = (
+            &self.reservations,
+            self.numbers.of_volumes(),
+            self.numbers.order(),
+        );
         let vacant = self.vacancies.keys();
         format!("{versions:?} {secrets:?} {scaling:?} {delay:?} {reservations:?} {vacant:?}")
     }

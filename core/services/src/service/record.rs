@@ -1,8 +1,9 @@
 //! What is stored about apps and tasks, and how a new leader reads it.
 
 use super::approval::UnapprovedRecord;
+use super::autoscale::Metrics;
 use super::backoff::Delay;
-use super::identity::NumberOrder;
+use super::identity::{NumberOrder, Numbers};
 use super::secret_rollback::SecretState;
 use super::{Context, Service, Shared};
 use crate::api::{ContainerStatus, FailedDeployment, Failure, Health, KillCause, Task};
@@ -237,11 +238,11 @@ impl Service {
             failed_deployment: self.failed_deployment.clone(),
             distrusted: self.distrusted.clone(),
             scaled: self.scaled,
-            reporters: self.reporters.clone(),
+            reporters: self.metrics.reporters().clone(),
             unapproved: self.unapproved.as_ref().map(UnapprovedRecord::of),
             secret_state: self.secret_state.clone(),
-            volume_numbers: self.volume_numbers.clone(),
-            number_order: self.number_order.clone(),
+            volume_numbers: self.numbers.of_volumes().clone(),
+            number_order: self.numbers.order().clone(),
         };
         writes.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -271,13 +272,12 @@ pub fn restore(
         service.failed_deployment = record.failed_deployment;
         service.distrusted = record.distrusted;
         service.scaled = record.scaled;
-        service.reporters = record.reporters;
+        service.metrics = Metrics::restore(record.reporters);
         service.unapproved = record
             .unapproved
             .and_then(|stored| stored.load(&id, archive));
         service.secret_state = record.secret_state;
-        service.volume_numbers = record.volume_numbers;
-        service.number_order = record.number_order;
+        service.numbers = Numbers::restore(record.volume_numbers, record.number_order);
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);
     }
