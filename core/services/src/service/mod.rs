@@ -15,7 +15,6 @@ mod data_wait;
 mod drain;
 mod every_agent;
 mod held;
-mod hosts;
 mod identity;
 mod launch;
 mod lifecycle;
@@ -37,10 +36,9 @@ mod volumes;
 mod why;
 
 pub use approval::Unapproved;
-pub use context::{Context, Shared, Timer};
+pub use context::{Context, NetworkAccess, Shared, Timer, VolumeHosts};
 pub use data_wait::DataHold;
-pub use drain::NETWORK_BALANCER;
-pub use hosts::{Hosts, is_same_host};
+pub use drain::{Balancers, NETWORK_BALANCER};
 pub use pod::outlines;
 #[cfg(test)]
 pub use record::trace;
@@ -54,7 +52,7 @@ pub use volumes::{Detached, Past};
 use crate::api::{ActionKind, Event, FailedDeployment, Failure, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -113,21 +111,13 @@ pub struct Service {
     distrusted: Vec<Version>,
     /// The number of instances that autoscaling has chosen for the app.
     scaled: Option<u32>,
-    /// The load balancers that have reported traffic for the app. All of them must report before it
-    /// scales down.
-    reporters: BTreeSet<Arc<str>>,
-    load: Option<Box<autoscale::Load>>,
+    metrics: autoscale::Metrics,
     moves: BTreeMap<TaskId, moves::Move>,
     #[serde(rename = "room")]
     resize: resize::ResizeState,
     #[serde(default)]
     data_hold: Option<DataHold>,
-    /// The number of the instance that each reservation belongs to. It may still list reservations
-    /// that were detached, so read it with [`Service::number_of`].
-    #[serde(default)]
-    volume_numbers: BTreeMap<Arc<str>, u32>,
-    #[serde(default)]
-    number_order: identity::NumberOrder,
+    numbers: identity::Numbers,
 }
 
 impl Service {
@@ -154,13 +144,11 @@ impl Service {
             failed_deployment: None,
             distrusted: Vec::new(),
             scaled: None,
-            reporters: BTreeSet::new(),
-            load: None,
+            metrics: autoscale::Metrics::default(),
             moves: BTreeMap::new(),
             resize: resize::ResizeState::default(),
             data_hold: None,
-            volume_numbers: BTreeMap::new(),
-            number_order: identity::NumberOrder::default(),
+            numbers: identity::Numbers::default(),
         }
     }
 
@@ -197,9 +185,13 @@ impl Service {
         });
         let versions = (active, unapproved, &self.unproven, &self.distrusted);
         let secrets = (&self.secrets, &self.secret_state);
-        let scaling = (self.scaled, &self.reporters);
+        let scaling = (self.scaled, self.metrics.reporters());
         let delay = (self.delay.map(Delay::stored), self.crash_loop());
-        let reservations = (&self.reservations, &self.volume_numbers, &self.number_order);
+        let reservations = (
+            &self.reservations,
+            self.numbers.of_volumes(),
+            self.numbers.order(),
+        );
         let vacant = self.vacancies.keys();
         format!("{versions:?} {secrets:?} {scaling:?} {delay:?} {reservations:?} {vacant:?}")
     }
@@ -409,7 +401,7 @@ impl Service {
     /// Deletes what is stored about a removed app whose last task has ended, and which has no
     /// volumes any more. Also cancels its timers and emits the final event. The scheduler then
     /// forgets the app.
-    pub fn terminate(mut self, cx: &mut Context<'_>) {
+    pub fn terminate(&mut self, cx: &mut Context<'_>) {
         assert!(
             self.reservations().next().is_none(),
             "volumes need an owner"
@@ -418,6 +410,6 @@ impl Service {
         self.dequeue(cx.shared);
         cx.shared.timers.cancel(&Timer::Delay(self.id.clone()));
         record::delete_service(&self.id, cx.step);
-        cx.emit(Event::AppTerminated(self.id));
+        cx.emit(Event::AppTerminated(self.id.clone()));
     }
 }
