@@ -32,7 +32,7 @@ mod views;
 
 pub use ingress::{InvalidPortList, PortList};
 pub use interface::{Apps, Input, Order, Turn};
-pub use network::ClusterNetwork;
+use network::ClusterNetwork;
 
 use crate::Writes;
 use crate::catalog::Catalog;
@@ -53,14 +53,10 @@ use tepui_network::Join;
 use tepui_workload::Network;
 
 /// The cluster network and the ingress.
-///
-/// A recording has the skipped fields in other places: see [`Routing::recorded_apart`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Routing {
-    #[serde(skip)]
     network: ClusterNetwork,
     /// When the kill of each task stops waiting for the hosts of the cluster network.
-    #[serde(skip)]
     drain_timers: Timers<TaskId>,
     ingress: Ingress,
     /// How many changes of the cluster network the driver has been told about.
@@ -129,25 +125,9 @@ impl Routing {
         parts.insert("the network".into(), format!("{:?}", self.network.view()));
     }
 
-    /// The fields that a recording has apart from the others.
-    pub fn recorded_apart(&self) -> (&ClusterNetwork, &Timers<TaskId>) {
-        (&self.network, &self.drain_timers)
-    }
-
-    /// Completes a deserialised machine with the fields that were [apart](Self::recorded_apart),
-    /// and with its indices, which are not serialised.
-    pub fn rejoined(
-        mut self,
-        network: ClusterNetwork,
-        drain_timers: Timers<TaskId>,
-        catalog: &Catalog,
-    ) -> Routing {
+    /// Completes a deserialised machine with its indices, which are not serialised.
+    pub fn rebuild_indices(&mut self, catalog: &Catalog) {
         self.ingress.rebuild_indices(latest_apps(catalog));
-        Routing {
-            network,
-            drain_timers,
-            ..self
-        }
     }
 }
 

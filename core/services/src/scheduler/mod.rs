@@ -21,7 +21,6 @@ mod notices;
 mod placement;
 mod pods;
 mod read;
-mod recording;
 mod requests;
 mod roles;
 mod routing;
@@ -41,6 +40,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
 use tepui_core::message::scheduler::Call;
@@ -59,7 +59,8 @@ const TIMERS_PER_STEP_MAX: usize = 10_000;
 
 /// The scheduler for long-running apps, and all its state: the catalog of definitions, the
 /// deployments, and each app's tasks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Services {
     deployments: Deployments,
     volumes: Volumes,
@@ -77,6 +78,23 @@ pub struct Services {
     roles: roles::Roles,
     /// What agents have reported about the tasks of each app. It is not stored.
     notices: BTreeMap<PathId, Arc<Notices>>,
+}
+
+impl Serialize for Services {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Services::serialize(self, serializer)
+    }
+}
+
+/// A flight recording has the state without its indices.
+impl<'de> Deserialize<'de> for Services {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Services, D::Error> {
+        let mut state = Services::deserialize(deserializer)?;
+        let services = state.services.values_mut();
+        services.for_each(Service::rebuild_indices);
+        state.routing.rebuild_indices(&state.catalog);
+        Ok(state)
+    }
 }
 
 /// The current step: its time, and the writes, calls and outputs that it has produced.

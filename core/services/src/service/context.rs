@@ -9,6 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
@@ -19,7 +20,7 @@ use tepui_workload::{Kills, Network, Pool, SecretVersions};
 const SWEEP: Duration = Duration::from_secs(30);
 
 /// The timers of the apps. Those with the same deadline fire in the order of these variants.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Timer {
     /// A task's launch timeout, the end of its minimum uptime, or the next stage of its unreachable
     /// strategy.
@@ -51,7 +52,7 @@ pub enum Timer {
 }
 
 /// The state that all apps share. Only the names of load balancers are stored.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Shared {
     pub config: Config,
     pub term: u64,

@@ -9,6 +9,7 @@ use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, TaskId, UpdateId};
 use tepui_core::model::{Offer, OperationStatus, TaskState, TaskStatus};
@@ -72,7 +73,7 @@ pub enum Request {
 }
 
 /// Timers with the same deadline fire in the order of these variants.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Timer {
     /// The retention period of the unattached volume with this key expires.
     Kept(Arc<str>),

@@ -42,9 +42,10 @@ mod rescue;
 mod stray;
 mod views;
 
-pub use hosts::Hosts;
-pub use interface::{Apps, Host, Input, Order, Request, Timer, Turn};
-pub use kept::KeptVolumes;
+use hosts::Hosts;
+use interface::Timer;
+pub use interface::{Apps, Host, Input, Order, Request, Turn};
+use kept::KeptVolumes;
 
 use crate::Writes;
 use crate::api::{Absence, Error, Retention};
@@ -74,15 +75,10 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const NEW_LEADER_WAITS: Duration = Duration::from_secs(3600);
 
 /// The records of all volumes that are not attached to an app, of backups, and of agents.
-///
-/// A recording has the skipped fields in other places: see [`Volumes::recorded_apart`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Volumes {
-    #[serde(skip)]
     kept: KeptVolumes,
-    #[serde(skip)]
     hosts: Hosts,
-    #[serde(skip)]
     timers: Timers<Timer>,
     deletions: deletion::Deletions,
     strays: BTreeMap<Arc<str>, stray::Stray>,
@@ -212,21 +208,6 @@ impl Volumes {
         parts.insert("the hosts".into(), self.hosts.lasting_state());
         parts.insert("the kept volumes".into(), format!("{:?}", self.kept));
         parts.insert("the backups".into(), self.lasting_backups());
-    }
-
-    /// The fields that a recording has apart from the others.
-    pub fn recorded_apart(&self) -> (&KeptVolumes, &Hosts, &Timers<Timer>) {
-        (&self.kept, &self.hosts, &self.timers)
-    }
-
-    /// Completes a deserialised machine with the fields that were [apart](Self::recorded_apart).
-    pub fn rejoined(self, kept: KeptVolumes, hosts: Hosts, timers: Timers<Timer>) -> Volumes {
-        Volumes {
-            kept,
-            hosts,
-            timers,
-            ..self
-        }
     }
 
     /// Returns the agent of a kept, stray or attached volume. `None` for a spare that is not
