@@ -2,9 +2,10 @@
 //! must have the same hash.
 //!
 //! [`TraceHash`] visits a value through serde and adds each primitive to the hash. So every field
-//! of every effect is included, without serialising anything to bytes. At the end of a run, the
-//! next random numbers are added as well (FoundationDB's "unseed"), to detect runs that consumed a
-//! different amount of randomness.
+//! of every effect is included, without serialising anything to bytes. The exception is the cause
+//! in a task's status, which its message repeats. At the end of a run, the next random numbers are
+//! added as well (FoundationDB's "unseed"), to detect runs that consumed a different amount of
+//! randomness.
 
 pub(crate) mod walk;
 

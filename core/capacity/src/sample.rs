@@ -281,6 +281,7 @@ impl Cluster {
             data: Arc::default(),
             unreachable_at: None,
             verbatim: Arc::default(),
+            end_cause: None,
         });
         self.event(&Event::Update { status });
     }

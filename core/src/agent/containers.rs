@@ -7,7 +7,7 @@ use super::{ContainerLaunch, Context, Effect, Notice, Probe, Write};
 use crate::ids::{ContainerId, ExecutorId, FrameworkId, UpdateId};
 use crate::message::agent::ToMaster;
 use crate::message::executor::Event;
-use crate::model::{ExecutorInfo, Reason, TaskInfo, TaskState, Termination};
+use crate::model::{EndCause, ExecutorInfo, Reason, TaskInfo, TaskState, Termination};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 
@@ -225,7 +225,10 @@ impl AgentNode {
         }
         let why = run.why.clone().unwrap_or_else(|| {
             if run.started {
-                Termination::new(Reason::ExecutorTerminated, exit_message(status, message))
+                Termination {
+                    end_cause: status.map_or(EndCause::Other, EndCause::ExecutorExited),
+                    ..Termination::new(Reason::ExecutorTerminated, exit_message(status, message))
+                }
             } else {
                 Termination::new(Reason::ContainerLaunchFailed, message)
             }

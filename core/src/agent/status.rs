@@ -9,7 +9,7 @@ use super::{Context, Notice, Probe, Write};
 use crate::ids::{ContainerId, FrameworkId, TaskId, UpdateId};
 use crate::message::agent::ToMaster;
 use crate::message::executor::Event;
-use crate::model::{Reason, Source, StatusUpdate, TaskState, TaskStatus, Termination};
+use crate::model::{EndCause, Reason, Source, StatusUpdate, TaskState, TaskStatus, Termination};
 use crate::time::{Now, Wall, doubled};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -224,6 +224,7 @@ impl AgentNode {
             data: Arc::from([]),
             unreachable_at: None,
             verbatim: Arc::clone(&why.details),
+            end_cause: Some(why.end_cause),
         };
         let task = self.checkpoint.task(framework_id, task_id);
         if task.is_none_or(|task| task.updates.judge(&status) == Verdict::New) {
@@ -261,6 +262,10 @@ impl AgentNode {
         (state, reason, message): FinalStatus<'_>,
         cx: &mut Context<'_>,
     ) {
+        let cause = match reason {
+            Reason::Reconciliation => EndCause::NotOnAgent,
+            _ => EndCause::of_reason(reason),
+        };
         let status = TaskStatus {
             task_id: task_id.clone(),
             state,
@@ -275,6 +280,7 @@ impl AgentNode {
             data: Arc::from([]),
             unreachable_at: None,
             verbatim: Arc::default(),
+            end_cause: Some(cause),
         };
         let update = StatusUpdate {
             framework_id: framework_id.clone(),

@@ -8,6 +8,7 @@
 //! - `pool`: the offers of one step, the choice among them, and claims for work that fits none
 //!   ([`Pool`]).
 //! - `why`: why work did not fit ([`Explanation`]).
+//! - [`attempts`]: the life cycle of tasks that run to an end.
 //! - `kills`: tasks that are killed until they have ended ([`Kills`]).
 //!
 //! # One step of a scheduler
@@ -34,6 +35,7 @@ extern crate alloc;
 extern crate std;
 
 mod agent;
+pub mod attempts;
 mod constraint;
 mod definition;
 mod entries;
@@ -41,7 +43,6 @@ mod kills;
 mod messages;
 mod pool;
 mod preemption;
-mod status;
 mod why;
 
 pub use agent::Agent;
@@ -64,5 +65,4 @@ pub use pool::{
     OfferedVolume, Placement, Pool, VolumeCounts, is_maintenance_due, reservation_key,
 };
 pub use preemption::was_preempted;
-pub use status::{command_exit, is_undelivered, short_message};
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

@@ -82,6 +82,16 @@ fn the_scheduler_of_jobs_agrees_with_its_reference_model() {
 }
 
 #[test]
+fn a_drain_costs_no_retry_and_repeats_no_job_without_retries() {
+    let probes = [
+        "jobs.drained-with-retries",
+        "jobs.drained-without-retries",
+        "jobs.lockstep-drained",
+    ];
+    reach("jobs/drains", 4, &probes);
+}
+
+#[test]
 fn a_killed_retry_that_disables_its_job_ends_the_queued_runs() {
     check(
         "scenarios/jobs/reference.yaml",

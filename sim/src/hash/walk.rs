@@ -183,6 +183,24 @@ compound! {
     SerializeTupleStruct { serialize_field() }
     SerializeTupleVariant { serialize_field() }
     SerializeMap { serialize_key() serialize_value() }
-    SerializeStruct { serialize_field(Name) }
     SerializeStructVariant { serialize_field(Name) }
+}
+
+impl<V: Visitor> ser::SerializeStruct for Walker<'_, V> {
+    type Ok = ();
+    type Error = Stop;
+
+    #[inline]
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> Step {
+        // The cause in a task's status repeats what its message says. Without it, the hash of a
+        // seed stays comparable with that of builds whose statuses have only the message.
+        if name == "end_cause" {
+            return Ok(());
+        }
+        value.serialize(Walker(&mut *self.0))
+    }
+
+    fn end(self) -> Step {
+        Ok(())
+    }
 }

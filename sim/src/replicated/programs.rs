@@ -143,6 +143,16 @@ impl<'a, L: Replicated> Context<'a, L> {
         }
     }
 
+    /// Whether the agent on a node has received a drain, and still has tasks or executors.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_draining(&self, node: NodeIndex) -> bool {
+        match &self.world.node(node).machine {
+            Some(SimNode::Agent(agent)) => agent.drain().is_some(),
+            _ => false,
+        }
+    }
+
     /// The reservations and volumes that the agent on a host has stored; `None` while it is down.
     #[doc(hidden)]
     #[must_use]

@@ -83,6 +83,7 @@ impl World {
                     task_id,
                     status: Some(status),
                     message: String::new(),
+                    is_signal: None,
                 }
             }
             Delivery::Watch { task_id, watch } => Input::Watch {

@@ -123,6 +123,7 @@ impl World {
             data: Arc::default(),
             unreachable_at: None,
             verbatim: Arc::default(),
+            end_cause: None,
         };
         let writes = [
             Write::TaskLaunched {

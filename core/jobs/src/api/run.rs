@@ -72,7 +72,7 @@ pub struct Run {
     /// per agent.
     pub(crate) counted_agent: Option<Agent>,
     pub(crate) round: Round,
-    /// How many attempts were preempted. They do not count as failures.
+    /// How many attempts were preempted or drained. They do not count as failures.
     #[serde(default)]
     pub preemptions: u32,
 }
@@ -182,7 +182,8 @@ pub enum Ending {
     TimedOut,
     /// The task's agent is gone, or the task was given up on an unreachable agent.
     Lost,
-    /// Other work needed the task's resources. The run is queued again without using a retry.
+    /// Other work needed the task's resources, or its agent was drained. The run is queued again
+    /// without using a retry.
     Preempted,
 }
 

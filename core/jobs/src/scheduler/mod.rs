@@ -139,7 +139,7 @@ impl Replicated for Jobs {
                 self.subscribed = Some(now.wall);
                 self.framework_id = Some(framework_id.clone());
                 self.prepare_claims(step);
-                self.reconcile_launches(step);
+                (self.tasks.attempts).on_subscribed(framework_id, &mut step.calls);
             }
             Event::Disconnected => self.subscribed = None,
             Event::Update { status } if !is_of_submission => self.on_update(status, step),

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::Time;
 use tepui_core::timers::Timers;
+use tepui_workload::attempts::{Attempts, Launch};
 
 /// An agent that has sent no status for a task this long after its launch counts as slow, and is
 /// used last. The time is short because a false alarm costs nothing, while each launch on an
@@ -30,8 +31,6 @@ pub(super) struct Task {
     pub(super) name: JobName,
     pub(super) agent_id: AgentId,
     pub(super) phase: Phase,
-    /// Whether the scheduler is killing the task because it exceeded its time limit.
-    pub(super) is_overdue: bool,
     is_slow: bool,
     since: Time,
     running_since: Option<Time>,
@@ -41,7 +40,7 @@ pub(super) struct Task {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Tasks {
     tasks: BTreeMap<TaskId, Task>,
-    limits: Timers<TaskId>,
+    pub(super) attempts: Attempts<TaskId>,
     starts: Timers<TaskId>,
     /// For each agent, how many tasks have had no status for [`SLOW_AFTER`]. Agents without such
     /// tasks have no entry.
@@ -58,7 +57,6 @@ impl Tasks {
             name: job.name.clone(),
             agent_id: attempt.agent_id.clone(),
             phase: run.phase,
-            is_overdue: false,
             is_slow: false,
             since: now,
             running_since: None,
@@ -73,12 +71,21 @@ impl Tasks {
         } else {
             task.unreachable_since = None;
         }
-        match task.limit_end(job, run) {
-            Some(at) => self.limits.set(task_id.clone(), at),
-            None => self.limits.cancel(task_id),
-        }
+        let launch = Launch {
+            task_id: task_id.clone(),
+            agent_id: attempt.agent_id.clone(),
+            framework_id: run.framework_id.clone(),
+            is_confirmed: run.reached_agent,
+            is_awaited: run.phase == Phase::Launched,
+            // The id names the job and the scheduled time, so such a task belongs to this run.
+            adopts_same_id: true,
+        };
+        self.attempts.track(task_id.clone(), launch);
+        let is_overdue = self.attempts.is_overdue(task_id);
+        let limit = task.limit_end(job, run, is_overdue);
+        self.attempts.set_limit(task_id, limit);
         let is_reachable = matches!(run.phase, Phase::Launched | Phase::Running);
-        let must_end = is_reachable && (run.is_killed || task.is_overdue);
+        let must_end = is_reachable && (run.is_killed || is_overdue);
         if run.phase != Phase::Launched || run.reached_agent {
             self.end_start(task_id);
         } else if !task.is_slow {
@@ -89,7 +96,7 @@ impl Tasks {
 
     pub(super) fn forget(&mut self, task_id: &TaskId) {
         self.end_start(task_id);
-        self.limits.cancel(task_id);
+        self.attempts.forget(task_id);
         self.tasks.remove(task_id);
     }
 
@@ -115,13 +122,11 @@ impl Tasks {
                 *self.slow_agents.entry(task.agent_id.clone()).or_default() += 1;
             }
         }
-        let task_id = self.limits.pop_due(now)?;
-        self.tasks.get_mut(&task_id)?.is_overdue = true;
-        Some(task_id)
+        self.attempts.pop_overdue(now)
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
-        let deadlines = self.limits.next().into_iter();
+        let deadlines = self.attempts.deadline().into_iter();
         deadlines.chain(self.starts.next()).min()
     }
 
@@ -133,7 +138,7 @@ impl Tasks {
         self.tasks.len()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&TaskId, &Task)> {
+    fn iter(&self) -> impl Iterator<Item = (&TaskId, &Task)> {
         self.tasks.iter()
     }
 
@@ -154,9 +159,9 @@ impl Tasks {
 }
 
 impl Task {
-    fn limit_end(&self, job: &Job, run: &Run) -> Option<Time> {
+    fn limit_end(&self, job: &Job, run: &Run, is_overdue: bool) -> Option<Time> {
         match self.phase {
-            Phase::Running if !self.is_overdue => {
+            Phase::Running if !is_overdue => {
                 Some(self.running_since? + job.time_limit? + KILL_MARGIN)
             }
             // Use the time limit that the task was launched with. The unreachable agent enforces

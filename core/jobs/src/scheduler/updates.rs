@@ -2,38 +2,13 @@
 
 use super::leftovers::Unwanted;
 use super::{Jobs, Step, spec};
-use crate::{AttemptEnd, Ending, Phase};
-use alloc::vec::Vec;
+use crate::{Ending, Phase};
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::message::scheduler::Call;
-use tepui_core::model::{Reason, TaskState, TaskStatus};
-use tepui_workload::{command_exit, is_undelivered, short_message, was_preempted};
-
-/// The maximum number of launched tasks that the scheduler asks about in its first reconciliation
-/// after subscribing. The driver reconciles the remaining tasks.
-const FIRST_RECONCILIATION_MAX: usize = 1_000;
+use tepui_core::model::{TaskState, TaskStatus};
+use tepui_workload::attempts::Progress;
 
 impl Jobs {
-    /// Reconciles the tasks that are launched but not yet running. The master reports a lost launch
-    /// only if the scheduler queries that task by id. The driver does so after a second, but if
-    /// leaders change faster than that, the query is never sent and the lost launch would block its
-    /// job.
-    pub(super) fn reconcile_launches(&self, step: &mut Step) {
-        let launched = self
-            .tasks
-            .iter()
-            .filter(|(_, task)| task.phase == Phase::Launched);
-        let ids = launched.map(|(task_id, task)| (task_id.clone(), Some(task.agent_id.clone())));
-        let tasks: Vec<_> = ids.take(FIRST_RECONCILIATION_MAX).collect();
-        // Skip the call if there are no tasks, because the master treats an empty list as a request
-        // to reconcile all tasks.
-        if !tasks.is_empty() {
-            step.call(Call::Reconcile { tasks });
-        }
-    }
-
     pub(super) fn on_update(&mut self, status: &TaskStatus, step: &mut Step) {
-        use TaskState as S;
         let task_id = &status.task_id;
         let Some(task) = self.tasks.get(task_id).cloned() else {
             return self.on_unwanted(task_id, status.agent_id.as_ref(), status.state, step);
@@ -43,20 +18,15 @@ impl Jobs {
         if task.phase == Phase::AwaitingReport {
             return;
         }
+        let progress = self.tasks.attempts.on_update(task_id, status);
+        let progress = progress.expect("each task is tracked");
         let was_given_up = self.edit(&task.name, step, |edit| {
-            match status.state {
-                S::Staging => edit.on_alive(task_id, false, None),
-                S::Starting | S::Killing => edit.on_alive(task_id, true, None),
-                S::Running => edit.on_alive(task_id, true, Some(status.timestamp)),
-                S::Unreachable => return edit.on_unreachable(task_id),
-                _ if edit.is_of_removed_framework(task_id) => edit.on_framework_removed(task_id),
-                S::Dropped if status.reason == Some(Reason::MasterDisconnected) => {
-                    edit.on_not_started(task_id, &short_message(status));
-                }
-                _ if is_undelivered(status) => {
-                    edit.on_not_delivered(task_id, &short_message(status));
-                }
-                _ => edit.on_task_end(task_id, end_of(status, task.is_overdue)),
+            match progress {
+                Progress::Staging => edit.on_alive(task_id, false, None),
+                Progress::OnAgent => edit.on_alive(task_id, true, None),
+                Progress::Running => edit.on_alive(task_id, true, Some(status.timestamp)),
+                Progress::Unreachable => return edit.on_unreachable(task_id),
+                Progress::Ended(end) => edit.on_end(task_id, end, status.timestamp),
             }
             false
         });
@@ -69,9 +39,10 @@ impl Jobs {
         let Some(name) = self.tasks.get(task_id).map(|task| task.name.clone()) else {
             return self.on_unwanted(task_id, None, TaskState::Dropped, step);
         };
-        self.edit(&name, step, |edit| {
-            edit.on_not_delivered(task_id, "The launch was dropped");
-        });
+        let end = self.tasks.attempts.on_dropped(task_id);
+        let end = end.expect("each task is tracked");
+        let now = self.now.wall;
+        self.edit(&name, step, |edit| edit.on_end(task_id, end, now));
     }
 
     /// The task's time limit has passed.
@@ -144,24 +115,5 @@ impl Jobs {
         if let Some(name) = &name {
             self.edit(name, step, |_| ());
         }
-    }
-}
-
-fn end_of(status: &TaskStatus, is_overdue: bool) -> AttemptEnd {
-    use TaskState as S;
-    let how = match status.state {
-        S::Finished => Ending::Succeeded,
-        _ if status.reason == Some(Reason::MaxCompletionTimeReached) => Ending::TimedOut,
-        S::Killed if is_overdue => Ending::TimedOut,
-        _ if was_preempted(status) => Ending::Preempted,
-        S::Killed => Ending::Killed,
-        S::Failed | S::Error => Ending::Failed,
-        _ => Ending::Lost,
-    };
-    AttemptEnd {
-        at: status.timestamp,
-        how,
-        exit: command_exit(status),
-        message: short_message(status),
     }
 }

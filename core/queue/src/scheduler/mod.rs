@@ -34,12 +34,12 @@ use outlook::Need;
 use pass::Plan;
 use serde::{Deserialize, Serialize};
 use suspects::Suspects;
-use tepui_core::ids::{AgentId, FrameworkId, TaskId};
+use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Time, Wall};
-use tepui_core::timers::Timers;
 use tepui_core::wire::DecodeError;
+use tepui_workload::attempts::Attempts;
 use tepui_workload::{DefaultUser, Kills, Pool, SecretVersions};
 use users::Users;
 
@@ -75,8 +75,6 @@ pub struct Queue {
     /// The time of the current or the last step.
     now: Now,
     is_subscribed: bool,
-    /// The framework of the latest subscription.
-    framework_id: Option<FrameworkId>,
     next_id: SubmissionId,
     table: BTreeMap<SubmissionId, Entry>,
     /// The submissions by their owners and keys.
@@ -91,8 +89,8 @@ pub struct Queue {
     line: Line,
     cluster: Cluster,
     plan: Plan,
-    /// When the queue stops members that their agents have not stopped at their time limits.
-    limits: Timers<MemberKey>,
+    /// The tasks of running members, by their ranks. Rank 0 has the member's time limit.
+    attempts: Attempts<(MemberKey, u32)>,
     kills: Kills,
     secrets: SecretVersions,
     metrics: Metrics,
@@ -116,7 +114,6 @@ impl Queue {
             default_user: default_user.clone(),
             now,
             is_subscribed: false,
-            framework_id: None,
             next_id: 1,
             table: BTreeMap::new(),
             keys: BTreeMap::new(),
@@ -127,7 +124,7 @@ impl Queue {
             line: Line::default(),
             cluster: Cluster::default(),
             plan: Plan::default(),
-            limits: Timers::default(),
+            attempts: Attempts::default(),
             kills: Kills::default(),
             secrets: SecretVersions::default(),
             metrics: Metrics::default(),
@@ -147,8 +144,8 @@ impl Queue {
         match event {
             Event::Subscribed { framework_id, .. } => {
                 self.is_subscribed = true;
-                self.framework_id = Some(framework_id.clone());
-                self.reconcile_launches();
+                self.attempts
+                    .on_subscribed(framework_id, &mut self.step.calls);
                 self.plan.restart(now.mono);
             }
             Event::Disconnected => self.is_subscribed = false,
@@ -184,7 +181,7 @@ impl Queue {
     pub fn on_tick(&mut self, now: Now, pool: &mut Pool) {
         self.now = now;
         for _ in 0..CHORES_PER_STEP {
-            let Some(key) = self.limits.pop_due(now.mono) else {
+            let Some((key, _)) = self.attempts.pop_overdue(now.mono) else {
                 break;
             };
             self.on_overdue(key);
@@ -222,7 +219,7 @@ impl Queue {
         let deadlines = [
             (!self.garbage.is_empty()).then_some(self.now.mono),
             self.history_deadline(),
-            self.limits.next(),
+            self.attempts.deadline(),
             self.kills.deadline(),
             self.plan.deadline(),
         ];

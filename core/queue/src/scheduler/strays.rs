@@ -3,11 +3,9 @@
 //! Such tasks exist after a restore from a backup. The master would refuse a new task with the same
 //! id, or the kill that is meant for the old task would hit the new one.
 
-use super::cluster::Task;
 use super::{MemberKey, Queue, storage};
 use crate::TaskKey;
 use tepui_core::ids::TaskId;
-use tepui_core::model::{TaskState, TaskStatus};
 
 impl Queue {
     /// Makes sure that no later launch uses the id of a task that belongs to no running member.
@@ -35,14 +33,4 @@ impl Queue {
             *used = task.attempt.max(*used);
         }
     }
-}
-
-/// Whether `status` shows that another task has the id of `task`. That happens if the queue has
-/// launched it before the master reported the other one.
-pub(super) fn is_collision(task: &Task, status: &TaskStatus) -> bool {
-    let refusals = ["Task has duplicate ID", "Task reuses the ID"];
-    let is_refused = status.state == TaskState::Error
-        && refusals.iter().any(|text| status.message.starts_with(text));
-    let agent_id = status.agent_id.as_ref();
-    is_refused || agent_id.is_some_and(|agent_id| *agent_id != task.agent.id)
 }

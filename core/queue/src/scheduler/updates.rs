@@ -1,45 +1,23 @@
 //! Follows running members to their ends: status updates, dropped launches and time limits.
 
 use super::cluster::{Run, Task};
-use super::{MemberKey, Queue, between, end_of_limit, storage, strays};
+use super::{MemberKey, Queue, between, end_of_limit, storage};
 use crate::{End, Ending, MemberState, Output, TaskKey};
 use alloc::collections::BTreeMap;
 use alloc::vec;
-use alloc::vec::Vec;
+use core::ops::RangeBounds;
 use core::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::{Reason, TaskState, TaskStatus};
-use tepui_workload::{command_exit, is_undelivered, short_message, was_preempted};
+use tepui_core::model::{TaskState, TaskStatus};
+use tepui_workload::attempts::{self, DRAINED, Launch, Progress, short_message};
 
 /// How long after a member's time limit the queue kills it. Normally the agent enforces the limit.
 const KILL_MARGIN: Duration = Duration::from_secs(10);
 /// After a gang's command has succeeded, its other tasks have this long to end by themselves.
 const GANG_EXIT_TIME: Duration = Duration::from_secs(2);
-/// How many launched tasks the queue asks about when it has subscribed. The driver asks about the
-/// others later.
-const FIRST_RECONCILIATION_MAX: usize = 1_000;
 
 impl Queue {
-    /// Asks about the members that are not running yet. The master reports a lost launch only on
-    /// request, and the driver's own request may never be sent if leaders change quickly.
-    pub(super) fn reconcile_launches(&mut self) {
-        let runs = self.cluster.runs();
-        let launched = runs.filter(|(key, _)| {
-            let member = &self.table[&key.id].members[&key.index];
-            member.started.is_none()
-        });
-        let tasks: Vec<_> = launched
-            .flat_map(|(_, run)| run.tasks.values())
-            .map(|task| (task.id.clone(), Some(task.agent.id.clone())))
-            .take(FIRST_RECONCILIATION_MAX)
-            .collect();
-        // An empty list would ask about all tasks.
-        if !tasks.is_empty() {
-            self.step.call(Call::Reconcile { tasks });
-        }
-    }
-
     /// Follows the tasks of a member that was just launched, or was restored from the store.
     pub(super) fn track(&mut self, key: MemberKey, tasks: BTreeMap<u32, Task>) {
         let entry = &self.table[&key.id];
@@ -55,10 +33,28 @@ impl Queue {
         };
         let has_end = member.end.is_some();
         self.cluster.add_run(key, run);
+        self.track_tasks(key, ..);
         if has_end {
             self.kill(key, Duration::ZERO);
         } else {
             self.start_limit(key);
+        }
+    }
+
+    /// Passes what is stored about these ranks of a running member to `attempts`.
+    fn track_tasks(&mut self, key: MemberKey, ranks: impl RangeBounds<u32>) {
+        let has_started = self.table[&key.id].members[&key.index].started.is_some();
+        let run = self.cluster.run(key).expect("the member runs");
+        for (rank, task) in run.tasks.range(ranks) {
+            let launch = Launch {
+                task_id: task.id.clone(),
+                agent_id: task.agent.id.clone(),
+                framework_id: task.framework_id.clone(),
+                is_confirmed: task.has_started || (*rank == 0 && has_started),
+                is_awaited: !has_started,
+                adopts_same_id: false,
+            };
+            self.attempts.track((key, *rank), launch);
         }
     }
 
@@ -72,7 +68,8 @@ impl Queue {
         let ends = end_of_limit(started, limit);
         self.cluster.set_end(key, ends);
         let left = between(self.now.wall, ends).min(limit);
-        self.limits.set(key, self.now.mono + left + KILL_MARGIN);
+        let overdue = self.now.mono + left + KILL_MARGIN;
+        self.attempts.set_limit(&(key, 0), Some(overdue));
     }
 
     /// Returns the key of a task that belongs to a running member, and has not ended.
@@ -88,13 +85,20 @@ impl Queue {
             self.on_unknown_task(&status.task_id);
             return false;
         };
-        match status.state {
-            TaskState::Staging | TaskState::Starting | TaskState::Killing => {}
-            TaskState::Running => self.on_running(task),
+        let progress = (self.attempts).on_update(&(MemberKey::of(task), task.rank), status);
+        match progress.expect("each live task is tracked") {
+            Progress::Staging | Progress::OnAgent => {}
+            Progress::Running => self.on_running(task),
+            Progress::Unreachable => {
+                let end = self.end_now(Ending::Lost, &short_message(status));
+                self.on_end(task, Some(end));
+            }
             // The other tasks of a gang finish when its command has ended, whatever the result.
-            TaskState::Finished if task.rank > 0 => self.on_end(task, None),
-            _ => {
-                let end = self.end_of(task, status);
+            Progress::Ended(_) if task.rank > 0 && status.state == TaskState::Finished => {
+                self.on_end(task, None);
+            }
+            Progress::Ended(end) => {
+                let end = self.end_of(&status.task_id, end);
                 self.on_end(task, Some(end));
             }
         }
@@ -108,49 +112,49 @@ impl Queue {
         false
     }
 
-    /// What the last status of a live task means for its attempt.
-    fn end_of(&mut self, key: TaskKey, status: &TaskStatus) -> End {
-        let run = self.cluster.run(MemberKey::of(key));
-        let task = &run.expect("the task is live").tasks[&key.rank];
-        if strays::is_collision(task, status) {
-            // One of the two tasks may still run. The answer makes the caller kill it.
-            let tasks = vec![(task.id.clone(), None)];
-            self.step.call(Call::Reconcile { tasks });
-            let message = "A task from before a restore has the same ID";
-            return self.end_now(Ending::NotStarted, message);
-        }
-        if status.state == TaskState::Killed && status.reason == Some(Reason::AgentDraining) {
-            return self.end_now(Ending::Preempted, "The task's agent was drained");
-        }
-        let how = ending_of(status);
-        // The master gives the same answer for a task that never arrived, and for one of which it
-        // has no record any more. Only the agent's own report proves that the command never ran.
-        if how == Ending::NotStarted && status.reason != Some(Reason::MasterDisconnected) {
-            if task.framework_id.is_some() && task.framework_id != self.framework_id {
-                return self.end_now(Ending::Lost, "The task's framework was removed");
+    /// What the end of a task means for its attempt.
+    fn end_of(&mut self, task_id: &TaskId, end: attempts::End) -> End {
+        use attempts::Ending as E;
+        let how = match end.how {
+            E::IdInUse => {
+                // One of the two tasks may still run. The answer makes the caller kill it.
+                let tasks = vec![(task_id.clone(), None)];
+                self.step.call(Call::Reconcile { tasks });
+                let how = if end.may_have_run {
+                    Ending::Lost
+                } else {
+                    Ending::NotStarted
+                };
+                return self.end_now(how, "A task from before a restore has the same ID");
             }
-            let has_started = match key.rank {
-                0 => self.table[&key.id].members[&key.index].started.is_some(),
-                _ => task.has_started,
-            };
-            if has_started {
+            E::Drained => return self.end_now(Ending::Preempted, DRAINED),
+            E::Forgotten => {
                 let message = "The task has started, but the masters have no record of its end";
                 return self.end_now(Ending::Lost, message);
             }
-        }
+            E::Succeeded => Ending::Succeeded,
+            E::Failed => Ending::Failed,
+            E::TimedOut => Ending::TimedOut,
+            E::Killed => Ending::Killed,
+            E::Preempted => Ending::Preempted,
+            E::NotStarted => Ending::NotStarted,
+            E::Lost | E::FrameworkRemoved => Ending::Lost,
+        };
         End {
             at: self.now.wall,
             how,
-            exit: command_exit(status),
-            message: short_message(status),
+            exit: end.exit,
+            message: end.message,
         }
     }
 
     pub(super) fn on_dropped(&mut self, task_id: &TaskId) {
-        if let Some(task) = self.live(task_id) {
-            let end = self.end_now(Ending::NotStarted, "The launch was dropped");
-            self.on_end(task, Some(end));
-        }
+        let Some(task) = self.live(task_id) else {
+            return;
+        };
+        let end = self.attempts.on_dropped(&(MemberKey::of(task), task.rank));
+        let end = self.end_of(task_id, end.expect("each live task is tracked"));
+        self.on_end(task, Some(end));
     }
 
     pub(super) fn on_overdue(&mut self, key: MemberKey) {
@@ -161,6 +165,7 @@ impl Queue {
         if task.rank > 0 {
             if let Some(started) = self.cluster.set_started(MemberKey::of(task), task.rank) {
                 storage::put_task(&started.id, Some(started), &mut self.step);
+                self.track_tasks(MemberKey::of(task), task.rank..=task.rank);
             }
             return;
         }
@@ -172,6 +177,7 @@ impl Queue {
         self.edit(task.id, |entry, step| {
             entry.change(task.index, step, |member| member.started = Some(now));
         });
+        self.track_tasks(MemberKey::of(task), ..);
         self.start_limit(MemberKey::of(task));
     }
 
@@ -202,7 +208,7 @@ impl Queue {
         self.edit(key.id, |entry, step| {
             entry.change(key.index, step, |member| member.end = Some(end));
         });
-        self.limits.cancel(&key);
+        self.attempts.set_limit(&(key, 0), None);
         let delay = if is_success {
             GANG_EXIT_TIME
         } else {
@@ -228,6 +234,7 @@ impl Queue {
         let key = MemberKey::of(task);
         let ended = self.cluster.remove_task(key, task.rank, self.now.mono);
         let ended = ended.expect("the task was live");
+        self.attempts.forget(&(key, task.rank));
         self.users.ordered_at = self.now.wall;
         storage::put_task(&ended.id, None, &mut self.step);
         let entry = self.table.get_mut(&key.id).expect("the member runs");
@@ -271,17 +278,5 @@ impl Queue {
             (_, MemberState::Failed) => self.metrics.failed += 1,
             _ => {}
         }
-    }
-}
-
-fn ending_of(status: &TaskStatus) -> Ending {
-    match status.state {
-        TaskState::Finished => Ending::Succeeded,
-        _ if was_preempted(status) => Ending::Preempted,
-        _ if is_undelivered(status) => Ending::NotStarted,
-        _ if status.reason == Some(Reason::MaxCompletionTimeReached) => Ending::TimedOut,
-        TaskState::Killed => Ending::Killed,
-        TaskState::Failed | TaskState::Error => Ending::Failed,
-        _ => Ending::Lost,
     }
 }

@@ -371,6 +371,7 @@ impl Bench {
             data: Arc::default(),
             unreachable_at: None,
             verbatim: address.map(status_with_address).unwrap_or_default(),
+            end_cause: None,
         });
         self.event(&MasterEvent::Update { status });
     }
@@ -402,6 +403,7 @@ impl Bench {
                     data: Arc::default(),
                     unreachable_at: None,
                     verbatim: Arc::default(),
+                    end_cause: None,
                 });
                 self.event(&MasterEvent::Update { status });
             }

@@ -2,7 +2,7 @@ use super::{CheckKind, Config, Context, Effect, ExecutorDriver, Identity, Input}
 use crate::ids::{AgentId, TaskId, UpdateId};
 use crate::machine::Machine;
 use crate::message::executor::Event;
-use crate::model::{Reason, TaskInfo, TaskState, Termination};
+use crate::model::{EndCause, Reason, TaskInfo, TaskState, Termination};
 use crate::outbox::Outbox;
 use crate::rng::Rng;
 use crate::time::{Now, Time, earliest};
@@ -62,6 +62,8 @@ struct Task {
     /// Set if the task's container exceeded a resource limit. It describes that limit as the reason
     /// for the task's termination.
     termination: Option<Termination>,
+    /// The cause that the task's terminal update reports.
+    end_cause: EndCause,
     /// The last state of the task that the agent had received before this executor was resumed.
     reported: TaskState,
 }
@@ -199,6 +201,7 @@ impl CommandExecutor {
             last_update: None,
             watched: None,
             termination: None,
+            end_cause: EndCause::Other,
             ends_with_group: false,
             reported: TaskState::Staging,
         };
@@ -249,10 +252,11 @@ impl CommandExecutor {
         &mut self,
         task_id: &TaskId,
         status: Option<i32>,
+        is_signal: Option<bool>,
         message: &str,
         cx: &mut Context<'_>,
     ) {
-        let Some(task) = self.tasks.get(task_id) else {
+        let Some(task) = self.tasks.get_mut(task_id) else {
             return;
         };
         if task.phase == Phase::Ended {
@@ -267,17 +271,21 @@ impl CommandExecutor {
             let message = termination.message.clone();
             let state = termination.state();
             let reason = Some(termination.reason);
+            task.end_cause = termination.end_cause;
             self.end(task_id, state, reason, message, cx);
             return;
+        }
+        if let Some(status) = status {
+            task.end_cause = EndCause::of_process(status, is_signal);
         }
         let (state, reason, message) = match status {
             Some(status) if overdue => {
                 let reason = Some(Reason::MaxCompletionTimeReached);
-                (TaskState::Failed, reason, ended_with(status))
+                (TaskState::Failed, reason, ended_with(task, status))
             }
             Some(status) if killed => (TaskState::Killed, None, killed_with(task, status)),
-            Some(0) => (TaskState::Finished, None, ended_with(0)),
-            Some(status) => (TaskState::Failed, None, ended_with(status)),
+            Some(0) => (TaskState::Finished, None, ended_with(task, 0)),
+            Some(status) => (TaskState::Failed, None, ended_with(task, status)),
             None if killed => (TaskState::Killed, None, String::from(message)),
             None if task.phase == Phase::Running => {
                 (TaskState::Failed, None, String::from(message))
@@ -466,7 +474,8 @@ impl Machine for CommandExecutor {
                 task_id,
                 status,
                 message,
-            } => self.on_exited(task_id, *status, message, cx),
+                is_signal,
+            } => self.on_exited(task_id, *status, *is_signal, message, cx),
             Input::Limited {
                 task_id,
                 termination,

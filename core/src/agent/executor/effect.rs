@@ -44,8 +44,11 @@ pub enum Input {
         task_id: TaskId,
         /// Exit code, or 128 + signal; `None` if it is unknown or the process was never started.
         status: Option<i32>,
-        /// Details about how the process exited, written for operators.
+        /// Why `status` is `None`, written for operators.
         message: String,
+        /// Whether a `status` above 128 stands for a signal, if the driver can tell.
+        #[serde(default)]
+        is_signal: Option<bool>,
     },
     /// A task's container exceeded a limit, or its launch was interrupted. Its exit follows.
     Limited {

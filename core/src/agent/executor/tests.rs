@@ -158,6 +158,7 @@ impl Bench {
             task_id: TaskId::new(name).unwrap(),
             status,
             message: String::from("no such user"),
+            is_signal: None,
         })
     }
 
@@ -253,6 +254,28 @@ fn a_command_that_fails_says_how() {
         assert_eq!(said[0].state, TaskState::Failed);
         assert_eq!(said[0].message, message);
         assert_eq!(bench.exited("t", Some(0)), [], "terminal is final");
+    }
+}
+
+#[test]
+fn a_status_above_128_is_a_signal_unless_the_driver_knows_better() {
+    use crate::model::EndCause::{Exited, ExitedOrSignal, Signal};
+    let signalled = "Command terminated with signal Interrupt";
+    for (is_signal, cause, message) in [
+        (Some(false), Exited(130), "Command exited with status 130"),
+        (Some(true), Signal(2), signalled),
+        (None, ExitedOrSignal(130), signalled),
+    ] {
+        let mut bench = Bench::running(Mode::Single, false);
+        let said = updates(&bench.input(Input::ProcessExited {
+            task_id: TaskId::new("t").unwrap(),
+            status: Some(130),
+            message: String::new(),
+            is_signal,
+        }));
+        assert_eq!(said[0].end_cause, Some(cause));
+        assert_eq!(said[0].message, message);
+        assert_eq!(said[0].command_exit(), Some(130));
     }
 }
 

@@ -135,6 +135,7 @@ pub fn status(name: &str, state: TaskState, id: u8) -> Arc<TaskStatus> {
         data: Arc::from([]),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause: None,
     })
 }
 

@@ -4,7 +4,7 @@ use super::bench::*;
 use crate::agent::Effect;
 use crate::message::agent::{ToAgent, ToMaster};
 use crate::message::executor::Event;
-use crate::model::DrainConfig;
+use crate::model::{DrainConfig, EndCause, Reason};
 use core::time::Duration;
 
 fn drain(max_seconds: Option<u64>) -> ToAgent {
@@ -79,4 +79,13 @@ fn the_leader_is_told_once_nothing_is_left() {
     let (_, container) = bench.running(peer, "t");
     assert_eq!(empty(&bench.master(peer, drain(None))), 0);
     assert_eq!(empty(&bench.exited(&container, Some(0))), 1);
+}
+
+#[test]
+fn a_task_that_no_executor_has_received_is_reported_as_never_started() {
+    let (mut bench, peer) = Bench::registered();
+    bench.run(peer, &[command_task("t")]);
+    let status = updates(&bench.master(peer, drain(None))).remove(0).status;
+    assert_eq!(status.reason, Some(Reason::AgentDraining));
+    assert_eq!(status.end_cause, Some(EndCause::NeverStarted));
 }

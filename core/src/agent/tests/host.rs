@@ -117,6 +117,7 @@ impl World {
             task_id,
             status: Some(status),
             message: String::new(),
+            is_signal: None,
         };
         let lane = Lane::Executor(container_id.clone());
         self.put(lane, Item::Executor(exited));

@@ -9,6 +9,7 @@ mod claim;
 mod command;
 mod convert;
 mod drain;
+mod end;
 mod framework;
 mod host_services;
 mod maintenance;
@@ -28,6 +29,8 @@ pub use claim::{
 pub use command::CommandInfo;
 pub use convert::{OperationError, check_resources};
 pub use drain::{AgentMark, DrainConfig, DrainInfo, DrainState};
+pub use end::EndCause;
+pub(crate) use end::SIGNAL_NAMES;
 pub use framework::{Capabilities, FrameworkInfo};
 pub use host_services::{BalancerHost, HostAssignment, HostRef, HostServices};
 pub use maintenance::{

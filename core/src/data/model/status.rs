@@ -1,4 +1,4 @@
-use super::TaskState;
+use super::{EndCause, TaskState};
 use crate::ids::{AgentId, ExecutorId, FrameworkId, TaskId, UpdateId};
 use crate::time::Wall;
 use alloc::string::String;
@@ -131,6 +131,8 @@ pub struct Termination {
     /// exceeded the container's limits. May be empty.
     #[serde(with = "crate::wire::bytes")]
     pub details: Arc<[u8]>,
+    /// The cause that the tasks' terminal updates report.
+    pub end_cause: EndCause,
 }
 
 impl Termination {
@@ -141,6 +143,7 @@ impl Termination {
             reason,
             message: message.into(),
             details: Arc::default(),
+            end_cause: EndCause::of_reason(reason),
         }
     }
 
@@ -190,6 +193,10 @@ pub struct TaskStatus {
     /// original.
     #[serde(with = "crate::wire::bytes")]
     pub verbatim: Arc<[u8]>,
+    /// Why the task has ended; read it with [`TaskStatus::cause`]. `None` while the task lives, and
+    /// if the status comes from a framework's own executor, or through a node before version 8.
+    #[serde(default)]
+    pub end_cause: Option<EndCause>,
 }
 
 impl TaskStatus {

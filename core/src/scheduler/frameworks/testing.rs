@@ -50,6 +50,7 @@ pub(super) fn status(task_id: &TaskId, agent: &str, state: TaskState) -> Arc<Tas
         data: Arc::default(),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause: None,
     })
 }
 

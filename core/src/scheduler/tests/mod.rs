@@ -75,6 +75,7 @@ fn status(task: &str, state: TaskState, update: Option<u8>) -> Arc<TaskStatus> {
         data: Arc::default(),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause: None,
     })
 }
 

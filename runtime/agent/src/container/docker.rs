@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tepui_core::agent::ContainerLaunch;
-use tepui_core::model::{Reason, TaskInfo, Termination};
+use tepui_core::model::{EndCause, Reason, TaskInfo, Termination};
 use tepui_docker::{
     Container, End, Engine, Error, Logins, Rules, Running, Sandbox, Task, remove_pins,
 };
@@ -551,12 +551,15 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
         if over.status.is_none() {
             tracing::warn!(container_id = id, "{}", over.message);
         }
-        let limit = over
-            .out_of_memory
-            .then(|| Termination::new(Reason::ContainerLimitationMemory, over.message));
+        let exit = over.status.map(|status| EndCause::of_process(status, None));
+        let limit = over.out_of_memory.then(|| Termination {
+            end_cause: exit.unwrap_or(EndCause::Other),
+            ..Termination::new(Reason::ContainerLimitationMemory, over.message)
+        });
         // Ignore a failed send, because the executor that waits for the result may have exited.
         let _ = end.send(Some(Ended {
             status: over.status,
+            is_signal: None,
             limit,
         }));
     });

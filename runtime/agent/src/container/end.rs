@@ -38,10 +38,12 @@ pub(super) enum Watched {
 }
 
 /// How a container ended.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ended {
     /// The exit code, or 128 + signal; `None` if it is unknown.
     pub status: Option<ExitStatus>,
+    /// Whether `status` stands for a signal; `None` if that is unknown.
+    pub is_signal: Option<bool>,
     /// Set if the container exceeded a limit.
     pub limit: Option<Termination>,
 }
@@ -93,8 +95,11 @@ impl Containers {
         }
         self.pressures().forget(id);
         let limit = groups.iter().find_map(|group| group.limitation());
+        let run_dir = &self.settings().run_dir;
+        let status = status.or_else(|| run_dir.status(id));
         Ended {
-            status: status.or_else(|| self.settings().run_dir.status(id)),
+            status,
+            is_signal: status.map(|status| status > 128 && !run_dir.has_high_exit_code(id)),
             limit: limit.map(|limit| self.reason_for(id, &limit)),
         }
     }

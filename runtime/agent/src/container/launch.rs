@@ -355,7 +355,9 @@ impl Containers {
             .ended(id.as_str(), &tree, None, watched, Vec::new)
             .await;
         let message = match ended.status {
-            Some(status) if status > 128 => format!("ended by signal {}", status - 128),
+            Some(status) if ended.is_signal == Some(true) => {
+                format!("ended by signal {}", status - 128)
+            }
             Some(status) => format!("exited with status {status}"),
             None => String::from("ended; its status is not known"),
         };
@@ -365,9 +367,11 @@ impl Containers {
     /// Reports that a container could not be started.
     pub async fn failed(&self, id: &ContainerId, why: &str) {
         let message = format!("Failed to launch container: {why}");
-        let status = None;
-        let limit = interruption(why);
-        self.over(id, Some(Ended { status, limit }), &message).await;
+        let ended = Ended {
+            limit: interruption(why),
+            ..Ended::default()
+        };
+        self.over(id, Some(ended), &message).await;
     }
 
     /// Cleans up after a container whose processes have all exited, and reports the container's

@@ -461,7 +461,7 @@ impl Containers {
         };
         let ended = Ended {
             status,
-            limit: None,
+            ..Ended::default()
         };
         self.over(id, Some(ended), &message).await;
         self.remove_docker(id.as_str());

@@ -223,6 +223,13 @@ impl RunDir {
         text.trim().parse().ok()
     }
 
+    /// Whether the supervisor has marked a container's status above 128 as an exit code. The
+    /// supervisors of release 0.3.0 mark none.
+    #[must_use]
+    pub fn has_high_exit_code(&self, id: &str) -> bool {
+        fs::read(self.status_file(id)).is_ok_and(|bytes| bytes.starts_with(b"+"))
+    }
+
     /// Records that the agent has asked a container to exit. Its exit status then does not prove
     /// that it completed its work.
     pub fn mark_killed(&self, id: &str) {

@@ -37,6 +37,9 @@ use tokio::task::JoinHandle;
 /// The exit status of a process that SIGKILL has ended.
 const KILLED: i32 = 128 + 9;
 
+/// The message for a command without an exit status. The executor words the others itself.
+const UNKNOWN_EXIT: &str = "Command ended, but its exit status is not known";
+
 /// Launches a built-in executor, or a custom executor in its own container.
 pub fn launch(launch: Arc<ContainerLaunch>, containers: Containers, agent: ExecutorApi) {
     let Some(in_groups) = is_for_groups(&launch) else {
@@ -318,10 +321,16 @@ impl OwnExecutor {
     /// container has already been running.
     async fn follow(&self, task: &TaskInfo, started: Result<Running, String>, age: Duration) {
         let task_id = task.task_id.clone();
-        let (status, limit, message) = match started {
-            Err(message) => (None, interruption(&message), message),
+        let (mut ended, message) = match started {
+            Err(message) => {
+                let ended = ContainerEnd {
+                    limit: interruption(&message),
+                    ..ContainerEnd::default()
+                };
+                (ended, message)
+            }
             Ok(running) => {
-                let ended = self.until_end(task, running, age).await;
+                let mut ended = self.until_end(task, running, age).await;
                 // A supervisor that is killed writes no status file, and only its parent process
                 // gets its exit status. So if the status is unknown and this executor sent SIGKILL,
                 // report the task as killed.
@@ -330,11 +339,14 @@ impl OwnExecutor {
                     .lock()
                     .get(&task_id)
                     .is_some_and(|own| own.is_forced);
-                let status = ended.status.or(is_forced.then_some(KILLED));
-                (status, ended.limit, describe(status))
+                if ended.status.is_none() && is_forced {
+                    ended.status = Some(KILLED);
+                    ended.is_signal = Some(true);
+                }
+                (ended, String::from(UNKNOWN_EXIT))
             }
         };
-        if let Some(termination) = limit {
+        if let Some(termination) = ended.limit.take() {
             let task_id = task_id.clone();
             let limited = Input::Limited {
                 task_id,
@@ -349,8 +361,9 @@ impl OwnExecutor {
         }
         let exited = Input::ProcessExited {
             task_id,
-            status,
+            status: ended.status,
             message,
+            is_signal: ended.is_signal,
         };
         self.node.input(exited).await;
     }
@@ -386,10 +399,7 @@ impl OwnExecutor {
         let ended = ended.ok().and_then(|ended| ended.clone());
         // Report an unknown exit status if the channel closed without a result, which only happens
         // while the agent is stopping.
-        ended.unwrap_or(ContainerEnd {
-            status: None,
-            limit: None,
-        })
+        ended.unwrap_or_default()
     }
 
     fn signal(&self, task_id: &TaskId, force: bool) {
@@ -411,14 +421,6 @@ impl OwnExecutor {
             true => container.kill(),
             false => container.terminate(),
         }
-    }
-}
-
-fn describe(status: Option<i32>) -> String {
-    match status {
-        Some(status) if status > 128 => format!("terminated with signal {}", status - 128),
-        Some(status) => format!("exited with status {status}"),
-        None => String::from("Command ended, but its exit status is not known"),
     }
 }
 

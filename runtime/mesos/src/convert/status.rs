@@ -29,6 +29,7 @@ pub fn to_core(status: &v1::TaskStatus) -> Result<TaskStatus, ConvertError> {
         data: task::bytes_to_core(status.data.as_deref()),
         unreachable_at: status.unreachable_time.as_ref().map(time::wall_to_core),
         verbatim: verbatim(status),
+        end_cause: None,
     })
 }
 
@@ -49,6 +50,7 @@ pub fn plain(task_id: TaskId, agent_id: AgentId, state: TaskState, timestamp: Wa
         data: Arc::default(),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause: None,
     }
 }
 

@@ -2,8 +2,9 @@
 
 use crate::support::cluster::{Cluster, leader_of};
 use crate::support::{tepui, until};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
 /// `tepui` with the words of `line`, and then `command` after `--` unless that is empty.
@@ -79,6 +80,58 @@ fn the_failed_members_of_an_array_run_again() {
     assert!(huge.contains("and the cluster has 0"), "{huge}");
     let single = command(&cluster, "queue submit --wait", "echo out; exit 7");
     assert!(ends(single, 7).starts_with("out\n"));
+}
+
+#[test]
+fn a_drain_repeats_members_and_jobs_with_retries_but_no_one_off_command() {
+    let cluster = Cluster::start(1, 1);
+    let cron = cluster.cron(&[]);
+    until_queue(&cluster);
+    // Each script adds a line to its file. Only its first start waits to be killed.
+    let starts = |name: &str| fs::read_to_string(cluster.path(name)).unwrap_or_default();
+    let script = |name: &str| {
+        let file = cluster.path(name);
+        fs::write(&file, "").unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
+        let file = file.display();
+        format!("echo >> {file}; [ $(wc -l < {file}) -gt 1 ] || sleep 600; exit 130")
+    };
+    let job = json!({
+        "name": "job", "command": script("job"), "manual": true, "retries": 1, "retryDelay": 0,
+    });
+    cron.api.post("/scheduler/iso8601", &job).expect(204);
+    ends(command(&cluster, "run --job job --no-wait", ""), 0);
+    ends(command(&cluster, "queue submit", &script("member")), 0);
+    let mut once = command(&cluster, "run", &script("once"));
+    let once = once.stderr(Stdio::piped()).spawn().unwrap();
+    until("all three run", || {
+        (["job", "member", "once"].map(starts) == ["\n"; 3]).then_some(())
+    });
+
+    let status = cron.api.get("/scheduler/status/job").json();
+    let agent = status["runs"][0]["attempts"][0]["agentId"]
+        .as_str()
+        .unwrap();
+    let run = |line: &str, code| ends(command(&cluster, line, ""), code);
+    run(&format!("drain {agent} --yes --wait"), 0);
+    let once = once.wait_with_output().unwrap();
+    let errors = String::from_utf8_lossy(&once.stderr);
+    assert_eq!(once.status.code(), Some(143), "{errors}");
+    assert!(errors.contains("was drained"), "{errors}");
+
+    run(&format!("reactivate {agent} --yes"), 0);
+    run("queue wait 1", 130);
+    let status = cron
+        .api
+        .until("/scheduler/status/job", "it ends", |status| {
+            status["runs"] == json!([])
+        });
+    let attempts = status["lastRun"]["attempts"].as_array().unwrap();
+    let endings = Vec::from_iter(attempts.iter().map(|attempt| &attempt["ending"]));
+    assert_eq!(endings, ["preempted", "failed", "failed"], "{status}");
+    assert_eq!(attempts[2]["exit"], 130);
+    assert_eq!(attempts[2]["message"], "Command exited with status 130");
+    assert_eq!(starts("once"), "\n");
 }
 
 #[test]

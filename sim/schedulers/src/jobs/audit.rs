@@ -151,13 +151,15 @@ impl Model {
             .iter()
             .filter(|how| **how == Some(Ending::Succeeded))
             .count();
+        let is_counted = |how: &&Option<Ending>| **how != Some(Ending::Preempted);
+        let counted = endings.iter().filter(is_counted).count();
         let is_plausible = match &record.outcome {
             Outcome::Succeeded => {
                 successes == 1 && endings.last() == Some(&Some(Ending::Succeeded))
             }
             Outcome::Failed => {
                 let is_cut_short = self.kills.0 > 0 || self.was_disabled;
-                successes == 0 && (endings.len() > job.retries as usize || is_cut_short)
+                successes == 0 && (counted > job.retries as usize || is_cut_short)
             }
             Outcome::Skipped(Skipped::Disabled) => self.was_disabled && endings.is_empty(),
             Outcome::Skipped(Skipped::Cancelled) => self.kills.0 > 0 && endings.is_empty(),
@@ -168,7 +170,7 @@ impl Model {
         };
         require(is_plausible, TRUE, found)?;
         require(
-            endings.len() <= job.retries as usize + 1,
+            counted <= job.retries as usize + 1,
             "jobs.no-run-is-doubled",
             found,
         )?;
@@ -255,14 +257,18 @@ impl Model {
             return false;
         };
         let status = start.and_then(|start| start.end?.1);
+        let is_free_drain = start.is_some_and(|start| start.is_drained) && self.job.retries > 0;
         match end.how {
+            // Only drains queue these jobs again, and never after a start without retries.
+            Ending::Preempted => is_free_drain || start.is_none(),
+            Ending::Killed if is_free_drain => self.kills.0 > 0 || self.was_disabled,
             Ending::Succeeded => status == Some(0),
             Ending::TimedOut => self.least_time_limit.is_some(),
             Ending::Lost if self.job.on_lost == OnLost::Retry => true,
             Ending::Failed if end.exit.is_some() && status.is_some() => end.exit == status,
             // The answer to a reconciliation has replaced the update that had the exit status.
             Ending::Failed if end.message.ends_with("Latest task state") => false,
-            Ending::Failed | Ending::Killed | Ending::Lost | Ending::Preempted => true,
+            Ending::Failed | Ending::Killed | Ending::Lost => true,
         }
     }
 

@@ -77,7 +77,7 @@ impl Model {
         let runs = self.status(cx).map_or(&[][..], JobStatus::runs);
         let is_going = self.running > 0
             || self.previous_processes(cx).next().is_some()
-            || runs.iter().any(|run| run.failures > 0);
+            || runs.iter().any(|run| run.failures + run.preemptions > 0);
         // Catch-up runs execute one at a time, even if the job allows concurrent runs.
         let is_behind = runs.iter().any(|run| run.cause == Cause::CatchUp);
         is_going && (!self.job.concurrent || is_behind)

@@ -69,7 +69,11 @@ impl Cluster {
     /// for `agent_timeout`.
     pub(super) fn sample(&mut self, cx: &Context<'_>, agent_timeout: i64) {
         let now = cx.wall().0;
-        let usable = cx.usable_agents();
+        let mut usable = cx.usable_agents();
+        if let Some(leading) = cx.leading() {
+            // An agent gets no offers from its drain until it is reactivated.
+            usable.retain(|agent_id, _| !leading.operator_state().marks.contains_key(*agent_id));
+        }
         self.now = now;
         for (agent_id, hostname) in &usable {
             let entry = self.agents.entry(AgentId::clone(agent_id));

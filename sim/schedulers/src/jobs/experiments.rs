@@ -113,6 +113,7 @@ impl Experiment {
             data: Arc::default(),
             unreachable_at: None,
             verbatim: Arc::default(),
+            end_cause: None,
         });
         self.step(|jobs, step| jobs.on_event(now, &Event::Update { status }, step));
     }

@@ -25,6 +25,8 @@ pub(super) struct Start {
     pub(super) at: i64,
     /// When the process ended, and its exit status unless it died with its container or host.
     pub(super) end: Option<(i64, Option<i32>)>,
+    /// Whether its agent was being drained when the process ended.
+    pub(super) is_drained: bool,
 }
 
 /// A change to a job. It is resent until it is acknowledged.

@@ -58,6 +58,8 @@ pub(crate) struct Settings {
     agent_timeout: Duration,
     /// How many sequences of inputs are compared with the reference model, at the start of the run.
     sequences: u32,
+    /// Whether those sequences contain drains.
+    drains: bool,
     /// How many schedules are checked at the start of the simulation, by comparing each with a list
     /// of its expected run times.
     calendars: u32,
@@ -75,6 +77,7 @@ impl Default for Settings {
             flawless: false,
             agent_timeout: Duration::from_secs(3),
             sequences: 0,
+            drains: false,
             calendars: 0,
         }
     }
@@ -172,7 +175,7 @@ impl Owners {
             report(cx, calendars::check(&mut self.rng));
         }
         for _ in 0..std::mem::take(&mut self.settings.sequences) {
-            lockstep::run(cx, &mut self.rng);
+            lockstep::run(cx, &mut self.rng, self.settings.drains);
         }
     }
 
@@ -417,7 +420,14 @@ impl Users for Owners {
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
         let (model, due) = model_of(&mut self.models, &process.task);
         model.last_activity = cx.wall().0;
-        model.on_end(&process.task.task_id, due, cx.wall().0, status);
+        let is_drained = cx.is_draining(process.host);
+        if is_drained {
+            cx.probe(match model.job.retries {
+                0 => "jobs.drained-without-retries",
+                _ => "jobs.drained-with-retries",
+            });
+        }
+        model.on_end(&process.task.task_id, due, cx.wall().0, status, is_drained);
     }
 
     fn on_healed(&mut self, cx: &mut Context<'_>) {

@@ -90,6 +90,7 @@ impl Model {
             task_id: id.clone(),
             at: now,
             end: None,
+            is_drained: false,
         });
         result
     }
@@ -99,7 +100,9 @@ impl Model {
         let job = &self.job;
         let earlier = self.starts_of(due);
         let is_repeated = earlier.iter().any(|start| start.task_id == *id);
-        let is_extra = earlier.len() > job.retries as usize;
+        let is_free = |start: &&Start| start.is_drained && job.retries > 0;
+        let is_extra =
+            earlier.len() - earlier.iter().filter(is_free).count() > job.retries as usize;
         require(!is_repeated && !is_extra, "jobs.no-run-is-doubled", || {
             let earlier = words::starts(earlier);
             format!("{id} starts with {} retries after {earlier}", job.retries)
@@ -138,10 +141,18 @@ impl Model {
         )
     }
 
-    pub(super) fn on_end(&mut self, task_id: &TaskId, due: i64, now: i64, status: Option<i32>) {
+    pub(super) fn on_end(
+        &mut self,
+        task_id: &TaskId,
+        due: i64,
+        now: i64,
+        status: Option<i32>,
+        is_drained: bool,
+    ) {
         let mut starts = self.starts.get_mut(&due).into_iter().flatten();
         if let Some(start) = starts.find(|one| one.task_id == *task_id && one.end.is_none()) {
             start.end = Some((now, status));
+            start.is_drained = is_drained;
             self.running -= 1;
         }
     }
@@ -173,6 +184,10 @@ impl Model {
             return Ok(());
         }
         for pair in attempts.windows(2) {
+            // A drained run is queued again without a delay.
+            if (pair[0].end.as_ref()).is_some_and(|end| end.how == Ending::Preempted) {
+                continue;
+            }
             let mut starts = self.starts_of(due).iter();
             let end = starts
                 .find(|one| one.task_id == pair[0].task_id)

@@ -11,10 +11,15 @@ use core::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskInfo;
 use tepui_core::time::{Wall, doubled};
+use tepui_workload::attempts::{self, DRAINED, End, FRAMEWORK_REMOVED};
 use tepui_workload::{Agent, Placement};
 
 /// How many attempts a run keeps in its list.
 const ATTEMPTS_MAX: usize = 10;
+
+/// A drain counts as a failure once a run was drained or preempted this often. Otherwise a run that
+/// is longer than the time between two automatic drains would block its job forever.
+const REQUEUES_MAX: u32 = 20;
 
 /// The delay after the second dropped launch in a row. It doubles up to [`DROP_WAIT_MAX`].
 const DROP_WAIT_FIRST: Duration = Duration::from_millis(100);
@@ -124,17 +129,42 @@ impl Edit<'_> {
         gives_up
     }
 
-    /// Handles a task of which the master or the agent has no record. If the agent has never sent a
-    /// status for the task, the command never ran, and the launch does not count as an attempt.
-    pub(in crate::scheduler) fn on_not_delivered(&mut self, task_id: &TaskId, message: &str) {
+    /// Handles the end of a task. `at` is the time in its last status.
+    pub(in crate::scheduler) fn on_end(&mut self, task_id: &TaskId, end: End, at: Wall) {
+        use attempts::Ending as E;
+        let how = match end.how {
+            E::NotStarted => return self.on_not_started(task_id),
+            E::FrameworkRemoved => return self.on_framework_removed(task_id),
+            E::Forgotten => {
+                return self.end_attempt(task_id, self.end_now(Ending::Lost, &end.message));
+            }
+            E::Succeeded => Ending::Succeeded,
+            E::Failed | E::IdInUse => Ending::Failed,
+            E::TimedOut => Ending::TimedOut,
+            E::Killed | E::Drained => Ending::Killed,
+            E::Preempted => Ending::Preempted,
+            E::Lost => Ending::Lost,
+        };
+        let ended = AttemptEnd {
+            at,
+            how,
+            exit: end.exit,
+            message: end.message,
+        };
+        if end.how == E::Drained {
+            self.on_drained(task_id, ended, end.may_have_run);
+        } else {
+            self.on_task_end(task_id, ended);
+        }
+    }
+
+    /// Handles a launch whose command never ran. It does not count as an attempt.
+    fn on_not_started(&mut self, task_id: &TaskId) {
         let now = self.context.now;
         let Some(run) = self.run_of(task_id) else {
             return;
         };
-        if run.reached_agent {
-            let end = self.end_now(Ending::Lost, message);
-            return self.end_attempt(task_id, end);
-        }
+        run.reached_agent = false;
         run.attempts.pop();
         let wait = match run.drops {
             0 => Duration::ZERO,
@@ -154,41 +184,51 @@ impl Edit<'_> {
         self.metrics.dropped_launches += 1;
     }
 
-    /// Handles a launch that the agent gave up before the command ran. It counts as a dropped
-    /// launch.
-    pub(in crate::scheduler) fn on_not_started(&mut self, task_id: &TaskId, message: &str) {
-        if let Some(run) = self.run_of(task_id) {
-            run.reached_agent = false;
+    /// Handles a task that a drain has killed. The run is queued again without using a retry,
+    /// unless the job has no retries at all: its command must then not start twice.
+    fn on_drained(&mut self, task_id: &TaskId, mut end: AttemptEnd, may_have_run: bool) {
+        let job = Arc::clone(&self.status.job);
+        let Some(run) = self.run_of(task_id) else {
+            return;
+        };
+        if run.is_killed {
+            return self.end_attempt(task_id, end);
         }
-        self.on_not_delivered(task_id, message);
-    }
-
-    /// Whether the task was launched by a framework that has been removed since.
-    pub(in crate::scheduler) fn is_of_removed_framework(&mut self, task_id: &TaskId) -> bool {
-        let current = self.context.framework_id;
-        let launcher = self
-            .run_of(task_id)
-            .and_then(|run| run.framework_id.as_ref());
-        launcher
-            .zip(current)
-            .is_some_and(|(one, other)| one != other)
+        if let Some(status) = run.reported {
+            return self.end_as_reported(task_id, status);
+        }
+        let is_final = may_have_run && job.retries == 0;
+        let mut message = String::from(DRAINED);
+        if is_final {
+            message.push_str(", and a job without retries is not repeated");
+        }
+        if !end.message.is_empty() {
+            message = format!("{message}: {}", end.message);
+        }
+        end.message = message;
+        if is_final || job.disabled || run.preemptions >= REQUEUES_MAX {
+            return self.end_attempt(task_id, end);
+        }
+        end.how = Ending::Preempted;
+        let attempt = run.attempts.last_mut().expect("the run has a task");
+        attempt.end = Some(end);
+        requeue(run);
     }
 
     /// Handles a task whose framework was removed. The masters keep no record of it, so the command
     /// may have finished, or may still run on an agent that is cut off. Unless the job retries lost
     /// tasks, the run ends as if a user had killed it.
-    pub(in crate::scheduler) fn on_framework_removed(&mut self, task_id: &TaskId) {
+    fn on_framework_removed(&mut self, task_id: &TaskId) {
         let may_double = self.status.job.on_lost == OnLost::Retry;
         if let Some(run) = self.run_of(task_id) {
             run.is_killed |= !may_double;
         }
-        let end = self.end_now(Ending::Lost, "The task's framework was removed");
+        let end = self.end_now(Ending::Lost, FRAMEWORK_REMOVED);
         self.end_attempt(task_id, end);
     }
 
-    /// Handles the end of a task. The attempt of an asynchronous job continues until its result is
-    /// reported.
-    pub(in crate::scheduler) fn on_task_end(&mut self, task_id: &TaskId, end: AttemptEnd) {
+    /// Records how an attempt's task ended. An asynchronous job still has to report its result.
+    fn on_task_end(&mut self, task_id: &TaskId, end: AttemptEnd) {
         let is_async = self.status.job.is_async;
         let Some(run) = self.run_of(task_id) else {
             return;
@@ -311,7 +351,8 @@ impl Edit<'_> {
     }
 }
 
-/// Queues a preempted run again. It keeps its place, which depends on its scheduled time.
+/// Queues a preempted or drained run again. It keeps its place, which depends on its scheduled
+/// time.
 fn requeue(run: &mut Run) {
     let not_before = if run.cause.is_scheduled() {
         run.due

@@ -1,5 +1,6 @@
 //! Tests of the state machine alone. [`Bench`] plays the store, the master and the clock.
 
+mod drains;
 mod due_times;
 mod failures;
 mod network;
@@ -243,6 +244,7 @@ impl Bench {
             data: Arc::default(),
             unreachable_at: None,
             verbatim: Arc::default(),
+            end_cause: None,
         }
     }
 

@@ -77,6 +77,23 @@ fn ids_from_after_a_backup_are_not_used_again() {
 }
 
 #[test]
+fn a_started_member_is_not_repeated_for_a_task_with_its_id_on_another_agent() {
+    let mut world = World::new(&[1, 1]);
+    let id = world.submit(work("ann", 1, None));
+    let task_id = world.tasks_of(id)[0].clone();
+    let task = world.tasks.get_mut(&task_id).unwrap();
+    let other = if task.agent_id.as_str() == "S0" {
+        "S1"
+    } else {
+        "S0"
+    };
+    Arc::make_mut(task).agent_id = AgentId::new(other).unwrap();
+    world.report(&task_id, TaskState::Finished, None);
+    assert_eq!(ending(&world, id, 0), Some(Ending::Lost));
+    assert_eq!(world.counts(id).failed, 1);
+}
+
+#[test]
 fn a_launch_with_a_used_id_costs_no_retry() {
     let mut world = World::new(&[1]);
     let id = world.submit(work("ann", 1, None));

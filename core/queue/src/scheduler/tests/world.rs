@@ -331,6 +331,7 @@ impl World {
             data: Arc::default(),
             unreachable_at: None,
             verbatim: Arc::default(),
+            end_cause: None,
         });
         self.event(&Event::Update { status })
     }

@@ -93,6 +93,7 @@ fn report(bench: &mut Bench, task_id: &TaskId, state: TaskState, container: v1::
         data: Arc::default(),
         unreachable_at: None,
         verbatim: protobuf::encode(&message).into(),
+        end_cause: None,
     });
     bench.event(&MasterEvent::Update { status });
 }

@@ -3,7 +3,7 @@
 use super::{CommandExecutor, Phase, Task, Timer};
 use crate::agent::KillRecord;
 use crate::ids::TaskId;
-use crate::model::{TaskInfo, TaskState};
+use crate::model::{EndCause, TaskInfo, TaskState};
 use crate::time::Now;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -51,6 +51,7 @@ impl CommandExecutor {
                 last_update: None,
                 watched: None,
                 termination: None,
+                end_cause: EndCause::Other,
                 ends_with_group: false,
                 reported: resumed.reported,
             };

@@ -3,7 +3,7 @@
 use super::{CommandExecutor, Task, Watched};
 use crate::executor::Context;
 use crate::ids::{TaskId, UpdateId};
-use crate::model::{Reason, Source, TaskState, TaskStatus};
+use crate::model::{Reason, SIGNAL_NAMES, Source, TaskState, TaskStatus};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -20,8 +20,10 @@ impl CommandExecutor {
     ) {
         let update_id = UpdateId::draw(&mut self.rng);
         let (healthy, verbatim) = self.attached(task_id, state);
+        let mut end_cause = None;
         if let Some(task) = self.tasks.get_mut(task_id) {
             task.last_update = Some(update_id);
+            end_cause = state.is_terminal().then_some(task.end_cause);
         }
         let status = TaskStatus {
             task_id: task_id.clone(),
@@ -37,6 +39,7 @@ impl CommandExecutor {
             data: Arc::default(),
             unreachable_at: None,
             verbatim,
+            end_cause,
         };
         self.driver.update(cx.now, Arc::new(status), cx.fx);
     }
@@ -45,7 +48,7 @@ impl CommandExecutor {
 /// The status message for a task that was killed. It begins with the same words as in Mesos,
 /// because clients parse the exit status from it.
 pub(super) fn killed_with(task: &Task, status: i32) -> String {
-    let ended = ended_with(status);
+    let ended = ended_with(task, status);
     let watched = task.watched.as_deref();
     match watched.is_some_and(Watched::has_failed_checks) {
         true => format!("{ended}: its health check failed"),
@@ -54,21 +57,12 @@ pub(super) fn killed_with(task: &Task, status: i32) -> String {
 }
 
 /// The message for a process that has exited, in Mesos' wording.
-pub(super) fn ended_with(status: i32) -> String {
-    let signal = match status {
-        129..=192 => status - 128,
-        _ => return format!("Command exited with status {status}"),
+pub(super) fn ended_with(task: &Task, status: i32) -> String {
+    let Some(signal) = task.end_cause.likely_signal() else {
+        return format!("Command exited with status {status}");
     };
-    let name = match signal {
-        1 => "Hangup",
-        2 => "Interrupt",
-        3 => "Quit",
-        6 => "Aborted",
-        9 => "Killed",
-        11 => "Segmentation fault",
-        13 => "Broken pipe",
-        15 => "Terminated",
-        _ => return format!("Command terminated with signal {signal}"),
-    };
-    format!("Command terminated with signal {name}")
+    match SIGNAL_NAMES.iter().find(|(_, number)| *number == signal) {
+        Some((name, _)) => format!("Command terminated with signal {name}"),
+        None => format!("Command terminated with signal {signal}"),
+    }
 }

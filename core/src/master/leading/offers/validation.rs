@@ -2,6 +2,7 @@
 //! rejected launch changes nothing.
 
 use super::super::Leading;
+use crate::ids::TaskId;
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::model::{ExecutorInfo, TaskInfo, TaskState, check_resources};
 use crate::resources::{Resources, Role};
@@ -178,21 +179,31 @@ impl Leading {
         Ok(needs)
     }
 
+    /// Checks that no other task of the framework has the id.
+    pub(in super::super) fn check_id(
+        &self,
+        framework: FrameworkIndex,
+        id: &TaskId,
+    ) -> Result<(), String> {
+        let Some(known) = self.tasks.find(framework, id) else {
+            return Ok(());
+        };
+        let known = &self.tasks[known];
+        if known.agent.is_some() {
+            return Err(format!("Task has duplicate ID: {id}"));
+        }
+        // The id of a lost task may be reused. If the old task's agent returns, the old task is
+        // killed.
+        if known.state != TaskState::Lost {
+            return Err(format!("Task reuses the ID of an unreachable task: {id}"));
+        }
+        Ok(())
+    }
+
     /// Checks the task's own description, without its executor. Returns the task's resources.
     fn check_description(&self, place: Place<'_>, task: &TaskInfo) -> Result<Resources, String> {
         let host = &self.agents[place.agent];
-        let id = &task.task_id;
-        if let Some(known) = self.tasks.find(place.framework, id) {
-            let known = &self.tasks[known];
-            if known.agent.is_some() {
-                return Err(format!("Task has duplicate ID: {id}"));
-            }
-            // The id of a lost task may be reused. If the old task's agent returns, the old task is
-            // killed.
-            if known.state != TaskState::Lost {
-                return Err(format!("Task reuses the ID of an unreachable task: {id}"));
-            }
-        }
+        self.check_id(place.framework, &task.task_id)?;
         if task.agent_id != host.id {
             return Err(format!(
                 "Task uses invalid agent {} while agent {} is expected",

@@ -8,7 +8,7 @@ use super::statuses::generated_status;
 use super::task::{Kill, Refused};
 use crate::ids::{AgentId, TaskId};
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
-use crate::model::{Reason, TaskState, TaskStatus};
+use crate::model::{EndCause, Reason, TaskState, TaskStatus};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -216,8 +216,12 @@ impl Leading {
             return out.probe(Probe::ReconcileSilent);
         }
         let last = record.history.statuses().last();
-        let (reason, message) = explanation(last.filter(|last| last.state == state));
-        let status = self.status_of(out.now, task, state, reason, &message);
+        let last = last.filter(|last| last.state == state);
+        let (reason, message) = explanation(last);
+        let mut status = self.status_of(out.now, task, state, reason, &message);
+        if let Some(last) = last {
+            status.end_cause = last.end_cause;
+        }
         let told = self.send_task_status(framework, Arc::new(status), out);
         if told && state.is_terminal() && !waits {
             // The terminal status had no update id, and could not be sent while the scheduler was
@@ -274,13 +278,14 @@ impl Leading {
             let id = task_id.clone();
             let state = end.state;
             let reason = Reason::Reconciliation;
-            let message = match (&end.agent, end.was_known) {
+            let (cause, message) = match (&end.agent, end.was_known) {
                 // The leader never had a record of this task, and has answered before that the
-                // agent does not have it. Repeat the message of that answer.
-                (Some(_), false) => NOT_ON_AGENT,
-                _ => LATEST_STATE,
+                // agent does not have it. Repeat that answer.
+                (Some(_), false) => (EndCause::NotOnAgent, NOT_ON_AGENT),
+                _ => (EndCause::Other, LATEST_STATE),
             };
             let mut status = generated_status(out.now, id, state, reason, message);
+            status.end_cause = Some(cause);
             status.agent_id = agent_id.cloned();
             self.send_task_status(framework, Arc::new(status), out);
             return;
@@ -306,6 +311,9 @@ impl Leading {
         let reason = Reason::Reconciliation;
         let mut status = generated_status(out.now, task_id.clone(), state, reason, message);
         status.agent_id = agent_id.cloned();
+        if state == TaskState::Gone {
+            status.end_cause = Some(EndCause::NotOnAgent);
+        }
         if state == TaskState::Unreachable {
             status.unreachable_at = agent_id.and_then(|id| self.agents.unreachable_since(id));
             self.add_pending_query(framework, task_id, agent_id);

@@ -6,7 +6,9 @@ use super::task::Refused;
 use crate::ids::{AgentId, TaskId};
 use crate::master::arena::{FrameworkIndex, TaskIndex};
 use crate::message::scheduler::Event;
-use crate::model::{FrameworkInfo, MalformedTask, Reason, Source, TaskInfo, TaskState, TaskStatus};
+use crate::model::{
+    EndCause, FrameworkInfo, MalformedTask, Reason, Source, TaskInfo, TaskState, TaskStatus,
+};
 use crate::resources::{Resources, Role};
 use crate::time::Now;
 use alloc::string::{String, ToString};
@@ -55,6 +57,7 @@ pub(in super::super) fn generated_status(
         data: Arc::from([]),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause: state.is_over().then_some(EndCause::Other),
     }
 }
 
@@ -118,6 +121,13 @@ impl Leading {
         let state = rejection.state;
         let mut status = generated_status(out.now, id, state, rejection.reason, &rejection.message);
         status.agent_id = Some(info.agent_id.clone());
+        let is_invalid = matches!(
+            rejection.reason,
+            Reason::TaskInvalid | Reason::TaskGroupInvalid
+        );
+        if is_invalid && self.check_id(framework, &info.task_id).is_err() {
+            status.end_cause = Some(EndCause::IdInUse);
+        }
         self.send_task_status(framework, Arc::new(status), out);
         // If a task with the same id is running, reconciliation answers with the state of that
         // task, so the rejected one need not be remembered.

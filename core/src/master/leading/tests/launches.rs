@@ -156,6 +156,9 @@ fn a_task_is_refused_in_the_words_of_mesos() {
             .to_string(),
     ];
     assert_eq!(messages(&said), expected);
+    use crate::model::EndCause::{IdInUse, Other};
+    assert_eq!(told(&said)[0].end_cause, Some(IdInUse));
+    assert_eq!(told(&said)[1].end_cause, Some(Other));
     assert!(
         told(&said)
             .iter()

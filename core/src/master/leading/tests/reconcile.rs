@@ -8,7 +8,7 @@ use crate::ids::AgentId;
 use crate::master::leading::{Config, Notice, Probe};
 use crate::message::agent::ToMaster;
 use crate::message::scheduler::Call;
-use crate::model::{Reason, TaskState};
+use crate::model::{EndCause, Reason, TaskState};
 use crate::time::Wall;
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -108,6 +108,8 @@ fn a_task_that_is_gone_stays_gone_when_its_agent_becomes_unreachable() {
         "Reconciliation: Task is unknown to the agent"
     );
     assert_eq!(said[1].message, said[0].message);
+    assert_eq!(said[0].end_cause, Some(EndCause::NotOnAgent));
+    assert_eq!(said[1].end_cause, Some(EndCause::NotOnAgent));
 }
 
 /// The scheduler launched the task through an earlier leader, and the launch was lost.
@@ -315,6 +317,8 @@ fn a_new_leader_tells_how_a_command_ended_before_the_update_arrives() {
         let mut harness = harness.fail_over();
         let mut failed = status("t", &agent, TaskState::Failed, Some(2));
         failed.reason = own;
+        // An older agent sends no cause, and the scheduler must then read the message.
+        failed.end_cause = own.is_none().then_some(EndCause::Exited(42));
         failed.message = "Command exited with status 42".into();
         let id = framework.as_str();
         let mut ended = report(id, &task("t", &agent), TaskState::Failed, Some(2));
@@ -326,6 +330,7 @@ fn a_new_leader_tells_how_a_command_ended_before_the_update_arrives() {
         let answer = told(&harness.take()).remove(0);
         assert_eq!(answer.reason, own.or(Some(Reconciliation)));
         assert!(answer.message.ends_with("status 42"));
+        assert_eq!(answer.end_cause, failed.end_cause);
 
         harness.notices.clear();
         // Operators still learn of the update itself, once.

@@ -15,7 +15,7 @@ use super::offers::{Interest, answer};
 use crate::ids::{AgentId, TaskId};
 use crate::invariant::Invariant;
 use crate::message::scheduler::Call;
-use crate::model::{Filters, Offer, Reason, TaskInfo, TaskState, TaskStatus};
+use crate::model::{EndCause, Filters, Offer, Reason, TaskInfo, TaskState, TaskStatus};
 use crate::outbox::Outbox;
 use crate::scheduler::{Action, ConfigError, Event, Exit, KillCause, Logic, Notice};
 use crate::time::{Now, Time};
@@ -287,47 +287,23 @@ fn never_started() -> InstanceState {
 }
 
 /// Whether this status is a master's answer to a reconciliation, which only repeats that the task
-/// has ended. The agent's update, whose message contains the exit status, may arrive later.
+/// has ended. The agent's update, which contains the exit status, may arrive later.
 fn lacks_exit_status(status: &TaskStatus) -> bool {
     status.reason == Some(Reason::Reconciliation)
         && matches!(status.state, TaskState::Failed | TaskState::Killed)
 }
 
-/// The exit status that `tepui execute` returns for a task: 0 if the task finished. Otherwise it is
-/// the status at the end of the last update's message ("exited with status 3"), or 128 plus the
-/// signal, as in a shell ("terminated with signal Killed"), or else 1.
-#[must_use]
-pub fn exit_code(status: &TaskStatus) -> u8 {
-    if status.state == TaskState::Finished {
-        return 0;
+/// The exit status that `tepui execute` returns for a task: that of its command, or else that of
+/// its executor, or else 1. It is 0 only if the task has finished.
+fn exit_code(status: &TaskStatus) -> u8 {
+    match (status.command_exit(), status.cause()) {
+        (Some(code), _) => code,
+        (None, EndCause::ExecutorExited(code)) if !status.is_preemption() => {
+            u8::try_from(code).unwrap_or(1).max(1)
+        }
+        (None, _) => 1,
     }
-    let after = |word: &str| status.message.split(word).nth(1).map(str::trim);
-    let number = |text: &str| {
-        let digits = text.split(|c: char| !c.is_ascii_digit()).next()?;
-        digits.parse::<u8>().ok()
-    };
-    let exited = after("with status ").and_then(number);
-    let signalled = after("with signal ").and_then(|text| {
-        let signal = SIGNALS.iter().find(|(name, _)| text.starts_with(name));
-        signal.map(|(_, signal)| *signal).or_else(|| number(text))
-    });
-    exited
-        .or_else(|| signalled.map(|signal| signal.saturating_add(128)))
-        .filter(|code| *code != 0)
-        .unwrap_or(1)
 }
-
-/// Linux signals, by the names that agents use in messages.
-const SIGNALS: [(&str, u8); 8] = [
-    ("Hangup", 1),
-    ("Interrupt", 2),
-    ("Quit", 3),
-    ("Aborted", 6),
-    ("Killed", 9),
-    ("Segmentation fault", 11),
-    ("Broken pipe", 13),
-    ("Terminated", 15),
-];
 
 impl Logic for Execute {
     fn on_event(&mut self, now: Now, event: &Event, out: &mut Outbox<Action>) {

@@ -15,6 +15,20 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 use std::{fs, thread};
 
+/// How a process has ended.
+#[derive(Clone, Copy)]
+pub(super) struct Exit {
+    /// The exit code, or 128 + signal.
+    pub(super) status: u8,
+    /// Whether `status` is an exit code above 128, which looks like a signal.
+    pub(super) is_high_code: bool,
+}
+
+const FAILED: Exit = Exit {
+    status: NOT_STARTED,
+    is_high_code: false,
+};
+
 /// The signals that this process receives. They are blocked, so that none has its usual effect: a
 /// signal that arrives early waits here until the program can receive it.
 pub(super) struct Signals(SignalFd);
@@ -28,14 +42,14 @@ impl Signals {
         signals.cannot("receive signals").map(Signals)
     }
 
-    /// Waits until `child` has ended. Returns its exit code, or 128 + signal. `pass_on` is called
-    /// for each signal that is meant for the container.
+    /// Waits until `child` has ended. `pass_on` is called for each signal that is meant for the
+    /// container.
     pub(super) fn attend(
         &self,
         child: Pid,
         relay: &mut Relay,
         mut pass_on: impl FnMut(Signal),
-    ) -> u8 {
+    ) -> Exit {
         loop {
             // Reap all children that have exited. Signals are coalesced, so one SIGCHLD can stand
             // for many children.
@@ -46,7 +60,7 @@ impl Signals {
                     Ok(None) => break,
                     // This should not happen, because only this loop reaps the child. If the child
                     // is gone anyway, return instead of waiting forever.
-                    Err(_) => return NOT_STARTED,
+                    Err(_) => return FAILED,
                 }
             }
             match self.next(relay) {
@@ -65,7 +79,7 @@ impl Signals {
         program: &Running,
         stop: Signal,
         relay: &mut Relay,
-    ) -> u8 {
+    ) -> Exit {
         let mut is_stopping = false;
         let status = self.attend(program.pid, relay, |signal| {
             if signal == Signal::TERM {
@@ -175,9 +189,14 @@ pub(super) fn end_orphans() {
     }
 }
 
-fn exit_status(status: WaitStatus) -> u8 {
+fn exit_status(status: WaitStatus) -> Exit {
     let signal = status.terminating_signal().map(|signal| 128 + signal);
-    let code = status.exit_status().or(signal);
-    code.and_then(|code| u8::try_from(code).ok())
-        .unwrap_or(NOT_STARTED)
+    let code = status.exit_status();
+    match code.or(signal).map(u8::try_from) {
+        Some(Ok(status)) => Exit {
+            status,
+            is_high_code: code.is_some() && status > 128,
+        },
+        Some(Err(_)) | None => FAILED,
+    }
 }

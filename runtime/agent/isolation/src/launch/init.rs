@@ -6,6 +6,7 @@ use super::stage::{Role, Stage};
 use super::{Explain, mounts, namespaces, privileges, starter};
 use crate::spec::{ContainerSpec, Namespace};
 use rustix::process::{DumpableBehavior, Pid, Signal, set_child_subreaper, set_dumpable_behavior};
+use std::io::Write;
 use std::os::fd::OwnedFd;
 
 pub(super) const ROLE: Role = Role {
@@ -33,7 +34,12 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     // privileges.
     stage.end_with_parent()?;
     stage.release_files()?;
-    Ok(signals.attend_container(&running, stop, &mut stage.relay))
+    let exit = signals.attend_container(&running, stop, &mut stage.relay);
+    if exit.is_high_code {
+        // The exit code of this process cannot say that. The write fails if the supervisor is gone.
+        let _ = stage.line()?.write_all(&[1]);
+    }
+    Ok(exit.status)
 }
 
 /// Sets up the mounts and starts the program. Also returns the container's user namespace.

@@ -1,6 +1,7 @@
 //! The files with which a restarted agent finds a container and reads its exit status.
 
 use super::Explain;
+use super::attend::Exit;
 use crate::spec::{PidFile, Process};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::ffi::OsString;
@@ -110,11 +111,13 @@ pub(super) fn boot_id() -> Result<&'static str, String> {
     Ok(ID.get_or_init(|| id.trim().to_owned()))
 }
 
-/// Writes the exit status to a file. Only an agent that was restarted while the container ran needs
-/// it.
-pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
+/// Writes the exit status to a file. The agent needs it if it was restarted while the container
+/// ran, and to tell an exit code from a signal.
+pub(super) fn write_status(path: &Path, exit: Exit) -> io::Result<()> {
     let fresh = unfinished(path);
-    let text = format!("{status}\n");
+    // Older agents read a number with a sign too.
+    let sign = if exit.is_high_code { "+" } else { "" };
+    let text = format!("{sign}{}\n", exit.status);
     let mut options = File::options();
     // Do not truncate the file on opening: ext4 immediately flushes a file that is rewritten after
     // being truncated.
@@ -174,7 +177,11 @@ mod tests {
         let claim = file.claim().unwrap();
         claim.write(this_process().unwrap(), Some(&status)).unwrap();
         assert!(!status.exists());
-        write_status(&status, 137).unwrap();
+        let killed = Exit {
+            status: 137,
+            is_high_code: false,
+        };
+        write_status(&status, killed).unwrap();
         assert_eq!(fs::read_to_string(&status).unwrap(), "137\n");
         assert_eq!(io::read_to_string(announcement).unwrap(), "137\n");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);

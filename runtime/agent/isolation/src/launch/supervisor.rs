@@ -1,7 +1,7 @@
 //! The supervisor, which is the first stage of a container's launch. It is the container's process
 //! on the host's side.
 
-use super::attend::{Signals, end_orphans};
+use super::attend::{Exit, Signals, end_orphans};
 use super::mounts::Tree;
 use super::program::{Program, Running};
 use super::relay::Relay;
@@ -11,7 +11,7 @@ use crate::spec::{ContainerSpec, Namespaces, PidFile};
 use rustix::fs::Mode;
 use rustix::process::{Pid, Signal, getppid, kill_process, set_child_subreaper, umask};
 use std::fs::File;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
 pub(super) const ROLE: Role = Role {
@@ -37,15 +37,21 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     stage.release_files()?;
     let is_container = spec.pid_file.is_some() && spec.join.is_none();
     let relay = &mut stage.relay;
-    let status = match &child {
-        Child::Init(pid, _line) => signals.attend(*pid, relay, |signal| {
-            // The process may already have exited.
-            let _ = kill_process(*pid, signal);
-        }),
+    let exit = match &child {
+        Child::Init(pid, line) => {
+            let exit = signals.attend(*pid, relay, |signal| {
+                // The process may already have exited.
+                let _ = kill_process(*pid, signal);
+            });
+            Exit {
+                is_high_code: exit.is_high_code && has_byte(line),
+                ..exit
+            }
+        }
         Child::Program(running) if is_container => {
-            let status = signals.attend_container(running, Signal::TERM, relay);
+            let exit = signals.attend_container(running, Signal::TERM, relay);
             end_orphans();
-            status
+            exit
         }
         Child::Program(running) => {
             signals.attend(running.pid, relay, |signal| running.signal(signal))
@@ -54,9 +60,14 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     relay.finish();
     if let Some(path) = &spec.status_file {
         // If the file cannot be written, a restarted agent treats the container as killed.
-        let _ = record::write_status(path, status);
+        let _ = record::write_status(path, exit);
     }
-    Ok(status)
+    Ok(exit.status)
+}
+
+/// Whether the init has sent the byte that says that no signal has ended the program.
+fn has_byte(mut line: &UnixStream) -> bool {
+    line.set_nonblocking(true).is_ok() && line.read_exact(&mut [0]).is_ok()
 }
 
 /// Turns this process into the container's supervisor: claims the PID file, and enters the cgroups.

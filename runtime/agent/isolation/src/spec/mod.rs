@@ -35,7 +35,8 @@ pub struct ContainerSpec {
     /// starts any other process.
     pub pid_file: Option<PidFile>,
     /// The file that receives the program's exit status when the container has exited: a decimal
-    /// number, the exit code or 128 + signal. It is missing if the supervisor was killed.
+    /// number, the exit code or 128 + signal. An exit code above 128 begins with `+`. The file is
+    /// missing if the supervisor was killed.
     pub status_file: Option<PathBuf>,
     /// The file that registers the container's output for rotation. Requires `pid_file`.
     pub output_registration: Option<Registration>,

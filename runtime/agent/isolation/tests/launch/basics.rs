@@ -85,6 +85,19 @@ fn the_program_ends_by_signals_and_its_status_is_stored() {
 }
 
 #[test]
+fn the_stored_status_tells_a_high_exit_code_from_a_signal() {
+    for (script, stored) in [("exit 137", "+137\n"), ("kill -KILL $$", "137\n")] {
+        for mut spec in both(script) {
+            let directory = tempfile::tempdir().unwrap();
+            let status_file = directory.path().join("status");
+            spec.status_file = Some(status_file.clone());
+            assert_eq!(run(&spec).code, 137);
+            assert_eq!(fs::read_to_string(&status_file).unwrap(), stored);
+        }
+    }
+}
+
+#[test]
 fn a_supervisor_that_has_claimed_its_container_outlives_the_agent() {
     let directory = tempfile::tempdir().unwrap();
     let [pid_file, first, second] = ["pid", "1", "2"].map(|name| directory.path().join(name));

@@ -51,6 +51,7 @@ fn running() -> Vec<Write> {
         data: Arc::default(),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause: None,
     };
     vec![
         Write::ExecutorLaunched {

@@ -305,5 +305,6 @@ fn running(task: &TaskInfo) -> Arc<TaskStatus> {
         data: Arc::default(),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause: None,
     })
 }

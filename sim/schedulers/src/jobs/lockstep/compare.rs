@@ -67,6 +67,10 @@ fn probe(output: &Output) -> Option<&'static str> {
         Output::Disabled(_) => return Some("jobs.lockstep-disabled-by-failures"),
         _ => return None,
     };
+    let mut ends = record.attempts.iter().filter_map(|one| one.end.as_ref());
+    if ends.any(|end| end.how == Ending::Preempted) {
+        return Some("jobs.lockstep-drained");
+    }
     let end = record.attempts.last().and_then(|last| last.end.as_ref());
     Some(match (&record.outcome, end.map(|end| end.how)) {
         (Outcome::Missed(Missed::LaunchLost), _) => "jobs.lockstep-launch-lost",
@@ -111,8 +115,13 @@ fn compare_runs(model: &JobModel, status: &JobStatus) -> Result<(), Broken> {
         ];
         same(name, "the origin of a run", &origins[0], &origins[1])?;
         let states = [
-            (shown.phase, shown.failures, shown.is_killed),
-            (run.phase, run.failures, run.is_killed),
+            (
+                shown.phase,
+                shown.failures,
+                shown.preemptions,
+                shown.is_killed,
+            ),
+            (run.phase, run.failures, run.drains, run.is_killed),
         ];
         same(name, "the state of a run", &states[0], &states[1])?;
         same(name, "the attempts", &shown.attempts, &run.attempts)?;

@@ -88,8 +88,8 @@ fn request(request: Request) -> Input {
 }
 
 impl<'a> Inputs<'a> {
-    pub fn new(rng: &'a mut Rng) -> Inputs<'a> {
-        let mix = Mix::draw(rng);
+    pub fn new(rng: &'a mut Rng, has_drains: bool) -> Inputs<'a> {
+        let mix = Mix::draw(rng, has_drains);
         Inputs {
             left: mix.length,
             mix,

@@ -183,7 +183,7 @@ pub(super) struct Mix {
 }
 
 impl Mix {
-    pub fn draw(rng: &mut Rng) -> Mix {
+    pub fn draw(rng: &mut Rng, has_drains: bool) -> Mix {
         let unfocused = Focus {
             jobs: *pick(rng, &[1, 1, 2, 3, 4, 6]),
             actions: &[],
@@ -206,6 +206,9 @@ impl Mix {
                 _ => &[0, 0, 1, 1, 5],
             };
             actions.extend((0..weight * pick(rng, factors)).map(|_| action));
+        }
+        if has_drains {
+            actions.extend([Action::Update(Kind::Drained); FOCUS_WEIGHT]);
         }
         let mut features = vec![FEATURES[0]];
         let one_in = if is_calm { 8 } else { 2 };

@@ -58,11 +58,11 @@ struct Lockstep {
 }
 
 /// Runs one sequence of inputs, from an empty store until the store is empty again.
-pub(super) fn run(cx: &mut Context<'_>, rng: &mut Rng) {
+pub(super) fn run(cx: &mut Context<'_>, rng: &mut Rng, has_drains: bool) {
     if let Err(error) = Jobs::check_posts(&[definitions::extreme(rng).into()]) {
         cx.violate(PURPOSE, format!("a valid job is rejected: {error}"));
     }
-    let mut inputs = Inputs::new(rng);
+    let mut inputs = Inputs::new(rng, has_drains);
     let start = Wall(NEW_YEAR + 10 * MINUTE);
     let mut lockstep = Lockstep::new(inputs.config(), start);
     let mut given = Vec::new();

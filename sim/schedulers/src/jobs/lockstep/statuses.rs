@@ -4,7 +4,7 @@ use crate::jobs::draw::pick;
 use crate::jobs::reference::News;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::model::{Reason, Source, TaskState, TaskStatus};
+use tepui_core::model::{EndCause, Reason, Source, TaskState, TaskStatus};
 use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
 use tepui_jobs::{AttemptEnd, Ending};
@@ -22,6 +22,7 @@ pub(super) enum Kind {
     Killed,
     Lost,
     Undelivered,
+    Drained,
 }
 
 /// The template of a task status: the state, the reason, the message, and the command's exit
@@ -32,7 +33,12 @@ fn shapes(kind: Kind) -> &'static [Shape] {
     use Reason::{ExecutorTerminated, MasterDisconnected, MaxCompletionTimeReached};
     use TaskState as S;
     const ASKED: Option<Reason> = Some(Reason::Reconciliation);
+    const DRAINING: Option<Reason> = Some(Reason::AgentDraining);
     match kind {
+        Kind::Drained => &[
+            (S::Killed, DRAINING, "Terminated", Some(143)),
+            (S::Killed, DRAINING, "Not launched", None),
+        ],
         Kind::Starting => &[
             (S::Staging, ASKED, "", None),
             (S::Starting, None, "", None),
@@ -95,9 +101,19 @@ pub(super) fn draw(
         _ if reason == Some(Reason::MaxCompletionTimeReached) => News::Ended(end(Ending::TimedOut)),
         Kind::Failed => News::Ended(end(Ending::Failed)),
         Kind::Killed => News::Ended(end(Ending::Killed)),
+        Kind::Drained => News::Drained {
+            end: end(Ending::Killed),
+            is_unstarted: exit.is_none(),
+        },
         Kind::Lost => News::Ended(end(Ending::Lost)),
         Kind::Undelivered if reason == Some(Reason::MasterDisconnected) => News::NotStarted,
         Kind::Undelivered => News::NotDelivered(message.clone()),
+    };
+    // The other statuses are those of older agents and masters, whose messages have the cause.
+    let end_cause = match (kind, exit) {
+        (Kind::Drained, Some(status)) => Some(EndCause::Signal(status - 128)),
+        (Kind::Drained, None) => Some(EndCause::NeverStarted),
+        _ => None,
     };
     let status = TaskStatus {
         task_id,
@@ -113,6 +129,7 @@ pub(super) fn draw(
         data: Arc::default(),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause,
     };
     (Arc::new(status), news)
 }

@@ -10,6 +10,8 @@ use tepui_core::time::{Time, Wall};
 use tepui_jobs::{Attempt, AttemptEnd, Ending, Job, OnLost, Outcome, Output, Phase};
 
 const ATTEMPTS_LISTED: usize = 10;
+/// How often a run may be drained without using a retry.
+const FREE_DRAINS: u32 = 20;
 /// The scheduler kills a task this long after its time limit.
 const KILLED_AFTER: Duration = Duration::from_secs(2);
 /// An attempt on an unreachable agent ends this long after its time limit.
@@ -34,6 +36,11 @@ pub(in crate::jobs) enum News {
     /// The scheduler's launch call was dropped before it was sent.
     Dropped,
     Ended(AttemptEnd),
+    /// A drain has killed the task. The agent may add that no executor ever received it.
+    Drained {
+        end: AttemptEnd,
+        is_unstarted: bool,
+    },
 }
 
 /// The current attempt of a run.
@@ -89,6 +96,11 @@ impl OpenRun {
             Phase::AwaitingReport => Some(started.unwrap_or(timers.launched) + job.time_limit?),
             _ => None,
         }
+    }
+
+    /// Whether an earlier attempt of the run has ended.
+    pub(super) fn is_repeated(&self) -> bool {
+        self.failures + self.drains > 0
     }
 
     fn current(&mut self) -> (&mut Launch, &mut Attempt) {
@@ -187,13 +199,48 @@ impl JobModel {
             News::NotDelivered(message) => self.on_undelivered(index, &message, shared),
             News::NotStarted => self.repeat_launch(index, shared),
             News::Ended(end) => self.on_task_end(index, end, shared),
+            News::Drained { end, is_unstarted } => self.on_drain(index, end, is_unstarted, shared),
+        }
+    }
+
+    fn on_drain(
+        &mut self,
+        index: usize,
+        mut end: AttemptEnd,
+        is_unstarted: bool,
+        shared: &mut Shared,
+    ) {
+        let run = &mut self.runs[index];
+        let is_killed = run.is_killed;
+        let (launch, _) = run.current();
+        // The scheduler was killing the task anyway.
+        if is_killed || launch.timers.is_overdue {
+            return self.on_task_end(index, end, shared);
+        }
+        if let Some(status) = launch.report {
+            return self.end_as_reported(index, status, shared);
+        }
+        let may_repeat = self.job.retries > 0 || (is_unstarted && !launch.has_reached_agent);
+        let consequence = match may_repeat {
+            true => "",
+            false => ", and a job without retries is not repeated",
+        };
+        end.message = format!("The task's agent was drained{consequence}: {}", end.message);
+        if may_repeat && !self.job.disabled && run.drains < FREE_DRAINS {
+            end.how = Ending::Preempted;
+            run.current().1.end = Some(end);
+            run.drains += 1;
+            run.lost_launches = 0;
+            run.queue(0);
+        } else {
+            self.end_attempt(index, end, shared);
         }
     }
 
     fn on_alive(&mut self, index: usize, started: Option<Wall>, shared: &mut Shared) {
         let run = &mut self.runs[index];
         let due = run.due;
-        let is_retry = run.failures > 0;
+        let is_retry = run.is_repeated();
         let (launch, attempt) = run.current();
         if attempt.started.is_none() && started.is_some() {
             attempt.started = started;

@@ -25,6 +25,8 @@ pub(in crate::jobs) struct OpenRun {
     pub attempts: Vec<Attempt>,
     pub failures: u32,
     pub is_killed: bool,
+    /// How many attempts were drained without using a retry.
+    pub drains: u32,
     /// The current launch, or `None` while the run is queued.
     pub launch: Option<Launch>,
     /// The ids of all tasks that were launched for this run.
@@ -141,6 +143,7 @@ impl JobModel {
             phase: Phase::Queued { not_before },
             attempts: Vec::new(),
             failures: 0,
+            drains: 0,
             is_killed: false,
             launch: None,
             task_ids: Vec::new(),

@@ -137,7 +137,7 @@ impl JobModel {
 
     /// Why a scheduled time did not start although a leader was subscribed.
     fn obstacle(&self, shared: &Shared) -> Outcome {
-        let has_begun = |run: &OpenRun| run.launch.is_some() || run.failures > 0;
+        let has_begun = |run: &OpenRun| run.launch.is_some() || run.is_repeated();
         if self.runs.iter().any(|run| run.phase == Phase::Unreachable) {
             Outcome::Skipped(Skipped::Unreachable)
         } else if self.runs.iter().any(has_begun) || shared.has_unwanted_task(&self.job.name) {
@@ -153,7 +153,7 @@ impl JobModel {
     /// window.
     fn has_window_ended(&self, run: &OpenRun, now: i64) -> bool {
         let decisive = match (run.cause, self.job.catch_up) {
-            _ if run.failures > 0 => None,
+            _ if run.is_repeated() => None,
             (Cause::Schedule, CatchUp::Never) => Some(run.due.0),
             // With `CatchUp::One`, the run is dropped once the next scheduled time is missed too.
             (Cause::Schedule | Cause::CatchUp, CatchUp::One) => {
@@ -170,7 +170,7 @@ impl JobModel {
         if run.launch.is_some() || !(is_stopped || self.has_window_ended(run, shared.wall())) {
             return None;
         }
-        Some(if run.failures > 0 {
+        Some(if run.is_repeated() {
             Outcome::Failed
         } else if run.is_killed {
             Outcome::Skipped(Skipped::Cancelled)

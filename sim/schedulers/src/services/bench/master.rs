@@ -56,6 +56,7 @@ impl Bench {
             data: Arc::default(),
             unreachable_at: None,
             verbatim: Arc::default(),
+            end_cause: None,
         }
     }
 

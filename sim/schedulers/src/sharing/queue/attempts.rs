@@ -13,6 +13,7 @@ use tepui_core::model::TaskInfo;
 use tepui_core::resources::Quantities;
 use tepui_core::rng::Rng;
 use tepui_queue::{Ending, SubmissionId, TaskKey};
+use tepui_sim::node::NodeIndex;
 use tepui_sim::replicated::Process;
 
 /// Without faults, the time within which a gang is complete, or all its tasks are stopped. A task
@@ -47,6 +48,8 @@ pub(super) struct Attempt {
     /// Whether the scheduler has asked to kill a task.
     pub is_killed: bool,
     pub is_preempted: bool,
+    /// If a process has ended during a drain: its agent's node, and how often that was started.
+    drained_on: Option<(NodeIndex, u64)>,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +67,11 @@ fn key_of(task: TaskKey) -> AttemptKey {
 }
 
 impl Attempt {
+    /// Whether an agent has reported a drain as the reason for a kill. A restarted agent may not.
+    pub(super) fn is_drained(&self, cx: &Context<'_>) -> bool {
+        (self.drained_on).is_some_and(|(node, starts)| cx.starts_of(node) == starts)
+    }
+
     pub(super) fn limit_ends_at(&self) -> Option<Duration> {
         Some(self.started_at.unwrap_or(self.launched_at) + self.time_limit?)
     }
@@ -187,6 +195,10 @@ impl Attempts {
             status == Some(1) || attempt.time_limit.is_some_and(|at| lasted >= at);
         let claims = &cx.observer().claims;
         attempt.is_preempted |= claims.was_preempted(&process.framework_id, task_id);
+        if cx.is_draining(process.host) {
+            cx.probe("queue.drained");
+            attempt.drained_on = Some((process.host, cx.starts_of(process.host)));
+        }
         if attempt.script.take().is_some() {
             cx.probe("queue.gang-lost-a-task");
         }

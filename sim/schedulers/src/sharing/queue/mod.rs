@@ -366,7 +366,8 @@ impl Submitters {
                 state,
             } => {
                 let real = self.attempts.get((id, index, attempt));
-                let is_preempted = real.is_some_and(|real| real.is_preempted);
+                let is_preempted =
+                    real.is_some_and(|real| real.is_preempted || real.is_drained(cx));
                 results::check_ending(cx, how, is_preempted)?;
                 self.attempts.on_ending((id, index, attempt), how)?;
                 if how == queue::Ending::Failed {

@@ -136,6 +136,6 @@ pub(super) fn check_ending(cx: &mut Context<'_>, how: Ending, is_preempted: bool
     require(
         how != Ending::Killed || !is_preempted,
         "queue.preemption-uses-no-retry",
-        || "the master has preempted an attempt, but the queue counts it as killed".into(),
+        || "an attempt was preempted or drained, but the queue counts it as killed".into(),
     )
 }

@@ -165,5 +165,6 @@ pub(in super::super) fn status(
         data: Arc::from([]),
         unreachable_at: None,
         verbatim: Arc::default(),
+        end_cause: None,
     }
 }
