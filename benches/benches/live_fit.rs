@@ -78,7 +78,7 @@ fn read(path: &Path) -> Given {
     let body = std::fs::read(path).expect("it was just written");
     let mut pages = Pages::default();
     pages.add("state", &body).expect("it is a state");
-    pages.given().expect("it lists agents")
+    pages.state().expect("it lists agents").into()
 }
 
 /// Computes how many more tasks of this shape fit, and what keeps the next one from fitting.

@@ -119,7 +119,7 @@ impl Inputs<'_> {
         }
         let mut tasks = tasks.iter();
         let start = match (self.master, nodes.first(), cluster.first()) {
-            (Some((masters, ask)), ..) => input::read_master(masters, ask)?,
+            (Some((masters, ask)), ..) => input::read_master(masters, ask)?.into(),
             (_, Some(nodes), _) => {
                 lists(Given::default(), Some(nodes), tasks.next(), self.mapping)?
             }
@@ -236,7 +236,7 @@ fn saved(documents: &[Document]) -> Result<Given, PlanError> {
     for document in documents {
         if document.has_key(file::VERSION_KEY) {
             match file::read(&document.json()?) {
-                Ok(export) => return input::read_export(export, &Snapshot::default()),
+                Ok(export) => return Ok(input::read_export(export, &Snapshot::default())?.into()),
                 // A 0.2.0 snapshot contains the master's pages, which are read below.
                 Err(FileError::Described) => {}
                 Err(why) => return Err(PlanError::Mismatch(format!("{} {why}", document.name))),
@@ -244,7 +244,7 @@ fn saved(documents: &[Document]) -> Result<Given, PlanError> {
         }
         pages.add(&document.name, document.text().as_bytes())?;
     }
-    let mut given = pages.given()?;
-    given.note_unknown_apps();
-    Ok(given)
+    let mut state = pages.state()?;
+    state.note_unknown_apps();
+    Ok(state.into())
 }

@@ -169,7 +169,7 @@ fn nomad_counts_the_largest_phase_of_live_allocations() {
     assert_eq!(given.arrivals.len(), 2);
     assert_eq!(rules(&given, "web.g"), ["hostname:UNIQUE", "rack:LIKE:r1"]);
     assert!(given.daemons().contains("logs.g") && !given.daemons().contains("web.g"));
-    let named = given.unmodelled.sentence(given.platform).unwrap();
+    let named = given.unmodelled_sentence().unwrap();
     assert!(named.contains("'semver' on ${attr.kernel.version} (3 tasks"));
     let bare = r#"[{"Datacenter": "dc1", "SchedulingEligibility": "eligible"}]"#;
     assert!(read(&[bare]).unwrap_err().contains("nodes?resources=true"));

@@ -1,26 +1,10 @@
-//! Limits how long a search runs.
-//!
-//! A budget counts steps, not time, so that the same input gives the same answer on every host. A
-//! step is about the work of checking one machine for one task.
-//!
-//! A search must not depend on its limit: it improves its answer until [`Budget::spend`] returns
-//! false. So a search that a timeout stopped can be reproduced exactly, by setting the limit to the
-//! number of steps that it used. To keep results reproducible, threads must not share a budget:
-//! charge their steps after each parallel round has finished.
+//! Limits how long a search runs, and lets another thread watch it.
 
-use std::cell::Cell;
+pub use tepui_packing::budget::Budget;
+
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-
-/// A limit on the total number of steps that all searches for one of the planner's answers may
-/// take.
-#[derive(Debug, Default)]
-pub struct Budget {
-    limit: Cell<Option<u64>>,
-    used: Cell<u64>,
-    ended: Cell<bool>,
-    watch: Arc<Watch>,
-}
+use std::sync::{Mutex, PoisonError};
+use tepui_packing::budget::Observer;
 
 /// Lets another thread read the progress of a search, and stop it.
 #[derive(Debug, Default)]
@@ -29,60 +13,13 @@ pub struct Watch {
     progress: Mutex<String>,
 }
 
-impl Budget {
-    /// A budget with a limit of `steps`. In contrast, the default budget has no limit until
-    /// [`Budget::by_default`] sets one.
-    #[must_use]
-    pub fn of(steps: u64) -> Budget {
-        Budget {
-            limit: Cell::new(Some(steps)),
-            ..Budget::default()
-        }
+impl Observer for Watch {
+    fn is_stopped(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
     }
 
-    /// Sets the limit to `steps`, unless a limit is already set.
-    pub fn by_default(&self, steps: u64) {
-        self.limit.set(self.limit.get().or(Some(steps)));
-    }
-
-    /// Counts steps, and returns whether the search may continue. Once it returns false, it always
-    /// does.
-    #[must_use]
-    pub fn spend(&self, steps: u64) -> bool {
-        // Charge at least one step, so that each value of `used` identifies exactly one call, and a
-        // search can be reproduced up to that call.
-        let used = self.used.get().saturating_add(steps.max(1));
-        let is_over = self.limit.get().is_some_and(|limit| used > limit);
-        if self.ended.get() || is_over || self.watch.stop.load(Ordering::Relaxed) {
-            self.ended.set(true);
-            return false;
-        }
-        self.used.set(used);
-        true
-    }
-
-    /// The number of steps spent so far. A budget with this limit stops the same search at the same
-    /// point.
-    #[must_use]
-    pub fn used(&self) -> u64 {
-        self.used.get()
-    }
-
-    /// Whether [`Budget::spend`] has returned false.
-    #[must_use]
-    pub fn has_ended(&self) -> bool {
-        self.ended.get()
-    }
-
-    /// Reports what the search is doing, or its best result so far with its bound.
-    pub fn tell(&self, progress: impl Into<String>) {
-        self.watch.tell(progress);
-    }
-
-    /// A handle with which other threads can read the progress and stop the search.
-    #[must_use]
-    pub fn watch(&self) -> Arc<Watch> {
-        Arc::clone(&self.watch)
+    fn report(&self, progress: String) {
+        self.tell(progress);
     }
 }
 
@@ -108,19 +45,21 @@ impl Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::Arc;
 
     #[test]
     fn the_steps_of_a_stopped_search_end_it_at_the_same_call() {
         let steps = [5, 0, 7, 0, 100, 1];
         for stop in 0..steps.len() {
-            let timed = Budget::of(u64::MAX);
+            let watch = Arc::new(Watch::default());
+            let timed = Budget::of(u64::MAX).observed_by(watch.clone());
             timed.by_default(1);
             let granted: Vec<bool> = steps
                 .iter()
                 .enumerate()
                 .map(|(call, steps)| {
                     if call == stop {
-                        timed.watch().stop();
+                        watch.stop();
                     }
                     timed.spend(*steps)
                 })

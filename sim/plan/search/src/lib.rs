@@ -3,7 +3,8 @@
 //!
 //! Totals are misleading: a task must fit on a single machine, not into the sum of all. So
 //! everything here places tasks one by one, by a [`Policy`](tepui_core::placement::Policy), on a
-//! model of the cluster's machines.
+//! model of the cluster's machines. The model, and the searches that a running cluster needs too,
+//! are in [`tepui_packing`]. The modules here re-export them.
 //!
 //! # Map
 //!
@@ -30,4 +31,5 @@ pub mod place;
 pub mod replay;
 pub mod sharing;
 
-pub use error::{InvalidValue, PlanError};
+pub use error::PlanError;
+pub use tepui_packing::InvalidValue;

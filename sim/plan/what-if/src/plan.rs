@@ -7,7 +7,9 @@ use tepui_core::frameworks::Room;
 use tepui_core::placement::{Devices, Measure};
 use tepui_core::resources::{Resources, Role};
 use tepui_plan::PlanError;
-use tepui_plan::cluster::{Daemons, Demand, Machine, Running, Snapshot, Task, offered, roles};
+use tepui_plan::cluster::{
+    Daemons, Demand, Machine, Running, Snapshot, Task, Workload, offered, roles,
+};
 use tepui_plan::input::Platform;
 
 /// The maximum number of machines in a simulation. Larger simulations take minutes, and need
@@ -93,7 +95,7 @@ impl Plan {
             frameworks: Vec::new(),
             totals: totals.collect::<Result<_, _>>()?,
             used: Arc::default(),
-            measure: snapshot.workload().measure(),
+            measure: Workload::of(snapshot).measure(),
             daemons,
             notes: Vec::new(),
         };

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_capacity::{Capacity, Outage, Preempted, Verdict};
 use tepui_core::ids::AgentId;
-use tepui_plan::compact::balance::without_room;
+use tepui_packing::moves::balance::without_room;
 use tepui_ui::act::{Act, Preview};
 use tepui_ui::time::Moment;
 

@@ -14,11 +14,11 @@ use clap::Args;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tepui_plan::budget::Budget;
-use tepui_plan::compact::balance::balance;
-use tepui_plan::compact::moves::{Move, Terms};
-use tepui_plan::compact::room::make_room;
-use tepui_plan::compact::usual_steps;
+use tepui_packing::budget::Budget;
+use tepui_packing::moves::balance::balance;
+use tepui_packing::moves::room::make_room;
+use tepui_packing::moves::usual_steps;
+use tepui_packing::moves::{Move, Terms};
 use tepui_ui::act::Preview;
 use tepui_ui::view::FrameworkDetail;
 
@@ -123,7 +123,7 @@ fn room_for(
     let task = app.rules.instance(&role_of(session, service)?);
     // Fail if moves cannot help the app. For example, an instance whose volume already exists must
     // wait for that volume's agent, and the planner does not model this.
-    let is_own = |one: &&tepui_plan::cluster::Running| one.task.application == task.application;
+    let is_own = |one: &&tepui_packing::cluster::Running| one.task.application == task.application;
     let placed = survey.snapshot.running.iter().filter(is_own).count();
     if app.has_volumes() && placed >= app.status.instances || !app.is_modelled() {
         return Err(failed(format!(

@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::resources::Role;
 use tepui_export::Export;
-use tepui_plan::cluster::{Running, Snapshot};
-use tepui_plan::compact::moves::Terms;
-use tepui_plan::input::{AppRules, Given, Pages, read_export};
+use tepui_packing::cluster::{Running, Snapshot};
+use tepui_packing::input::{AppRules, ClusterState, Pages, read_export};
+use tepui_packing::moves::Terms;
 use tepui_services::PathId;
 use tepui_ui::schedulers::Progress;
 
@@ -84,7 +84,7 @@ pub struct Survey {
 }
 
 /// Reads the masters' export. Returns `None` if they run release 0.2.0, which has no export.
-pub fn read_masters_export(session: &mut Session<'_, '_>) -> Result<Option<Given>, Failure> {
+pub fn read_masters_export(session: &mut Session<'_, '_>) -> Result<Option<ClusterState>, Failure> {
     let body = match session.read(tepui_export::PATH, None) {
         Ok(body) => body,
         // In a secure cluster, masters of release 0.2.0 refuse requests for unknown paths instead
@@ -94,13 +94,13 @@ pub fn read_masters_export(session: &mut Session<'_, '_>) -> Result<Option<Given
     };
     let export = tepui_export::file::read(&session.parsed(&body)?);
     let export = export.map_err(|why| failed(format!("the masters' export {why}")))?;
-    let given = read_export(export, &Snapshot::default());
-    given.map(Some).map_err(|why| failed(why.to_string()))
+    let state = read_export(export, &Snapshot::default());
+    state.map(Some).map_err(|why| failed(why.to_string()))
 }
 
-fn read_cluster(session: &mut Session<'_, '_>) -> Result<Given, Failure> {
-    if let Some(given) = read_masters_export(session)? {
-        return Ok(given);
+fn read_cluster(session: &mut Session<'_, '_>) -> Result<ClusterState, Failure> {
+    if let Some(state) = read_masters_export(session)? {
+        return Ok(state);
     }
     let paths = ["/state", "/slaves", "/roles"];
     let bodies = paths
@@ -110,8 +110,8 @@ fn read_cluster(session: &mut Session<'_, '_>) -> Result<Given, Failure> {
     let mut pages = Pages::default();
     let mut each = paths.iter().zip(&bodies);
     let added = each.try_for_each(|(path, body)| pages.add(path, body));
-    let given = added.and_then(|()| pages.given());
-    given.map_err(|why| failed(why.to_string()))
+    let state = added.and_then(|()| pages.state());
+    state.map_err(|why| failed(why.to_string()))
 }
 
 /// Derives the placement rules of an app that is not in an export, and adds them to the snapshot.
@@ -138,7 +138,7 @@ impl Survey {
         session: &mut Session<'_, '_>,
         services: &mut [Service],
     ) -> Result<Survey, Failure> {
-        let Given {
+        let ClusterState {
             mut snapshot,
             export,
             ..

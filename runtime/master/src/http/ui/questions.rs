@@ -17,7 +17,7 @@ use tepui_core::master::leading::Waiting;
 use tepui_core::resources::Role;
 use tepui_core::time::Wall;
 use tepui_core::words::{by_number, counted};
-use tepui_plan::fit::explain::{fit_now, in_the_way};
+use tepui_packing::fit::explain::{fit_now, in_the_way};
 use tepui_process::access::Caller;
 use tepui_process::http::client;
 use tepui_ui::model::{Cluster, Family, Framework, FrameworkState, Task, TaskState};

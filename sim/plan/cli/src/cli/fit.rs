@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tepui_core::placement::{Dimension, Lacks};
-use tepui_plan::cluster::{Demand, ModelNames, Workload, shape_in_words};
+use tepui_plan::cluster::{Daemons, Demand, ModelNames, Workload, shape_in_words};
 use tepui_plan::fit::{self, Cause, FitResult, Headroom, explain, place_all};
 use tepui_plan::grow::{mix_left, usual_steps};
 use tepui_plan::input::{Given, Platform, Wanted};
@@ -188,7 +188,7 @@ fn show_all(
     let all = fit::headroom(&filled.snapshot, workload);
     let owners = owners(workload);
     let snapshot = &filled.snapshot;
-    let daemons = filled.snapshot.daemons();
+    let daemons = Daemons::of(&filled.snapshot, &[]);
     let policies = filling.policies(snapshot.has_gpus());
     let seeded = (&workload.measure(), filling.seed);
     let mix = match filled.pending.is_empty() {

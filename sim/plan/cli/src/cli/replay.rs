@@ -61,7 +61,7 @@ pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
     let workload = &read.workload;
     let measure = &read.measure;
     let policies = arguments.policies();
-    let watch = session.budget.watch();
+    let watch = &session.watch;
     let mut done = Vec::new();
     let places: Vec<usize> = (0..policies.len()).collect();
     // All policies must be compared on the same seeds. So when the budget is exhausted, the

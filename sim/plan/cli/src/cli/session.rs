@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -63,6 +64,8 @@ pub(super) struct Answer<'a> {
 pub(super) struct Session<'a> {
     pub(super) ask: Ask<'a>,
     pub(super) budget: Budget,
+    /// Receives the progress from threads that cannot share the budget.
+    pub(super) watch: Arc<Watch>,
     pub(super) outputs: Outputs,
     /// The thread that shows progress and enforces the time limit. It exits when the sender is
     /// dropped.
@@ -76,13 +79,17 @@ impl<'a> Session<'a> {
             Some(Limit::Steps(steps)) => (Budget::of(steps), Duration::MAX),
             Some(Limit::Time(time)) => (Budget::of(u64::MAX), time),
         };
+        let watch = Arc::new(Watch::default());
+        let budget = budget.observed_by(watch.clone());
         budget.tell("reading");
-        let (watch, (sender, done)) = (budget.watch(), channel());
+        let (sender, done) = channel();
+        let watched = Arc::clone(&watch);
         let should_continue = move |time| done.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
-        let watcher = thread::spawn(move || watch_over(&watch, time, should_continue));
+        let watcher = thread::spawn(move || watch_over(&watched, time, should_continue));
         Session {
             ask,
             budget,
+            watch,
             outputs,
             watcher: Cell::new(Some((sender, watcher))),
         }

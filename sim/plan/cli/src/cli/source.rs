@@ -281,7 +281,7 @@ impl Source {
         let seeded = (filling.load.unwrap_or(u32::MAX), filling.seed);
         let fill = |policy: Policy| {
             let start = given.snapshot.clone();
-            let (snapshot, pending) = start.filled_up(&arrivals, &order, &measure, policy, seeded);
+            let (snapshot, pending) = arrivals.placed_on(start, &order, &measure, policy, seeded);
             Filled {
                 snapshot,
                 pending,
@@ -457,7 +457,7 @@ pub(super) fn warnings(given: &Given, snapshot: &Snapshot) -> Vec<String> {
 
 /// Like [`warnings`], for a command that models preemption.
 pub(super) fn input_warnings(given: &Given, snapshot: &Snapshot) -> Vec<String> {
-    let mut warnings = Vec::from_iter(given.unmodelled.sentence(given.platform));
+    let mut warnings = Vec::from_iter(given.unmodelled_sentence());
     warnings.extend_from_slice(&given.warnings);
     warnings.extend(unmatched(&snapshot.constraints, &snapshot.machines));
     warnings.extend(given.daemons().sentence());

@@ -5,7 +5,7 @@ use super::words::{count, counted, first_of, joined, number, percent};
 use super::{Columns, Figure, Part, Report};
 use std::collections::BTreeMap;
 use tepui_core::placement::{Dimension, Policy};
-use tepui_plan::cluster::{Machine, Snapshot, Task, shape_in_words};
+use tepui_plan::cluster::{Daemons, Machine, Snapshot, Task, shape_in_words};
 use tepui_plan::compact::drain::{Drainable, Drained};
 use tepui_plan::compact::moves::Move;
 use tepui_render::{Cell, Table, Tone};
@@ -112,7 +112,7 @@ impl Emptied<'_> {
     /// Words for what still runs on a machine that has no tasks to move: nothing, or only per-host
     /// daemons.
     fn nothing(&self) -> String {
-        let daemons = self.snapshot.daemons();
+        let daemons = Daemons::of(self.snapshot, &[]);
         match daemons.is_empty() {
             true => "nothing".to_owned(),
             false => format!("only {}", daemons.in_words()),

@@ -161,7 +161,7 @@ fn an_executor_moves_with_its_task_and_other_use_stays() {
     );
     let mut pages = Pages::default();
     pages.add("state", state.as_bytes()).unwrap();
-    let given = pages.given().unwrap();
+    let given = Given::from(pages.state().unwrap());
     let running: Vec<_> = given
         .snapshot
         .running

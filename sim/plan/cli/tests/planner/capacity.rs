@@ -3,7 +3,7 @@
 use crate::clusters::{a_cluster, a_shape, machine, shape, task};
 use proptest::prelude::*;
 use tepui_core::placement::{Free, Lacks, Policy, on_machine};
-use tepui_plan::cluster::{Machine, Order, Snapshot, Workload};
+use tepui_plan::cluster::{Machine, Order, Workload};
 use tepui_plan::compact::Compaction;
 use tepui_plan::fit::{by_totals, fit_more};
 use tepui_plan::place::Placer;
@@ -49,10 +49,9 @@ fn a_filled_cluster_accounts_for_every_task() {
     let workload = Workload::new(vec![machine(0, 4000, 0, 0)], tasks, Vec::new());
     let order = Order::by_name(&workload);
     let measure = workload.measure();
-    let (snapshot, pending) =
-        Snapshot::filled(&workload, &order, &measure, Policy::FirstFit, (u32::MAX, 1));
+    let (snapshot, pending) = workload.filled(&order, &measure, Policy::FirstFit, (u32::MAX, 1));
     assert_eq!((snapshot.running.len(), pending.len()), (1, 1));
-    assert_eq!(snapshot.workload().tasks, [workload.tasks[0].clone()]);
+    assert_eq!(Workload::of(&snapshot).tasks, [workload.tasks[0].clone()]);
 }
 
 fn a_policy() -> impl Strategy<Value = Policy> {

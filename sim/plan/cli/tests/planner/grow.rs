@@ -479,7 +479,7 @@ proptest! {
         let measure = Measure::new(&cluster.classes(), models);
         let order = Order::by_name(&cluster);
         let (snapshot, pending) =
-            Snapshot::filled(&cluster, &order, &measure, policy, (u32::MAX, 1));
+            cluster.filled(&order, &measure, policy, (u32::MAX, 1));
         let headroom = Headroom { percent: headroom, shapes: Vec::new() };
         let question = Question {
             snapshot: &snapshot,

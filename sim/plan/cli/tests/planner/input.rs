@@ -304,7 +304,7 @@ pub fn pages(bodies: &[&str]) -> Given {
     for body in bodies {
         pages.add("page", body.as_bytes()).unwrap();
     }
-    pages.given().unwrap()
+    pages.state().unwrap().into()
 }
 
 fn cpus(value: f64, role: Option<&str>) -> serde_json::Value {
@@ -440,7 +440,7 @@ fn other_pages_are_refused() {
         let mut pages = Pages::default();
         match pages.add("x.json", body.as_bytes()) {
             Err(error) => error.to_string(),
-            Ok(()) => pages.given().unwrap_err().to_string(),
+            Ok(()) => pages.state().unwrap_err().to_string(),
         }
     };
     assert!(

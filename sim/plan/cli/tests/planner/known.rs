@@ -5,7 +5,7 @@ use crate::clusters::{machine, shape, task};
 use crate::input::{file, fit_more, pages};
 use serde_json::{Value, json};
 use tepui_core::placement::Policy;
-use tepui_plan::cluster::{Order, Snapshot, Workload};
+use tepui_plan::cluster::{Order, Workload};
 use tepui_plan::compact::Compaction;
 use tepui_plan::fit::headroom;
 use tepui_plan::input::read_order;
@@ -43,8 +43,7 @@ fn each_shape_has_its_headroom_and_the_most_common_is_first() {
     let workload = workload(4, &[3, 3, 3, 2]);
     let order = Order::by_name(&workload);
     let measure = workload.measure();
-    let (filled, _) =
-        Snapshot::filled(&workload, &order, &measure, Policy::FirstFit, (u32::MAX, 1));
+    let (filled, _) = workload.filled(&order, &measure, Policy::FirstFit, (u32::MAX, 1));
     let found: Vec<_> = headroom(&filled, &workload)
         .iter()
         .map(|room| (room.count, room.fit_more, room.by_totals))

@@ -13,7 +13,7 @@ use tepui_plan::cluster::{Snapshot, Workload};
 use tepui_plan::compact::Compaction;
 use tepui_plan::compact::defragment::{Goal, Limits, defragment};
 use tepui_plan::compact::drain::drain;
-use tepui_plan::compact::moves::{CostBy, Exempt, Terms};
+use tepui_plan::compact::moves::{CostBy, Exempt};
 use tepui_plan::fit;
 use tepui_plan::input::{Mapping, read, read_order};
 use tepui_plan::replay::replay;
@@ -114,7 +114,7 @@ fn as_much_fits_as_expected() {
         let number = |name: &str| row[name].parse::<i64>().unwrap();
         let load = number("load") as u32;
         let all = filled.entry((policy, load)).or_insert_with(|| {
-            let (filled, _) = Snapshot::filled(&workload, &order, &measure, policy, (load, 1));
+            let (filled, _) = workload.filled(&order, &measure, policy, (load, 1));
             fit::headroom(&filled, &workload)
         });
         let found = all
@@ -264,9 +264,8 @@ fn what_is_given_up_and_moved_is_no_less_than_it_was() {
     let workload = workload(&directory, "default", "gpu");
     let measure = workload.measure();
     let order = read_order(&directory.join("orders/default_seed42.json"), &workload).unwrap();
-    let filled = |policy, load| Snapshot::filled(&workload, &order, &measure, policy, (load, 1)).0;
-    let terms =
-        |snapshot: &Snapshot| Terms::new(snapshot, &Exempt::default(), CostBy::Tasks).unwrap();
+    let filled = |policy, load| workload.filled(&order, &measure, policy, (load, 1)).0;
+    let terms = |snapshot: &Snapshot| Exempt::default().terms(snapshot, CostBy::Tasks).unwrap();
     let snapshot = filled(Policy::FirstFit, 60);
     let drained = drain(&snapshot, &terms(&snapshot), &measure, Policy::FirstFit, 1);
     let stay = workload.machines.len() - drained.freed.machines;

@@ -11,7 +11,7 @@ use tepui_core::placement::{Devices, Free, Policy, Shape};
 use tepui_core::rng::SplitMix64;
 use tepui_plan::cluster::{Constraint, Machine, Running, Snapshot, Task, Workload};
 use tepui_plan::compact::drain::{Drained, drain};
-use tepui_plan::compact::moves::{CostBy, Exempt, Terms, carry_out};
+use tepui_plan::compact::moves::{CostBy, Exempt, carry_out};
 use tepui_plan::fit::stranded::{COUNT, of_cluster};
 
 /// The size of a machine or a task: its number of cpus and its memory in GiB.
@@ -46,8 +46,8 @@ fn snapshot(machines: &[Size], tasks: &[(Size, usize, bool)]) -> Snapshot {
 }
 
 fn drained(snapshot: &Snapshot) -> Drained {
-    let terms = Terms::new(snapshot, &Exempt::default(), CostBy::Tasks).unwrap();
-    let measure = snapshot.workload().measure();
+    let terms = Exempt::default().terms(snapshot, CostBy::Tasks).unwrap();
+    let measure = Workload::of(snapshot).measure();
     let drained = drain(snapshot, &terms, &measure, Policy::FirstFit, 1);
     let after = carry_out(snapshot, &drained.moves).unwrap();
     let left: BTreeSet<usize> = after

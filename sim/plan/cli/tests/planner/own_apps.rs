@@ -26,7 +26,7 @@ fn says(export: &Export, command: &str, status: u8, text: &str) {
 }
 
 fn given(export: Export) -> Given {
-    read_export(export, &Snapshot::default()).unwrap()
+    read_export(export, &Snapshot::default()).unwrap().into()
 }
 
 #[test]

@@ -6,9 +6,9 @@ use crate::clusters::{machine, shape, task};
 use crate::pages::ask;
 use std::sync::Arc;
 use tepui_core::placement::Policy;
-use tepui_plan::cluster::{Machine, Running, Snapshot, Task};
+use tepui_plan::cluster::{Machine, Running, Snapshot, Task, Workload};
 use tepui_plan::compact::drain::{Drained, drain};
-use tepui_plan::compact::moves::{CostBy, Exempt, Terms};
+use tepui_plan::compact::moves::{CostBy, Exempt};
 
 fn says(name: &str, cluster: &str, command: &str, status: u8, texts: &[&str]) -> String {
     let (found, page) = ask(name, &[("c.yaml", cluster)], command);
@@ -127,8 +127,8 @@ fn drained(tasks: &[(usize, i64, i64, bool)], exempt: &[&str]) -> Drained {
         machines: exempt.iter().map(|name| (*name).to_owned()).collect(),
         ..Exempt::default()
     };
-    let terms = Terms::new(&snapshot, &exempt, CostBy::Tasks).unwrap();
-    let measure = snapshot.workload().measure();
+    let terms = exempt.terms(&snapshot, CostBy::Tasks).unwrap();
+    let measure = Workload::of(&snapshot).measure();
     drain(&snapshot, &terms, &measure, Policy::FirstFit, 1)
 }
 

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use tepui_core::placement::Policy;
+use tepui_plan::cluster::Workload;
 use tepui_plan::compact::drain::drain;
-use tepui_plan::compact::moves::{CostBy, Exempt, Terms, carry_out};
+use tepui_plan::compact::moves::{CostBy, Exempt, carry_out};
 use tepui_plan_cli::yaml::parse_cluster;
 
 /// A cluster in which two instances run in each of four racks. The first rack has the most
@@ -24,8 +25,8 @@ fn a_drained_machine_leaves_groups_even() {
     let snapshot = parse_cluster("c.yaml", SPREAD, Policy::FirstFit)
         .unwrap()
         .snapshot;
-    let terms = Terms::new(&snapshot, &Exempt::default(), CostBy::Tasks).unwrap();
-    let measure = snapshot.workload().measure();
+    let terms = Exempt::default().terms(&snapshot, CostBy::Tasks).unwrap();
+    let measure = Workload::of(&snapshot).measure();
     for policy in [Policy::FirstFit, Policy::BestFit, Policy::WorstFit] {
         let drained = drain(&snapshot, &terms, &measure, policy, 1);
         assert!(!drained.moves.is_empty(), "{policy}");

@@ -44,7 +44,7 @@ fn cluster(pods: &[Value]) -> Given {
 fn allowed(mut spec: Value) -> String {
     spec["nodeName"] = json!("a1");
     let given = cluster(&[pod("ReplicaSet", "web", &spec)]);
-    assert_eq!(given.unmodelled.sentence(given.platform), None);
+    assert_eq!(given.unmodelled_sentence(), None);
     let snapshot = &given.snapshot;
     let rules = given.snapshot.rules();
     let tenant = rules.tenant(&tepui_plan::cluster::Demand::of(&snapshot.running[0].task));
@@ -140,7 +140,7 @@ fn a_pod_stays_where_its_bound_volume_is() {
                 "spec": spec, "status": { "phase": phase } })
     };
     let mut spec = json!({ "volumes": [{ "persistentVolumeClaim": { "claimName": "data" } }] });
-    let named = |given: Given| given.unmodelled.sentence(given.platform).unwrap();
+    let named = |given: Given| given.unmodelled_sentence().unwrap();
     assert!(named(cluster(&[pod("Job", "db", &spec)])).contains("volumes of pending pods"));
     spec["nodeName"] = json!("a1");
     let db = pod("StatefulSet", "db", &spec);
@@ -173,7 +173,7 @@ fn finished_pods_are_left_out_and_other_rules_are_named() {
     ]);
     assert_eq!((given.snapshot.running.len(), given.arrivals.len()), (1, 1));
     assert!(given.daemons().contains("n/logs"));
-    let sentence = given.unmodelled.sentence(given.platform).unwrap();
+    let sentence = given.unmodelled_sentence().unwrap();
     assert_eq!(sentence, "Not modelled: pod affinity (1 pod of n/near).");
 }
 

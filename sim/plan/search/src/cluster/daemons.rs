@@ -4,11 +4,7 @@
 //! switched off or lost, and they do not grow with the demand. Each new machine runs one of each,
 //! which takes its resources there.
 
-use super::constraints::{Constraint, per_host};
-use super::machine::Machine;
-use super::snapshot::{Running, Snapshot};
-use super::task::Task;
-use super::unmatched::some_of;
+use super::{Constraint, Machine, Running, Snapshot, Task, can_run, per_host, some_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::placement::Shape;
@@ -212,9 +208,4 @@ impl Daemon {
 /// Whether the input states that the application with these constraints is a daemon.
 fn is_stated(constraints: &[Constraint]) -> bool {
     constraints.iter().any(|one| one.is_daemon == Some(true))
-}
-
-/// Whether a machine could run one instance if it were empty.
-pub(crate) fn can_run(machine: &Machine, shape: &Shape, constraints: &[Constraint]) -> bool {
-    machine.free().fits(shape) && constraints.iter().all(|one| one.admits(machine))
 }

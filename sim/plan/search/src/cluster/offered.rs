@@ -5,8 +5,7 @@
 //! quota. In addition, the range resource [`SLOTS`] tracks how much of each individual GPU is free:
 //! each GPU has 1000 numbers, one for each thousandth. Ranges count neither in shares nor in quota.
 
-use super::machine::Machine;
-use super::roles;
+use super::{Machine, roles};
 use crate::PlanError;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,12 +1,8 @@
 //! Finds constraints on attributes that no machine has: their names may be misspelt.
 
-use super::constraints::Constraint;
-use super::machine::{Machine, attribute_names};
+use super::{Constraint, Machine, attribute_names, some_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The maximum number of names that are listed in one sentence.
-const NAMED_MAX: usize = 4;
 
 /// One sentence for each attribute that constraints name, but no machine has.
 #[must_use]
@@ -34,14 +30,4 @@ pub fn unmatched(
         )
     };
     applications.into_iter().map(sentence).collect()
-}
-
-/// Formats a list of names for a message: the first few, followed by the number of those left out.
-#[must_use]
-pub fn some_of(names: &[&str]) -> String {
-    let shown = names[..names.len().min(NAMED_MAX)].join(", ");
-    match names.len().saturating_sub(NAMED_MAX) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
-    }
 }

@@ -1,13 +1,8 @@
 //! The machines and tasks of an input, and the order in which they are processed.
 
-use super::constraints::Constraint;
-use super::daemons::Daemons;
-use super::machine::Machine;
 use super::roles::Roles;
-use super::rules::Demand;
-use super::task::Task;
+use super::{Constraint, Daemons, Demand, Machine, Snapshot, Task};
 use crate::PlanError;
-use crate::lists::numbered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::placement::{Class, Free, Measure, Models, Shape, typical};
@@ -54,26 +49,7 @@ impl Workload {
     ) -> Workload {
         machines.sort_by(|left, right| left.name.cmp(&right.name));
         tasks.sort_by(|left, right| left.name.cmp(&right.name));
-        let only = |text: &Arc<str>, decides: bool| match decides {
-            true => Arc::clone(text),
-            false => Arc::default(),
-        };
-        let is_limited = roles.0.values().any(|set| !set.limits.is_empty());
-        let roles_decide = is_limited || machines.iter().any(|m| !m.reserved.is_empty());
-        let demand = |task: &Task| Demand {
-            shape: task.shape,
-            role: only(&task.role, roles_decide),
-            application: only(
-                &task.application,
-                constraints.contains_key(&task.application),
-            ),
-        };
-        let runs = Vec::from_iter(tasks.chunk_by(Task::has_demand_of));
-        let (demands, numbers) = numbered(runs.iter().map(|alike| demand(&alike[0])));
-        let mut shape_of = Vec::with_capacity(tasks.len());
-        for (alike, number) in runs.into_iter().zip(numbers) {
-            shape_of.extend(std::iter::repeat_n(number, alike.len()));
-        }
+        let (demands, shape_of) = Demand::kinds(&tasks, &machines, &roles, &constraints);
         Workload {
             machines,
             tasks,
@@ -84,6 +60,19 @@ impl Workload {
             roles,
             constraints,
         }
+    }
+
+    /// A workload with the machines of a cluster, and with its running tasks as arrivals. The `n`th
+    /// task is that of the `n`th entry of [`Snapshot::running`].
+    #[must_use]
+    pub fn of(snapshot: &Snapshot) -> Workload {
+        Workload::ruled(
+            snapshot.machines.clone(),
+            snapshot.tasks().cloned().collect(),
+            snapshot.models.clone(),
+            snapshot.roles.clone(),
+            snapshot.constraints.clone(),
+        )
     }
 
     /// The names of GPU models as the input lists them, `A|B`; empty for any model.

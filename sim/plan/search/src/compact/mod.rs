@@ -2,16 +2,16 @@
 //! Borg", EuroSys 2015, 5.1). Machines are removed at random until the workload does not fit any
 //! more. This is repeated with several seeds.
 
-pub mod balance;
-mod board;
 pub mod defragment;
 pub mod drain;
 pub mod moves;
-pub mod room;
 pub mod spread;
 
+use tepui_packing::moves::board;
+pub use tepui_packing::moves::{balance, room, usual_steps};
+
 use crate::budget::Budget;
-use crate::cluster::{Daemons, Machine, Order, Running, Snapshot, Workload};
+use crate::cluster::{Daemons, Machine, Order, Running, Workload};
 use crate::cluster::{arrivals_up_to_load, per_host};
 use crate::lists::tally;
 use crate::parallel::in_parallel;
@@ -25,12 +25,6 @@ use tepui_core::rng::SplitMix64;
 /// A set of machines counts as enough if at most this many tasks per thousand remain unplaced on
 /// it.
 const PENDING_PER_MILLE: usize = 2;
-
-/// The default budget of a search for moves: about 1 s up to 500 machines, and 10 s from 2,500 on.
-#[must_use]
-pub fn usual_steps(snapshot: &Snapshot) -> u64 {
-    200_000 * snapshot.machines.len().clamp(500, 2500) as u64
-}
 
 /// Which placement constraints compaction ignores, so that a few applications do not determine how
 /// many machines are needed.

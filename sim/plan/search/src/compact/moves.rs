@@ -1,61 +1,13 @@
 //! Moves of tasks: which tasks may be moved, what that costs, and whether a list of moves can be
 //! carried out in order.
 
+pub use tepui_packing::moves::{Move, Terms};
+
 use crate::PlanError;
-use crate::cluster::{Demand, Running, Snapshot, Task, roles};
+use crate::cluster::{Daemons, Snapshot, Task, roles};
 use crate::fit::Occupied;
-use crate::place::Placement;
 use std::collections::BTreeSet;
-use tepui_core::placement::Devices;
 use thiserror::Error;
-
-/// The move of one task from one machine to another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Move {
-    /// The task's index in [`Snapshot::running`].
-    pub task: usize,
-    /// The machine that the task leaves, as an index into [`Snapshot::machines`].
-    pub from: usize,
-    /// The machine to which the task goes, as an index into [`Snapshot::machines`].
-    pub to: usize,
-    /// The GPUs that the task uses on the new machine.
-    pub devices: Devices,
-}
-
-impl Move {
-    pub(crate) fn new(task: usize, from: usize, at: Placement) -> Move {
-        Move {
-            task,
-            from,
-            to: at.place,
-            devices: at.devices,
-        }
-    }
-
-    /// Carries out the move if all rules allow the task on the new machine while it still runs on
-    /// the old one. Returns whether the move was made.
-    pub(crate) fn make(&self, running: &Running, Occupied { free, rules }: &mut Occupied) -> bool {
-        if self.to == self.from {
-            return false;
-        }
-        let Some(there) = free.get_mut(self.to) else {
-            return false;
-        };
-        let tenant = rules.tenant(&Demand::of(&running.task));
-        let shape = tenant.shape();
-        let enough = |device: usize| there.devices().get(device) >= Some(&shape.gpu_milli);
-        let mut named = (0..u32::BITS as usize).filter(|bit| self.devices.0 >> bit & 1 == 1);
-        let asked = self.devices.0.count_ones() == shape.gpus;
-        if !asked || !rules.allows(self.to, there, &tenant) || !named.all(enough) {
-            return false;
-        }
-        there.take(shape, self.devices);
-        rules.add(self.to, &tenant);
-        free[self.from].give_back(shape, running.devices);
-        rules.remove(self.from, &tenant);
-        true
-    }
-}
 
 /// Why a list of moves cannot be carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -115,28 +67,12 @@ pub struct Exempt {
     pub machines: Vec<String>,
 }
 
-/// Which tasks may be moved, and what that costs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Terms {
-    /// Whether each running task may be moved.
-    pub movable: Vec<bool>,
-    /// Whether each machine accepts tasks.
-    pub open: Vec<bool>,
-    /// Whether the user excluded each machine from moves; see [`Exempt::machines`].
-    pub exempt: Vec<bool>,
-    /// The cost of moving each running task, at least 1.
-    pub cost: Vec<i64>,
-    /// Whether each running task belongs to a per-host daemon. Such a task is not moved: it ends
-    /// when its machine is switched off.
-    pub ends: Vec<bool>,
-}
-
-impl Terms {
+impl Exempt {
     /// Computes for each running task whether it may be moved, and what moving it costs.
     ///
     /// # Errors
     /// If an exempt application, role or machine does not exist: its name may be misspelt.
-    pub fn new(snapshot: &Snapshot, exempt: &Exempt, by: CostBy) -> Result<Terms, PlanError> {
+    pub fn terms(&self, snapshot: &Snapshot, by: CostBy) -> Result<Terms, PlanError> {
         let known = |what: &str, wanted: &[String], there: BTreeSet<&str>| match wanted
             .iter()
             .find(|name| !there.contains(name.as_str()))
@@ -155,18 +91,18 @@ impl Terms {
         };
         let distinct = || snapshot.alike().map(|alike| &alike[0].task);
         let applications = distinct().map(|task| &*task.application);
-        known("application", &exempt.applications, applications.collect())?;
+        known("application", &self.applications, applications.collect())?;
         let named = distinct().map(|task| roles::named(&task.role));
-        known("role", &exempt.roles, named.collect())?;
+        known("role", &self.roles, named.collect())?;
         let machines = snapshot
             .machines
             .iter()
             .map(|machine| machine.name.as_str());
-        known("agent", &exempt.machines, machines.collect())?;
+        known("agent", &self.machines, machines.collect())?;
         let holds = |list: &[String], name: &str| list.iter().any(|one| one == name);
         let machines = snapshot.machines.iter();
         let left_alone: Vec<bool> = machines
-            .map(|machine| holds(&exempt.machines, &machine.name))
+            .map(|machine| holds(&self.machines, &machine.name))
             .collect();
         let takes = snapshot
             .machines
@@ -176,15 +112,15 @@ impl Terms {
         let movable = snapshot.running.iter().map(|running| {
             !running.pinned
                 && !left_alone[running.machine]
-                && !holds(&exempt.applications, &running.task.application)
-                && !holds(&exempt.roles, roles::named(&running.task.role))
+                && !holds(&self.applications, &running.task.application)
+                && !holds(&self.roles, roles::named(&running.task.role))
         });
         let cost = snapshot.tasks().map(|task| match by {
             CostBy::Tasks => 1,
             CostBy::Memory => task.shape.memory_mib.max(1),
             CostBy::Given => task.cost.max(1),
         });
-        let daemons = snapshot.daemons();
+        let daemons = Daemons::of(snapshot, &[]);
         let ends = |task: &Task| daemons.contains(&task.application);
         Ok(Terms {
             ends: snapshot.tasks().map(ends).collect(),
@@ -193,12 +129,6 @@ impl Terms {
             open: takes.collect(),
             exempt: left_alone,
         })
-    }
-
-    /// The total cost of these moves: the sum of the costs of the tasks that they move.
-    #[must_use]
-    pub fn cost_of(&self, moves: &[Move]) -> i64 {
-        moves.iter().map(|step| self.cost[step.task]).sum()
     }
 }
 

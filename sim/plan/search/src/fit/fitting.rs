@@ -7,10 +7,10 @@
 //! Under a constraint such as `zone:GROUP_BY`, one instance affects what fits on all machines. Such
 //! applications share a result only if they have equally many instances in each zone.
 
-use super::occupied::{Cause, Fits, Occupied};
 use crate::cluster::{Demand, Spread, SpreadKey, Tenant};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use tepui_packing::fit::{Cause, Fits, Occupied};
 
 /// Results that depend on an application's instances are no longer cached once the cache has this
 /// many entries. Each takes memory for every machine, and may never be used again.

@@ -1,15 +1,13 @@
 //! How many more tasks fit, how many would fit if all free resources were on one machine, and why
 //! no more fit.
 
-mod counted;
 pub mod explain;
 mod fitting;
-mod occupied;
 mod release;
 pub mod stranded;
 
-pub use occupied::{Cause, Occupied, Shortfall, WhyNot, by_totals, fit_more};
-pub use release::{FitResult, demands, place_all};
+pub use release::{FitResult, place_all};
+pub use tepui_packing::fit::{Cause, Occupied, Shortfall, WhyNot, by_totals, demands, fit_more};
 
 use crate::cluster::{Demand, Snapshot, Workload};
 use fitting::Fitter;

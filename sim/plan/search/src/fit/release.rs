@@ -1,9 +1,9 @@
 //! Checks whether the tasks of several applications fit at the same time.
 
-use super::occupied::{Cause, Occupied, WhyNot};
+use super::{Cause, Occupied, WhyNot, demands};
 use crate::InvalidValue;
 use crate::budget::Budget;
-use crate::cluster::{Demand, ModelNames, Snapshot, Tenant};
+use crate::cluster::{ModelNames, Snapshot, Tenant};
 use crate::input::Wanted;
 use crate::lists::total;
 use crate::place::failed_first;
@@ -47,34 +47,6 @@ impl FitResult {
     pub fn fits(&self) -> bool {
         self.fit >= self.wanted.count.unwrap_or(1)
     }
-}
-
-/// The demand of each entry of the user's list. Adds the constraints of the entries to the
-/// snapshot. Tasks without a role get `role`.
-pub fn demands(
-    snapshot: &mut Snapshot,
-    wanted: &[Wanted],
-    role: &str,
-    models: &mut ModelNames,
-) -> Result<Vec<Demand>, InvalidValue> {
-    let mut demands = Vec::new();
-    for (number, wanted) in wanted.iter().enumerate() {
-        let mut demand = wanted.demand(models, role)?;
-        if !wanted.constraints.is_empty() {
-            if demand.application.is_empty() {
-                demand.application = Arc::from(format!("shape {}", number + 1));
-            }
-            let name = Arc::clone(&demand.application);
-            let known = snapshot.constraints.entry(name);
-            let known = known.or_insert_with(|| wanted.constraints.clone());
-            if *known != wanted.constraints {
-                let application = demand.application.to_string();
-                return Err(InvalidValue::ConflictingConstraints(application));
-            }
-        }
-        demands.push(demand);
-    }
-    Ok(demands)
 }
 
 /// Places all requested tasks with a count on a cluster, in the given order. If not all of them

@@ -12,7 +12,6 @@
 
 use super::asks_for_nothing;
 use super::fitting::{Fitter, Fitting};
-use super::occupied::{Cause, Fits, Occupied, on_full_machine};
 use crate::cluster::{Demand, Rules, Snapshot, Tenant, Workload};
 use crate::lists::{evenly, numbered, tally};
 use crate::parallel::in_parallel;
@@ -21,6 +20,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::placement::{Amounts, Free, Shape};
+use tepui_packing::fit::{Cause, Fits, Occupied, on_full_machine};
 
 /// The resources' names. All lists of amounts have this order. The units are thousandths of a cpu
 /// or GPU, MiB, and whole ports.

@@ -1,11 +1,11 @@
 //! Tasks that cannot be placed, whatever is bought, and the reasons.
 
 use crate::cluster::{Obstacle, Task, amount_alone, amount_in_words};
-use crate::fit::explain::obstacle_in_words;
 use crate::place::Placer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_core::placement::{Amounts, Dimension, Free, Models, Shape};
+use tepui_packing::fit::explain::obstacle_in_words;
 
 /// Why an instance of a per-host daemon is left out.
 pub const NO_HOST: &str = "it is a per-host daemon, and the hosts that lack it are full";

@@ -9,7 +9,7 @@ use super::search::cheapest;
 use super::site::Site;
 use super::trial::{How, QUICK, Trial};
 use super::tries::Arrange;
-use crate::cluster::{Demand, Running, Snapshot, Task, is_host};
+use crate::cluster::{Daemons, Demand, Running, Snapshot, Task, is_host};
 use crate::compact::moves::Move;
 use crate::fit::Occupied;
 use crate::place::{Crowd, Placement};
@@ -231,7 +231,7 @@ pub(super) fn least_with_moves(
     gone: &[usize],
 ) -> Option<Least> {
     let mut snapshot = question.snapshot.clone();
-    let daemons = question.snapshot.daemons();
+    let daemons = Daemons::of(question.snapshot, &[]);
     // Keep the tasks that need not be placed again: pinned tasks, daemons, and tasks on closed
     // machines, which use no capacity that other tasks could get.
     let stays = |one: &Running| {
@@ -259,7 +259,7 @@ pub(super) fn least_with_moves(
 /// The running tasks that may be displaced. This excludes per-host daemons, and tasks with a
 /// constraint on racks, because moving one instance changes where the others may run.
 pub(super) fn movable(snapshot: &Snapshot) -> Vec<usize> {
-    let daemons = snapshot.daemons();
+    let daemons = Daemons::of(snapshot, &[]);
     let stays = |application: &str| {
         let mut all = snapshot.constraints_of(application).iter();
         daemons.contains(application) || all.any(|one| !one.is_fixed() && !is_host(&one.field))

@@ -4,7 +4,7 @@ use super::kinds::Growth;
 use super::site::open;
 use super::tries::Arrange;
 use crate::budget::Budget;
-use crate::cluster::{Demand, Rules, Snapshot, Task};
+use crate::cluster::{Daemons, Demand, Rules, Snapshot, Task};
 use crate::lists::numbered;
 use crate::place::bounds::{by_shape, least_machines};
 use crate::place::{Piece, Placement, Placer, failed_first, place_all};
@@ -154,7 +154,7 @@ pub fn mix_left(
     seeded: (&Measure, u64),
     budget: &Budget,
 ) -> Option<MixLeft> {
-    let daemons = snapshot.daemons();
+    let daemons = Daemons::of(snapshot, &[]);
     let rules = snapshot.rules();
     let is_usual = |task: &&Task| !daemons.contains(&task.application);
     let usual: Vec<&Task> = snapshot.tasks().filter(is_usual).collect();

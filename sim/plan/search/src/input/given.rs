@@ -1,8 +1,7 @@
 //! The description of a cluster and its workload that the planner gets from reading its input.
 
-use super::wanted::Wanted;
+use super::{ClusterState, Unmodelled, Wanted};
 use crate::cluster::{Daemons, Machine, Snapshot, Task, Workload, some_of};
-use std::collections::BTreeMap;
 use tepui_core::words::counted;
 
 /// The kubelet's default for `maxPods`.
@@ -45,52 +44,6 @@ impl Platform {
     }
 }
 
-/// The text under which [`Unmodelled`] lists the tasks of apps whose definition is not in the
-/// input.
-pub const UNKNOWN_RULES: &str = "the unknown constraints, ports and volumes of apps";
-
-/// The placement rules in the input that the planner does not model. Maps each rule to the number
-/// of affected tasks of each application.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Unmodelled(pub BTreeMap<String, BTreeMap<String, usize>>);
-
-impl Unmodelled {
-    /// Records that `tasks` more tasks of `application` have the unmodelled rule `rule`.
-    pub fn add(&mut self, rule: &str, application: &str, tasks: usize) {
-        let applications = self.0.entry(rule.to_owned()).or_default();
-        *applications.entry(application.to_owned()).or_default() += tasks;
-    }
-
-    /// Undoes [`Self::add`] for all tasks of an application.
-    pub fn remove(&mut self, rule: &str, application: &str) {
-        if let Some(applications) = self.0.get_mut(rule) {
-            applications.remove(application);
-            if applications.is_empty() {
-                self.0.remove(rule);
-            }
-        }
-    }
-
-    /// A sentence that names and counts all rules; `None` if there are none.
-    #[must_use]
-    pub fn sentence(&self, platform: Platform) -> Option<String> {
-        let task = match platform {
-            Platform::Kubernetes => "pod",
-            _ => "task",
-        };
-        let rules: Vec<String> = self
-            .0
-            .iter()
-            .map(|(rule, applications)| {
-                let tasks = counted(&applications.values().sum::<usize>(), task);
-                let names: Vec<&str> = applications.keys().map(String::as_str).collect();
-                format!("{rule} ({tasks} of {})", some_of(&names))
-            })
-            .collect();
-        (!rules.is_empty()).then(|| format!("Not modelled: {}.", rules.join("; ")))
-    }
-}
-
 /// When a task of a trace arrives, and how long it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifetime {
@@ -126,6 +79,26 @@ pub struct Given {
     pub export: Option<super::Exported>,
 }
 
+impl From<ClusterState> for Given {
+    fn from(state: ClusterState) -> Given {
+        let ClusterState {
+            snapshot,
+            warnings,
+            lacks_tasks,
+            unmodelled,
+            export,
+        } = state;
+        Given {
+            snapshot,
+            warnings,
+            lacks_tasks,
+            unmodelled,
+            export,
+            ..Given::default()
+        }
+    }
+}
+
 impl Given {
     /// Adapts a shape that the user gave to this platform. On Kubernetes, a new pod counts towards
     /// its node's pod limit. It also tolerates no taint, unless it is an instance of an application
@@ -158,14 +131,24 @@ impl Given {
         wanted
     }
 
-    /// Records that the placement rules of the running apps are unknown, because endpoints such as
-    /// `/state` do not include them.
-    pub fn note_unknown_apps(&mut self) {
-        for task in self.snapshot.tasks() {
-            if tepui_formats::TaskIdParts::is_of_app(&task.name) {
-                self.unmodelled.add(UNKNOWN_RULES, &task.application, 1);
-            }
-        }
+    /// A sentence that names and counts all unmodelled rules; `None` if there are none.
+    #[must_use]
+    pub fn unmodelled_sentence(&self) -> Option<String> {
+        let task = match self.platform {
+            Platform::Kubernetes => "pod",
+            _ => "task",
+        };
+        let rules: Vec<String> = self
+            .unmodelled
+            .0
+            .iter()
+            .map(|(rule, applications)| {
+                let tasks = counted(&applications.values().sum::<usize>(), task);
+                let names: Vec<&str> = applications.keys().map(String::as_str).collect();
+                format!("{rule} ({tasks} of {})", some_of(&names))
+            })
+            .collect();
+        (!rules.is_empty()).then(|| format!("Not modelled: {}.", rules.join("; ")))
     }
 
     /// The applications that run on every host, or nearly every host.

@@ -4,18 +4,15 @@
 //! shape of task. [`bounds`] prove how many machines any placement needs.
 
 pub mod bounds;
-mod crowd;
-mod failed_first;
 mod filling;
 mod knapsack;
+mod pieces;
 mod placer;
-mod tournament;
 
-pub use crowd::{Candidates, Crowd, Piece, Step, place_all};
-pub use failed_first::failed_first;
 pub use knapsack::{Filled, Item, fill};
-pub use placer::{Placement, Placer};
-pub use tournament::{NOWHERE, Tournament};
+pub use pieces::{Piece, place_all};
+pub use placer::Placer;
+pub use tepui_packing::place::*;
 
 use tepui_core::placement::Policy;
 

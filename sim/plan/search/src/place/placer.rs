@@ -1,6 +1,6 @@
 //! Places tasks on machines, one after another, by a policy.
 
-use super::tournament::{NOWHERE, Tournament};
+use super::{NOWHERE, Placement, Tournament};
 use crate::cluster::roles::Roles;
 use crate::cluster::{Demand, Machine, Obstacle, Rules, Task, Tenant, Workload};
 use std::collections::BTreeMap;
@@ -14,15 +14,6 @@ const DRAWS_MAX: usize = 32;
 /// The maximum total number of leaves in all tournament trees, at about 9 bytes each. Shapes
 /// beyond that limit get no tree, so all machines are scored for each of their tasks.
 const LEAVES_MAX: usize = 4_000_000;
-
-/// Where a task is placed: its machine, and the GPUs that it uses on that machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Placement {
-    /// The index of the machine in the placer's order.
-    pub place: usize,
-    /// The GPUs that the task uses on this machine.
-    pub devices: Devices,
-}
 
 /// A cluster to which a policy adds tasks, one after another.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use crate::text::{command, mib};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_plan::cluster::{Constraint, Machine};
+use tepui_packing::cluster::{Constraint, Machine};
 use tepui_ui::model::{AgentState, host_alone, milli};
 use tepui_ui::view::{AgentDetail, AgentRow};
 

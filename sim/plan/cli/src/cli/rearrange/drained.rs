@@ -9,6 +9,7 @@ use crate::cli::steps;
 use crate::cli::verdict::Verdict;
 use crate::report::{Headline, Step};
 use serde_json::json;
+use tepui_plan::cluster::Daemons;
 use tepui_plan::compact::{Soft, soften};
 use tepui_plan::input::Platform;
 use tepui_render::say;
@@ -35,7 +36,7 @@ impl MoveRequest<'_> {
             let (_, large) = soften(
                 &self.given.workload(),
                 Soft::Large,
-                &self.snapshot.daemons(),
+                &Daemons::of(self.snapshot, &[]),
             );
             let what = "See how many without the constraints of applications that run on most \
                         machines";

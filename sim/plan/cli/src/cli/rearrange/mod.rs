@@ -131,7 +131,7 @@ impl Rearrange {
             CostName::Memory => CostBy::Memory,
             CostName::Given => CostBy::Given,
         };
-        Terms::new(snapshot, &exempt, by)
+        exempt.terms(snapshot, by)
     }
 
     fn limits(&self) -> Result<Limits, PlanError> {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::Measure;
 use tepui_plan::PlanError;
 use tepui_plan::budget::Budget;
-use tepui_plan::cluster::{Constraint, Demand, Snapshot, Task, is_host, per_host, roles};
+use tepui_plan::cluster::{Constraint, Daemons, Demand, Snapshot, Task, is_host, per_host, roles};
 use tepui_plan::compact::drain::{Drained, drain_within};
 use tepui_plan::compact::moves::{Move, Terms, carry_out};
 use tepui_plan::compact::usual_steps;
@@ -393,7 +393,7 @@ fn drained_machines(drained: &Drained) -> BTreeSet<usize> {
 /// daemons. Without them, an application that ends up on every remaining machine would be mistaken
 /// for a daemon, and would get no spare capacity.
 fn with_stated_daemons(snapshot: &Snapshot) -> Snapshot {
-    let daemons = snapshot.daemons();
+    let daemons = Daemons::of(snapshot, &[]);
     let mut stated = snapshot.clone();
     for (application, constraints) in &mut stated.constraints {
         for constraint in constraints {

@@ -39,14 +39,14 @@ fn of_four_cpus(count: usize) -> Vec<Machine> {
 }
 
 fn free_terms(snapshot: &Snapshot) -> Terms {
-    Terms::new(snapshot, &Exempt::default(), CostBy::Tasks).unwrap()
+    Exempt::default().terms(snapshot, CostBy::Tasks).unwrap()
 }
 
 #[test]
 fn the_cheapest_machines_are_given_up_together() {
     // Five used cpus need two machines with four cpus each.
     let snapshot = cpus(of_four_cpus(4), &[(0, 1), (1, 1), (1, 1), (2, 2)]);
-    let measure = snapshot.workload().measure();
+    let measure = Workload::of(&snapshot).measure();
     let drained = drain(
         &snapshot,
         &free_terms(&snapshot),
@@ -78,9 +78,9 @@ fn the_cheapest_machines_are_given_up_together() {
 fn what_must_stay_holds_its_machine() {
     let mut snapshot = cpus(of_four_cpus(3), &[(0, 1), (1, 1), (2, 1)]);
     snapshot.running[0].pinned = true;
-    let measure = snapshot.workload().measure();
+    let measure = Workload::of(&snapshot).measure();
     let drained = |exempt: &Exempt| {
-        let terms = Terms::new(&snapshot, exempt, CostBy::Tasks).unwrap();
+        let terms = exempt.terms(&snapshot, CostBy::Tasks).unwrap();
         let drained = drain(&snapshot, &terms, &measure, Policy::FirstFit, 1);
         drained
             .machines
@@ -102,10 +102,12 @@ fn what_must_stay_holds_its_machine() {
     // No machine can be drained: the exempt machine accepts no tasks, and the machine with the
     // pinned task is full.
     snapshot.running[0].task.shape.cpu_milli = 4000;
-    let terms = Terms::new(&snapshot, &exempt(&[1], &[]), CostBy::Tasks).unwrap();
+    let terms = exempt(&[1], &[]).terms(&snapshot, CostBy::Tasks).unwrap();
     let drained = drain(&snapshot, &terms, &measure, Policy::FirstFit, 1);
     assert_eq!(drained.freed.machines, 0);
-    let wrong = Terms::new(&snapshot, &exempt(&[7], &[]), CostBy::Tasks).unwrap_err();
+    let wrong = exempt(&[7], &[])
+        .terms(&snapshot, CostBy::Tasks)
+        .unwrap_err();
     assert!(wrong.to_string().contains("m0000, m0001, m0002"), "{wrong}");
 }
 
@@ -189,7 +191,7 @@ fn two_halves_on_two_gpus_become_a_whole_one() {
 #[test]
 fn the_cheapest_machine_is_emptied_onto_the_fullest() {
     let snapshot = cpus(of_four_cpus(3), &[(0, 1), (0, 1), (1, 1), (2, 3)]);
-    let measure = snapshot.workload().measure();
+    let measure = Workload::of(&snapshot).measure();
     let found = freed(&snapshot, &measure, Goal::Machines, (9, 0.0));
     let moves: Vec<Move> = found.moves().copied().collect();
     assert_eq!(
@@ -210,7 +212,7 @@ fn the_cheapest_machine_is_emptied_onto_the_fullest() {
 #[test]
 fn room_for_a_shape_is_made_by_as_few_moves_as_it_needs() {
     let snapshot = cpus(of_four_cpus(3), &[(0, 1), (0, 1), (0, 1), (1, 3), (2, 3)]);
-    let measure = snapshot.workload().measure();
+    let measure = Workload::of(&snapshot).measure();
     let room = |cpus: i64, limits| {
         let goal = Goal::Headroom(shape(1000 * cpus, 0, 0, 0));
         let found = freed(&snapshot, &measure, goal, limits);
@@ -280,7 +282,7 @@ fn a_move_heeds_constraints() {
         devices: Devices::default(),
     };
     assert_eq!(carry_out(&snapshot, &[step]), Err(Blocked::NoRoom(0)));
-    let measure = snapshot.workload().measure();
+    let measure = Workload::of(&snapshot).measure();
     let drained = drain(
         &snapshot,
         &free_terms(&snapshot),
@@ -314,7 +316,7 @@ fn an_application_is_not_taken_for_a_daemon_after_the_moves() {
         moves: 1,
         min_benefit: 0.0,
     };
-    let measure = snapshot.workload().measure();
+    let measure = Workload::of(&snapshot).measure();
     let found = defragment(
         &snapshot,
         &terms,

@@ -53,7 +53,7 @@ fn a_snapshot() -> impl Strategy<Value = (Snapshot, Measure)> {
         // Run only two thirds of the tasks, so that moves are possible.
         let mut order = Order::by_name(&cluster);
         order.arrivals.retain(|task| task % 3 != 2);
-        let (snapshot, _) = Snapshot::filled(&cluster, &order, &measure, policy, (u32::MAX, seed));
+        let (snapshot, _) = cluster.filled(&order, &measure, policy, (u32::MAX, seed));
         (snapshot, measure)
     })
 }
@@ -76,7 +76,7 @@ fn terms(snapshot: &Snapshot, (machine, application): (bool, bool), by: CostBy) 
     {
         exempt.applications.push("a1".to_owned());
     }
-    Terms::new(snapshot, &exempt, by).unwrap()
+    exempt.terms(snapshot, by).unwrap()
 }
 
 /// Whether the moves respect the terms: only movable tasks are moved, and only to machines that

@@ -3,6 +3,7 @@
 use super::*;
 use crate::pages::ask;
 use tepui_core::rng::SplitMix64;
+use tepui_plan::cluster::Workload;
 use tepui_plan::compact::drain::drain_within;
 use tepui_plan::compact::room::make_room;
 use tepui_plan::compact::spread::{least_moves, spread, violations};
@@ -108,7 +109,7 @@ fn any_budget_gives_valid_moves_and_its_steps_repeat_them() {
     for (seed, steps) in (0..20).flat_map(|seed| [1, 100, 3000].map(|steps| (seed, steps))) {
         let snapshot = small(seed, "zone:GROUP_BY:2");
         let terms = free_terms(&snapshot);
-        let measure = snapshot.workload().measure();
+        let measure = Workload::of(&snapshot).measure();
         let by = (&measure, Policy::FirstFit, 1);
         let budget = Budget::of(steps);
         let drained = drain_within(&snapshot, &terms, by, &budget);
