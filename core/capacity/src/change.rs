@@ -15,6 +15,7 @@ use tepui_core::ids::FrameworkId;
 use tepui_core::resources::Resources;
 use tepui_export::Framework;
 use tepui_jobs::Job;
+use tepui_services::placement::step::{Counts, Hold, Limits, Step, Tally, next_step};
 use tepui_services::placement::{AppPlacement, UpgradeLimits};
 use tepui_services::{ActionKind, AppDifference, Change, Changed, Definition, PathId, Services};
 use tepui_workload::Census;
@@ -272,17 +273,27 @@ impl<'a> Capacity<'a> {
         previous: &Arc<Definition>,
         next: &AppPlacement,
     ) -> Option<Work> {
-        let capacity = UpgradeLimits::of(&next.definition.app, next.wanted).capacity;
-        let wanted = next.wanted.min(capacity.saturating_sub(next.canaries));
         // Count only the instances of the previous version as staying. Any other old instance is a
         // canary of an abandoned version, and will be replaced.
         let mut placement = planned.services.placement_after(previous, None);
         let all = placement.instances.iter();
         let staying = all.filter(|instance| !instance.task.is_outdated).count();
-        if staying >= wanted || previous.app.every_agent {
-            return None;
+        let counts = Counts {
+            old: Tally::all_ready(staying),
+            ..Counts::default()
+        };
+        let limits = Limits {
+            wanted: next.wanted,
+            upgrade: UpgradeLimits::of(&next.definition.app, next.wanted),
+            hold: Some(Hold::for_canaries(next.canaries)),
+            ..Limits::default()
+        };
+        match next_step(&counts, &limits) {
+            Step::Refill(lost) if !previous.app.every_agent => {
+                placement.wanted = placement.instances.len() + lost;
+            }
+            _ => return None,
         }
-        placement.wanted = wanted + (placement.instances.len() - staying);
         let work = self.work(planned, placement);
         // If the previous version cannot start at all, the canaries do not wait for it, so leave it
         // out.
@@ -406,11 +417,13 @@ impl<'a> Capacity<'a> {
 fn refills(subjects: &[Progress]) -> Vec<Progress> {
     let mut refills = Vec::new();
     for one in subjects {
-        let is_previous = one.work.is_held || one.step == step_of_previous(one.step / 2);
-        if is_previous && one.missing() > 0 {
+        // A held app is described by its previous version, although it has the step of a new one.
+        let first_half = step_of_previous(deployment_step(one.step));
+        let is_previous_version = one.step == first_half || one.work.is_held;
+        if is_previous_version && one.missing() > 0 {
             let mut refill = one.clone();
             refill.goal = None;
-            refill.step = step_of_previous(one.step / 2);
+            refill.step = first_half;
             refills.push(refill);
         }
     }
@@ -426,6 +439,11 @@ const fn step_of_previous(step: usize) -> usize {
 
 const fn step_of_own(step: usize) -> usize {
     2 * step + 1
+}
+
+/// The reverse of [`step_of_previous`] and [`step_of_own`].
+const fn deployment_step(half: usize) -> usize {
+    half / 2
 }
 
 fn subject(mut work: Work, action: ActionKind, step: usize) -> Progress {

@@ -1,5 +1,5 @@
 //! Simulates the kills and launches of one app, for one possible order of placements. The
-//! simulation follows the scheduler's rules, but assumes that each task starts and stops instantly.
+//! simulation takes the scheduler's steps, but assumes that each task starts and stops instantly.
 
 use crate::available::{Arrival, Available};
 use crate::work::{Instance, Work};
@@ -11,6 +11,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_services::placement::Reservation;
+use tepui_services::placement::step::{Counts, Group, Hold, Limits, Step, Tally, next_step};
 use tepui_workload::{Agent, Needs};
 
 /// An app with `hostname:UNIQUE` counts as a daemon if it runs on this percentage of its possible
@@ -34,7 +35,10 @@ pub struct Progress {
     /// The number of the app's instances that will remain after the change, including newly
     /// launched ones.
     pub kept: usize,
-    min_healthy: usize,
+    /// Whether a rolling update is replacing outdated instances.
+    is_updating: bool,
+    /// Whether [`Self::move_away`] was called.
+    has_moves: bool,
     /// The instances to replace, in kill order. `surplus` contains those beyond the wanted number.
     old: VecDeque<usize>,
     surplus: Vec<usize>,
@@ -58,6 +62,7 @@ impl Progress {
         // none of them counts as surplus.
         let most = if work.is_held { kept } else { work.wanted };
         let surplus: Vec<usize> = staying.take(kept.saturating_sub(most)).collect();
+        let is_outdated = |index: &usize| work.instances[*index].task.is_outdated;
         Progress {
             work: Rc::clone(work),
             step: 0,
@@ -65,7 +70,8 @@ impl Progress {
             accepts_old: false,
             stops_at_canaries: false,
             kept: kept - surplus.len(),
-            min_healthy: work.limits.min_healthy,
+            is_updating: !work.is_held && work.old.iter().any(is_outdated),
+            has_moves: false,
             old: work.old.iter().copied().collect(),
             surplus,
             idle: work.idle.iter().take(work.wanted).cloned().collect(),
@@ -107,9 +113,7 @@ impl Progress {
             self.kept -= 1;
             self.old.push_back(index);
         }
-        if self.work.limits.capacity > self.work.wanted {
-            self.min_healthy = self.work.wanted;
-        }
+        self.has_moves = true;
     }
 
     pub fn reverse_kills(&mut self) {
@@ -149,22 +153,43 @@ impl Progress {
         }
     }
 
-    /// Whether old instances stay until the canaries are ready.
-    fn awaits_canaries(&self) -> bool {
-        self.stops_at_canaries || self.kept < self.work.canaries
+    /// The scheduler's next step, apart from the kills of `surplus`. Without `may_kill`, it is
+    /// always a launch.
+    fn next_step(&self, may_kill: bool) -> Step {
+        let work = &self.work;
+        let counts = Counts {
+            kept: Tally::all_ready(self.kept),
+            old: Tally::all_ready(self.old.len()),
+            ..Counts::default()
+        };
+        let awaits_canaries = self.stops_at_canaries || self.kept < work.canaries;
+        let limits = Limits {
+            wanted: work.wanted,
+            upgrade: work.limits,
+            is_updating: self.is_updating,
+            has_moves: self.has_moves,
+            // Tasks stop instantly here.
+            waits_for_ends: false,
+            paused_at: work.paused_at,
+            // The missing instances of the previous version have their own `Progress`.
+            hold: awaits_canaries.then(|| Hold {
+                prefers_canaries: true,
+                ..Hold::for_canaries(work.canaries)
+            }),
+            // Only a held app keeps more than it wants: its canaries run beside the others.
+            may_scale_down: may_kill && self.kept <= work.wanted,
+            may_replace: may_kill && work.why_blocked.is_none() && self.additions.is_empty(),
+        };
+        next_step(&counts, &limits)
     }
 
     /// Kills the instances that may be killed now. Returns whether there were any.
     pub fn kill(&mut self, available: &mut Available<'_>) -> bool {
         let work = Rc::clone(&self.work);
         let mut victims = core::mem::take(&mut self.surplus);
-        if work.why_blocked.is_none() && self.additions.is_empty() {
-            let mut count = (self.kept + self.old.len()).saturating_sub(self.min_healthy);
-            if self.awaits_canaries() {
-                let beside_canaries = work.limits.capacity - work.canaries;
-                count = count.min(self.old.len().saturating_sub(beside_canaries));
-            }
-            victims.extend(self.old.drain(..count.min(self.old.len())));
+        while let Step::Kill(count, group, _) = self.next_step(true) {
+            assert_eq!(group, Group::Old, "`kept` leaves out the surplus");
+            victims.extend(self.old.drain(..count));
         }
         for index in &victims {
             let instance = &work.instances[*index];
@@ -186,20 +211,10 @@ impl Progress {
 
     /// How many tasks may be launched now.
     fn launchable(&self) -> usize {
-        let limits = self.work.limits;
-        let existing = self.kept + self.old.len();
-        let mut limit = limits.capacity;
-        if limits.allows_one_more && !self.old.is_empty() && existing >= limits.capacity {
-            limit += 1;
+        match self.next_step(false) {
+            Step::Launch(count) => count,
+            Step::Kill(..) | Step::Refill(_) => 0,
         }
-        let goal = if self.awaits_canaries() {
-            self.work.canaries
-        } else {
-            self.work.wanted
-        };
-        let goal = self.work.paused_at.map_or(goal, |most| most.min(goal));
-        goal.saturating_sub(self.kept)
-            .min(limit.saturating_sub(existing))
     }
 
     /// Makes the reservations and launches the instances that fit into `available` now. Returns
@@ -298,7 +313,8 @@ impl Progress {
     }
 
     /// Whether only one host may run the app, or it behaves like an every-agent app without having
-    /// the label.
+    /// the label. The scheduler has no such notion: this estimates what the user intends, and
+    /// affects only the [`Cause`] of a shortfall, never the verdict.
     fn is_pinned(&self, available: &Available<'_>) -> bool {
         available.agents.spend(available.agents.all.len() as u64);
         let census = self.work.census.borrow();

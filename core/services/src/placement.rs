@@ -1,6 +1,8 @@
 //! The inputs from which the scheduler places and replaces an app's tasks. Prediction tools get
 //! them from [`crate::Services::placement`], and never derive them from a definition.
 
+pub mod step;
+
 use crate::Config;
 use crate::api::Task;
 use crate::definition::{App, Definition, Version};

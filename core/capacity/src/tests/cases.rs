@@ -126,6 +126,21 @@ fn canaries_need_room_beside_the_old_instances() {
 }
 
 #[test]
+fn old_instances_beyond_the_wanted_number_do_not_wait_for_the_canaries() {
+    let mut cluster = Cluster::new(&[4]);
+    cluster.deploy(&put(&[app("/web", 4, 1.0)]));
+    // The canary needs more than the one instance that is killed for its slot.
+    let mut next = app("/web", 2, 1.5);
+    next.upgrade.minimum_health_capacity = tepui_services::Ratio::percent(50);
+    next.rollout.canaries = 1;
+    let change = put(&[next]);
+    assert_eq!(predict(&cluster.export(), &change), Verdict::Fits);
+    assert_eq!(cluster.carry_out(&change), Some(false));
+    let view = cluster.services.app(&path("/web")).expect("exists");
+    assert!(view.tasks.values().any(|canary| !canary.is_outdated));
+}
+
+#[test]
 fn a_missing_secret_stops_an_app_unless_it_may_be_hidden() {
     let mut export = Cluster::new(&[4]).export();
     let mut web = app("/web", 1, 1.0);

@@ -1,19 +1,15 @@
-//! Decides which tasks are killed and how many are launched.
+//! Carries out the kills that [`next_step`] decides, and records how many tasks are to be launched.
 //!
-//! Tasks are *old* if they are to be replaced, and *kept* otherwise. With `n` instances:
-//!
-//! - A ready old task is killed only while more than `min_healthy(n)` tasks are ready. A new task
-//!   may count as ready only after its [minimum uptime](super::uptime).
-//! - A task is launched only while fewer than `capacity(n)` tasks exist. A task exists until it has
-//!   stopped, not until its kill is sent.
-//! - If both limits are equal, no task could be replaced, so one more task may exist. An app with
-//!   persistent volumes or an [identity](super::identity) allows one fewer ready task instead.
+//! Tasks are *old* if they are to be replaced, and *kept* otherwise. A new task may count as ready
+//! only after its [minimum uptime](super::uptime).
 
+use super::held::group_on_hold;
 use super::tasks::{Class, Condition, empty_census};
 use super::{Context, Service};
 use crate::api::{ActionKind, KillCause, Task};
 use crate::definition::{App, KillSelection};
 use crate::placement::UpgradeLimits;
+use crate::placement::step::{Counts, Group, Limits, Reason, Step, Tally, next_step};
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -81,49 +77,36 @@ impl Service {
         {
             self.stop_idle_reservations(cx);
         }
-        let is_old = self.old_task_filter();
-        let limits = UpgradeLimits::of(app, wanted);
-        let capacity = limits.capacity;
-        let mut min_healthy = limits.min_healthy;
-        if self.awaits_approval() {
+        let is_restart = self.action() == Some(ActionKind::Restart);
+        let mut limits = Limits {
+            wanted,
+            upgrade: UpgradeLimits::of(app, wanted),
+            is_updating: is_restart,
+            has_moves: !self.moves.is_empty(),
+            waits_for_ends: app.is_resident() || app.is_single_instance(),
+            hold: self.approval_hold(cx.now),
+            ..Limits::default()
+        };
+        if limits.hold.is_none() {
+            limits.paused_at = self.instance_limit_while_paused();
+        }
+        match self.kill_within(limits, app.kill_selection, cx) {
+            Step::Launch(count) => self.missing = count,
+            Step::Refill(count) => {
+                self.missing = count;
+                self.is_refilling = true;
+            }
+            Step::Kill(..) => unreachable!("all kills were carried out"),
+        }
+        if limits.hold.is_some() {
             // The rolling update is paused or waits for a promotion, so it cannot finish yet.
-            self.converge_until_approval(app, min_healthy, cx);
             return false;
         }
-        let is_restart = self.action() == Some(ActionKind::Restart);
-        if !is_restart {
-            min_healthy = self.min_ready_during_moves(min_healthy, capacity);
-        }
+        let is_old = self.old_task_filter();
         let is_kept = |class: Class| class.is_instance() && !is_old(class);
-        // Kill nothing until reconciliation has shown which tasks still run.
-        if cx.shared.is_reconciled {
-            let surplus = self.tasks.count(is_kept).saturating_sub(wanted);
-            self.kill_surplus(surplus, is_kept, app, cx);
-            self.kill_old(min_healthy, app.kill_selection, cx);
-        }
-        let kept = self.tasks.count(is_kept);
-        let old = self.tasks.count(|c| c.is_instance() && is_old(c));
-        let ending = self.awaited_ends();
-        let pending = self
+        let kept_ready = self
             .tasks
-            .count(|c| is_kept(c) && c.condition != Condition::Ready);
-        // A paused deployment does not scale up beyond the previous number of instances.
-        let goal = self
-            .instance_limit_while_paused()
-            .map_or(wanted, |limit| limit.min(wanted));
-        self.missing = goal.saturating_sub(kept);
-        // While tasks are replaced, or if a task must not overlap with its predecessor, stopping
-        // tasks count against the capacity too.
-        if is_restart || old > 0 || app.is_resident() || app.is_single_instance() {
-            let is_stuck = old > 0 && ending + pending == 0 && kept + old >= capacity;
-            let limit = if is_stuck && limits.allows_one_more {
-                // No task is about to stop or become ready, so only an extra task makes progress.
-                capacity + 1
-            } else {
-                capacity
-            };
-            self.missing = self.missing.min(limit.saturating_sub(kept + old + ending));
-        }
+            .count(|c| is_kept(c) && c.condition == Condition::Ready);
         // Count ready tasks that are only waiting to be moved to another agent, so that they do not
         // delay the deployment.
         let is_moving = |class: Class| class.must_move && !(class.is_outdated && is_restart);
@@ -131,8 +114,10 @@ impl Service {
             .tasks
             .count(|c| is_moving(c) && c.condition == Condition::Ready);
         let is_unwanted = |c: Class| c.is_instance() && c.is_outdated && is_restart;
-        let has_enough_ready = kept - pending + moving >= wanted;
-        let has_leftovers = kept > wanted || ending > 0 || self.tasks.count(is_unwanted) > 0;
+        let has_enough_ready = kept_ready + moving >= wanted;
+        let has_leftovers = self.tasks.count(is_kept) > wanted
+            || self.awaited_ends() > 0
+            || self.tasks.count(is_unwanted) > 0;
         has_enough_ready && !has_leftovers
     }
 
@@ -148,70 +133,128 @@ impl Service {
             .count()
     }
 
-    /// Returns how many tasks must stay ready while tasks are replaced: normally `min_healthy`. A
-    /// move to another agent that a user requested is not urgent, so during such a move all
-    /// instances stay ready, provided that `capacity` allows an extra task.
-    pub(super) fn min_ready_during_moves(&self, min_healthy: usize, capacity: usize) -> usize {
-        if !self.moves.is_empty() && capacity > self.wanted() {
-            self.wanted()
-        } else {
-            min_healthy
-        }
-    }
-
     /// Kills tasks that are to be replaced, as long as `min_healthy` tasks remain. Does nothing
-    /// while a rolling update waits for approval.
-    ///
-    /// This is the step of a rolling update, or of a move to another agent, that frees capacity for
-    /// the replacements. `order` selects whether the oldest or the youngest tasks go first.
+    /// while a rolling update waits for approval. `order` selects whether the oldest or the
+    /// youngest tasks go first.
     pub(super) fn kill_old(
         &mut self,
         min_healthy: usize,
         order: KillSelection,
         cx: &mut Context<'_>,
     ) {
-        if !self.awaits_approval() {
-            self.kill_replaced(self.old_task_filter(), usize::MAX, min_healthy, order, cx);
+        if self.awaits_approval() {
+            return;
+        }
+        let limits = Limits {
+            // No task is surplus.
+            wanted: usize::MAX,
+            upgrade: UpgradeLimits {
+                min_healthy,
+                ..UpgradeLimits::default()
+            },
+            ..Limits::default()
+        };
+        self.kill_within(limits, order, cx);
+    }
+
+    /// Kills tasks until the next step is a launch, and returns that step. Sets the permissions to
+    /// kill in `limits` itself.
+    fn kill_within(
+        &mut self,
+        mut limits: Limits,
+        order: KillSelection,
+        cx: &mut Context<'_>,
+    ) -> Step {
+        let is_held = limits.hold.is_some();
+        let group_of = self.task_groups(is_held);
+        let mut quorum_checked = Vec::new();
+        let mut are_replacements_over = false;
+        loop {
+            // Kill nothing until reconciliation has shown which tasks still run.
+            let may_kill = cx.shared.is_reconciled && *cx.budget > 0;
+            limits.may_scale_down = may_kill;
+            limits.may_replace = may_kill && !are_replacements_over && self.can_replace(cx);
+            let counts = self.step_counts(is_held, &quorum_checked);
+            let step = next_step(&counts, &limits);
+            let Step::Kill(count, group, reason) = step else {
+                return step;
+            };
+            let filter = |class: Class| group_of(class) == Some(group);
+            match reason {
+                Reason::Surplus if is_held => {
+                    self.kill_some(count, filter, order, KillCause::Scaled, cx);
+                    // During a hold, replacements come first. Those that this kill makes possible
+                    // wait until the app converges again.
+                    are_replacements_over = true;
+                }
+                Reason::Surplus => self.kill_surplus(count, filter, order, cx),
+                Reason::Replaced => {
+                    self.kill_some(count, filter, order, KillCause::Replaced, cx);
+                }
+                Reason::NoQuorum => {
+                    self.kill_without_quorum(filter, count, cx);
+                    quorum_checked.push(group);
+                }
+            }
         }
     }
 
-    /// Kills up to `limit` of the tasks that `is_old` accepts, as long as `min_healthy` tasks
-    /// remain. Tasks that are not running go first, then those that are not ready, then ready ones.
-    ///
-    /// This frees capacity for replacements during a rolling update or a move, without taking the
-    /// app below its minimum of ready tasks.
-    pub(super) fn kill_replaced(
-        &mut self,
-        is_old: impl Fn(Class) -> bool + Copy,
-        mut limit: usize,
-        min_healthy: usize,
-        order: KillSelection,
-        cx: &mut Context<'_>,
-    ) {
-        // Kill nothing while a replacement could not start: a secret or its data is missing, or a
-        // reservation has yet to grow.
-        if !self.can_start(cx.shared) || !self.undersized_reservations().is_empty() {
-            return;
+    /// Whether a replacement could start. It cannot while a secret or its data is missing, or while
+    /// a reservation has yet to grow.
+    fn can_replace(&self, cx: &Context<'_>) -> bool {
+        self.can_start(cx.shared) && self.undersized_reservations().is_empty()
+    }
+
+    /// Returns a function that assigns tasks to groups. Tasks that are being killed have no group,
+    /// and neither have inactive tasks that are not to be replaced now.
+    fn task_groups(&self, is_held: bool) -> impl Fn(Class) -> Option<Group> + Copy + use<> {
+        let is_old = self.old_task_filter();
+        let replaces_abandoned = is_held && self.replaces_abandoned();
+        move |class| {
+            if class.condition == Condition::Ending {
+                None
+            } else if is_held {
+                group_on_hold(class, replaces_abandoned)
+            } else if is_old(class) {
+                Some(Group::Old)
+            } else {
+                class.is_instance().then_some(Group::Kept)
+            }
         }
-        let cause = KillCause::Replaced;
-        let is_not_running =
-            |c: Class| c.condition > Condition::Ending && c.condition < Condition::Running;
-        limit -= self.kill_some(limit, |c| is_old(c) && is_not_running(c), order, cause, cx);
-        limit -= self.kill_without_quorum(is_old, limit, cx);
-        // An old task that is not healthy may still handle some requests, so it is kept until a new
-        // one is ready in its place.
-        let is_failing = |c: Class| is_old(c) && c.condition == Condition::Running;
-        let ready = self.tasks.count(|c| c.condition == Condition::Ready);
-        let spare = (ready + self.tasks.count(is_failing)).saturating_sub(min_healthy);
-        limit -= self.kill_some(spare.min(limit), is_failing, order, cause, cx);
-        let spare = ready.saturating_sub(min_healthy);
-        self.kill_some(
-            spare.min(limit),
-            |c| is_old(c) && c.condition == Condition::Ready,
-            order,
-            cause,
-            cx,
-        );
+    }
+
+    /// Counts the tasks for [`next_step`]. `quorum_checked` has the groups whose tasks without a
+    /// quorum were just killed.
+    fn step_counts(&self, is_held: bool, quorum_checked: &[Group]) -> Counts {
+        let group_of = self.task_groups(is_held);
+        let tally = |group: Group| {
+            let count = |least: Condition, most: Condition| {
+                let is_in_range = |class: Class| (least..=most).contains(&class.condition);
+                self.tasks
+                    .count(|c| is_in_range(c) && group_of(c) == Some(group))
+            };
+            Tally {
+                inactive: count(Condition::Inactive, Condition::Inactive),
+                not_running: count(Condition::Unreachable, Condition::Starting),
+                running: count(Condition::Running, Condition::Running),
+                ready: count(Condition::Ready, Condition::Ready),
+                may_lack_quorum: self.has_identity() && !quorum_checked.contains(&group),
+            }
+        };
+        let mut counts = Counts {
+            kept: tally(Group::Kept),
+            old: tally(Group::Old),
+            ..Counts::default()
+        };
+        if is_held {
+            counts.moving = tally(Group::Moving);
+            counts.abandoned = tally(Group::Abandoned);
+            counts.ending = self.tasks.count(|c| c.condition == Condition::Ending);
+            counts.upgraded_volumes = self.upgraded_idle_count();
+        } else {
+            counts.ending = self.awaited_ends();
+        }
+        counts
     }
 
     /// Kills up to `count` of the tasks that `filter` accepts, least useful first, within the
@@ -244,7 +287,7 @@ impl Service {
     }
 
     /// Scales down by `count` tasks, least useful first. Among equally useful tasks, it keeps
-    /// `GROUP_BY` groups balanced, and then follows the app's kill selection.
+    /// `GROUP_BY` groups balanced, and then follows `order`.
     ///
     /// Only tasks that `filter` accepts are killed. A task is less useful the further it is from
     /// being ready.
@@ -252,16 +295,12 @@ impl Service {
         &mut self,
         count: usize,
         filter: impl Fn(Class) -> bool,
-        app: &App,
+        order: KillSelection,
         cx: &mut Context<'_>,
     ) {
-        let order = app.kill_selection;
+        let mut constraints = self.active.iter().flat_map(|one| &one.app.constraints);
         // Without `GROUP_BY`, take the fast path that does not iterate over all tasks.
-        if !app
-            .constraints
-            .iter()
-            .any(|constraint| constraint.operator == Operator::GroupBy)
-        {
+        if !constraints.any(|constraint| constraint.operator == Operator::GroupBy) {
             self.kill_some(count, filter, order, KillCause::Scaled, cx);
             return;
         }
