@@ -34,7 +34,7 @@ pub use cluster::{AgentGroup, Agents, Clocks, Cluster, Disks, Kind, Net, Release
 pub use entry::OCCURRENCES;
 pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Liveness, Within};
 pub use latency::Latency;
-pub use load::{Bad, explain, load, parse};
+pub use load::{Bad, complete, explain, load, parse};
 pub use masters::MastersStep;
 pub use operator::{MaintenanceWindow, OperatorStep, QuotaStep, StartFirst};
 pub use partition::{Direction, Partition, Shape};

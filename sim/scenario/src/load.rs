@@ -99,13 +99,26 @@ pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
         message,
     };
     let parsed = serde_saphyr::from_str_with_options(text, parser::options());
-    let mut scenario: Scenario = parsed.map_err(|error| {
+    let scenario: Scenario = parsed.map_err(|error| {
         let line = error.location().map(|at| at.line());
         let message = explain(&error.without_snippet().to_string());
         let written = line.and_then(|line| text.lines().nth(line.checked_sub(1)? as usize));
         bad(line, parser::advise(message, written.unwrap_or_default()))
     })?;
-    check(&scenario).map_err(|message| bad(None, message))?;
+    complete(file, scenario)
+}
+
+/// Checks a scenario that a program has built, and fills in the defaults that depend on other keys,
+/// as [`parse`] does. `file` is its name in errors.
+///
+/// # Errors
+/// If the scenario is not valid.
+pub fn complete(file: &str, mut scenario: Scenario) -> Result<Scenario, Bad> {
+    check(&scenario).map_err(|message| Bad {
+        file: file.to_owned(),
+        line: None,
+        message,
+    })?;
     if !scenario.liveness.heal && scenario.cluster.kind == Kind::Whole {
         // Without healing, nodes may stay down. So by default, check only the goals that do not
         // require every node to be up.

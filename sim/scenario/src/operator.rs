@@ -66,6 +66,15 @@ pub struct MaintenanceWindow {
     pub lasts: Duration,
 }
 
+impl Default for StartFirst {
+    fn default() -> StartFirst {
+        StartFirst {
+            drain: DrainConfig::default(),
+            timeout: MOVES_TIMEOUT,
+        }
+    }
+}
+
 impl Default for MaintenanceWindow {
     fn default() -> MaintenanceWindow {
         MaintenanceWindow {

@@ -209,7 +209,7 @@ fn conclude(
         .as_ref()
         .map(|file| command_line(&["sim", "run", file]));
     write(outputs.scenario.as_deref(), &|| {
-        runner.text(change, shown.seed, Some(&runner.copy(change, shown.seed)))
+        scenario::text(&runner.scenario(change, shown.seed))
     })?;
     if outputs.html.is_some() || outputs.svg.is_some() {
         let name = file.as_deref().unwrap_or("rehearsal");

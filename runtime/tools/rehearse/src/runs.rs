@@ -2,9 +2,8 @@
 
 use crate::change::Change;
 use crate::cluster::Cluster;
-use crate::scenario::{self, Stage};
+use crate::scenario::Stage;
 use crate::words;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::OnceLock;
@@ -16,6 +15,7 @@ use tepui_services::{FailedDeployment, PathId, Services};
 use tepui_sim::explain;
 use tepui_sim::observe::Gauge;
 use tepui_sim::run::{Outcome, Plan, Verdict};
+use tepui_sim::scenario::{Scenario, complete};
 use tepui_sim::time::SimTime;
 use tepui_sim::world::World;
 
@@ -77,31 +77,22 @@ pub struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// The snapshot from which the run with this seed starts.
-    pub fn copy(&self, change: &Change, seed: u64) -> Value {
-        tepui_export::file::write(&scenario::copy(self.cluster, change, seed))
-    }
-
-    /// The scenario text for the run with this seed. It embeds the snapshot `copy`, if that is
-    /// given.
-    pub fn text(&self, change: &Change, seed: u64, copy: Option<&Value>) -> String {
+    /// The scenario of the run with this seed.
+    pub fn scenario(&self, change: &Change, seed: u64) -> Scenario {
         let cluster = self.cluster;
         let stage = Stage {
             cluster,
             change,
             seed,
         };
-        stage.text(copy)
+        stage.scenario()
     }
 
     /// Builds the simulation plan that rehearses `change` with `seed`. `file` is the name to give
     /// to the generated scenario.
     pub fn plan(&self, change: &Change, seed: u64, file: &str) -> Result<Plan, Failure> {
-        let text = self.text(change, seed, None);
-        let plan = tepui_sim::scenario::parse(file, &text).and_then(|mut scenario| {
-            scenario.cluster.copy = Some(self.copy(change, seed));
-            Plan::new(file, scenario, &tepui_definitions::schedulers())
-        });
+        let plan = complete(file, self.scenario(change, seed))
+            .and_then(|scenario| Plan::new(file, scenario, &tepui_definitions::schedulers()));
         plan.map_err(|bad| Failure::usage(bad.to_string()))
     }
 

@@ -3,19 +3,27 @@
 //! A steady app that the change does not affect is simulated only as load. The cost of a run then
 //! depends on the change and the number of agents, not on the number of tasks.
 
+mod text;
+
+pub use text::text;
+
 use crate::change::Change;
 use crate::cluster::Cluster;
 use crate::file::written;
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::fmt::Write;
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::AgentId;
-use tepui_core::model::Limits;
+use tepui_core::model::{DrainConfig, Limits};
 use tepui_core::resources::Resources;
 use tepui_export::{Agent, AgentState, Export};
 use tepui_jobs::Job;
+use tepui_sim::scenario::{
+    Action, AgentGroup, Agents, AppStep, Apps, Behaviour, Condition, Deploy, Expect, Jobs,
+    Liveness, OperatorStep, Scenario, StartFirst, Step, Target, Trigger, Workload,
+};
+use tepui_sim::units::{Chance, Span, SpanRange};
 use tepui_workload::{SecretVersions, Secrets};
 
 /// The existing apps that the run of a seed simulates.
@@ -54,7 +62,7 @@ pub fn jobs<'a>(cluster: &'a Cluster, change: &'a Change, seed: u64) -> Vec<&'a 
 }
 
 /// Returns the copy of the cluster from which the simulation with this `seed` starts.
-pub fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
+fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
     let mut export = cluster.export.clone();
     let simulated = simulated(cluster, change, seed);
     let keeps = |id: &tepui_services::PathId| {
@@ -101,20 +109,40 @@ pub fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
     export
 }
 
-fn time(time: Duration) -> String {
-    format!("{}ms", time.as_millis())
+/// Rounds down to the precision of the scenario's file, so that the file gives the same run.
+fn whole_millis(time: Duration) -> Duration {
+    Duration::from_millis(time.as_millis() as u64)
 }
 
-fn agents(machines: impl Iterator<Item = usize>) -> Value {
-    machines
-        .map(|machine| format!("agent-{}", machine + 1))
-        .collect()
+fn range([least, most]: [Duration; 2]) -> SpanRange {
+    SpanRange(whole_millis(least), whole_millis(most))
 }
 
-fn step(after: Duration, key: &str, what: Value) -> Value {
-    let mut step = json!({ "when": "apps-placed", "after": time(after) });
-    step[key] = what;
-    step
+fn agents(machines: &[usize]) -> Target {
+    let name = |machine: &usize| Target::Named(format!("agent-{}", machine + 1));
+    Target::List(machines.iter().map(name).collect())
+}
+
+fn for_all_programs(behaviour: Behaviour) -> BTreeMap<String, Behaviour> {
+    BTreeMap::from([("*".to_owned(), behaviour)])
+}
+
+/// A step that happens `after` the apps of the snapshot are in place.
+fn step(after: Duration, action: Action) -> Step {
+    Step {
+        trigger: Trigger::When(Condition {
+            occurrence: "apps-placed".into(),
+            count: 1,
+            running_now: false,
+            of: None,
+        }),
+        after: whole_millis(after),
+        jitter: Duration::ZERO,
+        repeat: None,
+        lasts: None,
+        optional: false,
+        action,
+    }
 }
 
 /// The inputs from which the scenario of one simulation run is built.
@@ -125,105 +153,116 @@ pub struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    /// Returns the text of the scenario. If `copy`, the snapshot of the cluster, is `None`, the
-    /// caller must set `cluster.copy` in the scenario itself.
-    pub fn text(&self, copy: Option<&Value>) -> String {
-        let mut text = format!(
-            "# One run of `tepui rehearse`. The copy has no commands, variables or secrets.\n\
-             seed: {}\n",
-            self.seed
-        );
-        text += &self.demands();
-        let mut section = |key: &str, entries: Vec<Value>| {
-            if !entries.is_empty() {
-                let _ = writeln!(text, "{key}:");
-            }
-            for entry in entries {
-                // Replace control characters with visible symbols, because YAML rejects some
-                // characters that JSON leaves unescaped.
-                let _ = writeln!(text, "    - {}", tepui_render::plain(&entry.to_string()));
-            }
-        };
-        section("workload", self.workload());
-        section("operations", self.steps());
-        section("faults", self.losses());
-        section("cluster:\n  masters: 1\n  agents", self.agents());
-        if let Some(copy) = copy {
-            let _ = writeln!(text, "  copy: {copy}");
+    /// Builds the scenario. [`text`] must print every field that is set here.
+    pub fn scenario(&self) -> Scenario {
+        let copy = copy(self.cluster, self.change, self.seed);
+        Scenario {
+            seed: Some(self.seed),
+            cluster: tepui_sim::scenario::Cluster {
+                masters: 1,
+                agents: self.agents(),
+                copy: Some(tepui_export::file::write(&copy)),
+                ..Default::default()
+            },
+            workload: self.workload(),
+            faults: self.losses(),
+            operations: self.steps(),
+            random: None,
+            variants: Vec::new(),
+            liveness: self.liveness(),
+            expect: self.expect(),
         }
-        text
     }
 
-    fn agents(&self) -> Vec<Value> {
+    fn agents(&self) -> Agents {
         let hosts = self.cluster.machines.iter().map(|one| one.hostname.clone());
         let added = (1..=self.change.added.1).map(|number| format!("added-{number}"));
-        let agent = |host: String| json!({ "count": 1, "hostname": host });
-        hosts.chain(added).map(agent).collect()
+        let agent = |host: String| AgentGroup {
+            count: 1,
+            resources: None,
+            attributes: None,
+            hostname: Some(host),
+        };
+        Agents::Groups(hosts.chain(added).map(agent).collect())
     }
 
-    /// The simulated behaviour of programs: that of a new definition if `is_new` is set, and
-    /// otherwise that of the existing ones.
-    fn behave(&self, is_new: bool) -> Value {
+    fn existing_programs(&self) -> Behaviour {
         let programs = &self.change.programs;
-        let mut behave = json!({
-            "healthy_after": programs.healthy_after.map(time),
-            "stops_after": programs.stops_after.map(time),
-        });
-        if is_new && programs.never_healthy {
-            behave["never_healthy"] = true.into();
+        Behaviour {
+            healthy_after: Some(range(programs.healthy_after)),
+            stops_after: range(programs.stops_after),
+            ..Behaviour::default()
         }
-        if let Some(times) = programs.crashes_after
-            && is_new
-        {
-            behave["runs_for"] = json!(times.map(time));
-            behave["fails"] = "100%".into();
-        }
-        json!({ "*": behave })
     }
 
-    fn workload(&self) -> Vec<Value> {
-        let mut all = vec![json!({ "apps": { "schedulers": 1, "behave": self.behave(false) }})];
+    fn new_programs(&self) -> Behaviour {
+        let programs = &self.change.programs;
+        let mut behaviour = self.existing_programs();
+        behaviour.never_healthy = programs.never_healthy;
+        if let Some(times) = programs.crashes_after {
+            behaviour.runs_for = Some(range(times));
+            behaviour.fails = Chance::ALWAYS;
+        }
+        behaviour
+    }
+
+    fn workload(&self) -> Vec<Workload> {
+        let mut all = vec![Workload::Apps(Apps {
+            schedulers: NonZeroU32::MIN,
+            behave: for_all_programs(self.existing_programs()),
+            ..Apps::default()
+        })];
         if let Some(role) = self.cluster.jobs_role()
             && !jobs(self.cluster, self.change, self.seed).is_empty()
         {
-            let behave = json!({ "*": { "runs_for": "1s" } });
-            let role = role.as_str();
-            all.push(json!({ "jobs": { "schedulers": 1, "role": role, "behave": behave } }));
+            let behaviour = Behaviour {
+                runs_for: Some(range([Duration::from_secs(1); 2])),
+                ..Behaviour::default()
+            };
+            all.push(Workload::Jobs(Jobs {
+                schedulers: NonZeroU32::MIN,
+                role: role.as_str().to_owned(),
+                behave: for_all_programs(behaviour),
+                ..Jobs::default()
+            }));
         }
         all
     }
 
-    fn steps(&self) -> Vec<Value> {
+    fn steps(&self) -> Vec<Step> {
         let change = self.change;
         let orders = &self.change.orders;
         let [begin, drain, _] = change.times(self.seed);
         let mut steps = Vec::new();
+        let mut order = |order: AppStep| steps.push(step(begin, Action::Apps(order)));
         for app in &orders.restart {
-            steps.push(step(begin, "restart_app", json!(app)));
+            order(AppStep::Restart(app.clone()));
         }
         for (app, instances) in &orders.scale {
-            let scale = json!({ "app": app, "instances": instances });
-            steps.push(step(begin, "scale", scale));
+            order(AppStep::Scale(app.clone(), *instances));
         }
         for (index, definitions) in orders.definitions.iter().filter_map(written).enumerate() {
-            let mut deploy = json!({ "definitions": definitions, "behave": self.behave(true) });
-            if index > 0 {
-                deploy["waits"] = true.into();
-            }
-            steps.push(step(begin, "deploy", deploy));
+            order(AppStep::Deploy(Deploy {
+                files: Vec::new(),
+                definitions,
+                behave: for_all_programs(self.new_programs()),
+                waits: index > 0,
+            }));
         }
         if !change.drain.machines.is_empty() {
-            let mut order = json!({ "drain": agents(change.drain.machines.iter().copied()) });
-            if change.starts_first {
-                order["start_first"] = true.into();
-            }
-            steps.push(step(begin + drain, "operator", order));
+            let agents = agents(&change.drain.machines);
+            let request = if change.starts_first {
+                OperatorStep::DrainStartFirst(agents, StartFirst::default())
+            } else {
+                OperatorStep::Drain(agents, DrainConfig::default())
+            };
+            steps.push(step(begin + drain, Action::Operator(request)));
         }
         steps.extend(self.job_runs());
         steps
     }
 
-    fn job_runs(&self) -> Option<Value> {
+    fn job_runs(&self) -> Option<Step> {
         let change = self.change;
         let jobs = jobs(self.cluster, self.change, self.seed);
         let [begin, drain, loss] = change.times(self.seed);
@@ -254,50 +293,55 @@ impl Stage<'_> {
             }
             definition
         };
-        let deploy = json!({ "definitions": Vec::from_iter(jobs.iter().map(written)) });
-        (!jobs.is_empty()).then(|| step(begin + drain.max(loss) + wait, "deploy", deploy))
+        let deploy = Action::Apps(AppStep::Deploy(Deploy {
+            definitions: jobs.iter().map(written).collect(),
+            ..Deploy::default()
+        }));
+        (!jobs.is_empty()).then(|| step(begin + drain.max(loss) + wait, deploy))
     }
 
-    fn losses(&self) -> Vec<Value> {
+    fn losses(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         let is_silent = |machine: &usize| self.cluster.agent(*machine).state == AgentState::Silent;
         let silent = Vec::from_iter((0..self.cluster.machines.len()).filter(is_silent));
         if !silent.is_empty() {
-            steps.push(step(
-                Duration::ZERO,
-                "power_cut",
-                agents(silent.into_iter()),
-            ));
+            steps.push(step(Duration::ZERO, Action::PowerCut(agents(&silent))));
         }
         if let Some(lost) = self.change.lost(self.seed) {
             let [begin, _, loss] = self.change.times(self.seed);
-            let lost = agents(lost.machines.iter().copied());
-            steps.push(step(begin + loss, "power_cut", lost));
+            steps.push(step(begin + loss, Action::PowerCut(agents(&lost.machines))));
         }
         steps
     }
 
-    fn demands(&self) -> String {
-        let cluster = self.cluster;
+    fn liveness(&self) -> Liveness {
         let change = self.change;
         let last_step: Duration = change.times(self.seed).into_iter().sum();
-        let mut liveness = json!({
-            "heal": false,
+        let mut liveness = Liveness {
+            heal: false,
             // This is only a deadline by which the steps must be done, not a fixed waiting time.
-            "after": time(last_step + Duration::from_secs(600)),
-            "within": time(change.within),
-        });
+            after: Some(Span(whole_millis(last_step + Duration::from_secs(600)))),
+            within: Span(whole_millis(change.within)),
+            ..Liveness::default()
+        };
         if !change.aftermath().is_zero() {
-            liveness["steady"] = time(change.aftermath()).into();
+            liveness.steady = Some(Span(whole_millis(change.aftermath())));
         }
+        liveness
+    }
+
+    fn expect(&self) -> Expect {
+        let cluster = self.cluster;
+        let change = self.change;
         let ids = cluster
             .apps
             .keys()
             .chain(change.orders.after.keys())
             .filter(|id| change.concerns(id, cluster, self.seed));
-        let floors = ids.map(|id| (id, change.floor(id, cluster)));
-        let serving: Value = floors.filter(|(_, floor)| *floor > 0).collect();
-        let expect = json!({ "serving": serving });
-        format!("liveness: {liveness}\nexpect: {expect}\n")
+        let floors = ids.map(|id| (id.clone(), change.floor(id, cluster)));
+        Expect {
+            serving: floors.filter(|(_, floor)| *floor > 0).collect(),
+            ..Expect::default()
+        }
     }
 }

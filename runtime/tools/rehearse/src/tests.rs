@@ -2,6 +2,7 @@
 
 mod network;
 mod preemption;
+mod scenario;
 mod troubled;
 mod uncertainties;
 
