@@ -1,11 +1,12 @@
 //! Placement constraints between the instances of an application, written as `field:OPERATOR` or
 //! `field:OPERATOR:value`.
 //!
-//! The operators, and the values that each accepts, are those of the schedulers ([`Condition`]).
-//! Instances are counted here, by the index of their machine. Unlike in a scheduler, they may
-//! already violate their constraints, and they are placed one at a time. So, as in Marathon:
+//! The schedulers' [`Condition`] decides which values an operator accepts, and how many instances a
+//! value may have. This module only counts the instances, by the index of their machine. Unlike in
+//! a scheduler, they may already violate their constraints, and they are placed one at a time. That
+//! takes two more rules, which are Marathon's:
 //!
-//! - `CLUSTER` allows a value only if no instance has another one.
+//! - `CLUSTER` allows no value while an instance has another one.
 //! - `GROUP_BY` allows a value that no instance has yet. It allows another one if no value in use
 //!   has fewer instances, and at least as many values are in use as the constraint requires.
 //!   Instances on machines without the attribute form a group of their own.
@@ -163,15 +164,13 @@ impl Constraint {
     /// application's other instances run.
     #[must_use]
     pub fn is_fixed(&self) -> bool {
-        use Condition::{Equals, Like, Unlike};
-        matches!(self.condition, Equals(..) | Like(_) | Unlike(_))
-            && self.operator != Operator::Cluster
+        !self.condition.counts_instances() && self.operator != Operator::Cluster
     }
 
     /// Whether the constraint would allow the application's first instance on this machine.
     #[must_use]
     pub fn admits(&self, machine: &Machine) -> bool {
-        !matches!(self.condition, Condition::AtMost(0)) && self.accepts(machine.value(&self.field))
+        self.condition.room(0, true) != Some(0) && self.accepts(machine.value(&self.field))
     }
 
     /// Whether the constraint allows a machine with this attribute value, regardless of where other
@@ -337,10 +336,12 @@ impl Spread {
     pub fn room_on(&self, machine: usize) -> i64 {
         let room = |one: &Counted| {
             let group = one.column.group_of[machine] as usize;
-            match one.column.most_per_machine() {
-                _ if !one.column.allowed[group] => 0,
-                Some(most) => i64::from(most.saturating_sub(one.on(group))),
-                None => i64::MAX,
+            if !one.column.allowed[group] {
+                0
+            } else if one.column.limits_each_machine() {
+                one.room(group).map_or(i64::MAX, i64::from)
+            } else {
+                i64::MAX
             }
         };
         self.constraints.iter().map(room).min().unwrap_or(i64::MAX)
@@ -390,16 +391,15 @@ impl Spread {
 
 impl Column {
     fn is_local(&self) -> bool {
-        self.constraint.is_fixed() || self.most_per_machine().is_some()
+        self.constraint.is_fixed() || self.limits_each_machine()
     }
 
-    /// The constraint's limit on instances, if each machine has an attribute value of its own.
-    fn most_per_machine(&self) -> Option<u32> {
-        match self.constraint.condition {
-            // `allowed` has one more entry, for machines without the attribute.
-            Condition::AtMost(most) if self.allowed.len() > self.group_of.len() => Some(most),
-            _ => None,
-        }
+    /// Whether the constraint limits the instances per value, and each machine has a value of its
+    /// own.
+    fn limits_each_machine(&self) -> bool {
+        // `allowed` has one more entry, for machines without the attribute.
+        let are_distinct = self.allowed.len() > self.group_of.len();
+        are_distinct && matches!(self.constraint.condition, Condition::AtMost(_))
     }
 }
 
@@ -427,6 +427,12 @@ impl Counted {
     /// The number of instances on the attribute value `group`.
     fn on(&self, group: usize) -> u32 {
         self.instances.get(&(group as u32)).copied().unwrap_or(0)
+    }
+
+    /// See [`Condition::room`].
+    fn room(&self, group: usize) -> Option<u32> {
+        let condition = &self.column.constraint.condition;
+        condition.room(self.on(group), self.instances.is_empty())
     }
 
     fn count(&mut self, machine: usize, change: i32) {
@@ -470,18 +476,22 @@ impl Counted {
         if !column.allowed[group] {
             return false;
         }
-        let here = self.on(group);
-        let values = || self.sizes.values().sum::<u32>();
-        match constraint.condition {
-            Condition::AtMost(most) => here < most,
-            Condition::Spread(least) => {
-                let smallest = self.sizes.keys().next().copied().unwrap_or(0);
-                let skew = constraint.skew;
-                let is_even = here < skew || here - smallest < skew && values() >= least;
-                is_even && replaced.is_none_or(|from| self.stays_even(group, from, least))
-            }
-            _ => constraint.operator != Operator::Cluster || values() == u32::from(here > 0),
+        if let Condition::Spread(least) = constraint.condition {
+            let here = self.on(group);
+            let values = || self.sizes.values().sum::<u32>();
+            let smallest = self.sizes.keys().next().copied().unwrap_or(0);
+            let skew = constraint.skew;
+            let is_even = here < skew || here - smallest < skew && values() >= least;
+            return is_even && replaced.is_none_or(|from| self.stays_even(group, from, least));
         }
+        if constraint.is_fixed() {
+            return true;
+        }
+        let is_elsewhere = |other: &u32| *other as usize != group;
+        if constraint.operator == Operator::Cluster && self.instances.keys().any(is_elsewhere) {
+            return false;
+        }
+        self.room(group) != Some(0)
     }
 
     /// Whether `GROUP_BY` allows one more instance on the machines with the attribute value

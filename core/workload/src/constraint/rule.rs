@@ -104,6 +104,28 @@ impl Condition {
             Condition::Never => false,
         }
     }
+
+    /// Whether the condition depends on where other instances run, so that they must be counted.
+    #[must_use]
+    pub fn counts_instances(&self) -> bool {
+        matches!(
+            self,
+            Condition::AtMost(_) | Condition::Together | Condition::Spread(_)
+        )
+    }
+
+    /// How many more instances may run on a value of the field that already has `here` instances.
+    /// `is_first` says that no value has any. `None` if the condition sets no limit there, which
+    /// includes `GROUP_BY`: that depends on the counts of all values.
+    #[must_use]
+    #[inline]
+    pub fn room(&self, here: u32, is_first: bool) -> Option<u32> {
+        match self {
+            Condition::AtMost(most) => Some(most.saturating_sub(here)),
+            Condition::Together if here == 0 && !is_first => Some(0),
+            _ => None,
+        }
+    }
 }
 
 /// Compiles an expression that must match the whole text. As in Java, classes are ASCII.
@@ -183,20 +205,17 @@ impl Rule {
 
     /// Whether another instance may run on the agent. `GROUP_BY` is decided by `Shares`.
     pub(super) fn admits(&self, agent: &Agent) -> bool {
-        self.matches(agent)
-            && match self.condition {
-                Condition::AtMost(most) => self.count(agent) < most,
-                Condition::Together => self.counts.is_empty() || self.count(agent) > 0,
-                _ => true,
-            }
+        let room = || {
+            self.condition
+                .room(self.count(agent), self.counts.is_empty())
+        };
+        self.matches(agent) && room() != Some(0)
     }
 
     pub(super) fn add(&mut self, agent: &Agent) {
-        let is_counted = matches!(
-            self.condition,
-            Condition::AtMost(_) | Condition::Together | Condition::Spread(_)
-        );
-        if is_counted && let Some(value) = self.value(agent) {
+        if self.condition.counts_instances()
+            && let Some(value) = self.value(agent)
+        {
             *self.counts.entry(value.to_string()).or_default() += 1;
         }
     }

@@ -57,6 +57,21 @@ fn the_planner_allows_the_agents_that_a_scheduler_allows() {
 }
 
 #[test]
+fn instances_limit_where_the_next_one_may_run() {
+    let racks = ["a", "b", "c"];
+    let cases: [(&str, &[usize], &[&str]); 5] = [
+        ("rack:UNIQUE", &[0], &["b", "c"]),
+        ("rack:MAX_PER:2", &[0, 0, 1], &["b", "c"]),
+        ("rack:CLUSTER", &[1], &["b"]),
+        ("rack:CLUSTER", &[0, 1], &[]),
+        ("rack:CLUSTER:a", &[1], &[]),
+    ];
+    for (constraint, taken, expected) in cases {
+        assert_eq!(allowed(constraint, &racks, taken), expected, "{constraint}");
+    }
+}
+
+#[test]
 fn plans_may_use_what_a_scheduler_rejects_or_reads_differently() {
     let racks = ["é", "a", "ab", "2.5", "2.50"];
     let cases: [(&str, &[&str]); 8] = [
