@@ -235,8 +235,16 @@ impl Execute {
             status.state,
             S::Starting | S::Running | S::Killing | S::Finished | S::Failed
         );
-        let never_ran = !*started && matches!(status.state, S::Dropped | S::Unknown | S::Gone);
-        if never_ran && again {
+        // An agent that is gone or unknown may have run the task without reporting it.
+        let never_arrived = match status.state {
+            S::Dropped => true,
+            S::Gone => matches!(
+                status.cause(),
+                EndCause::NotOnAgent | EndCause::NeverStarted
+            ),
+            _ => false,
+        };
+        if never_arrived && !*started && again {
             *instance = InstanceState::Waiting;
         } else if status.state.is_over() {
             *instance = InstanceState::Over {

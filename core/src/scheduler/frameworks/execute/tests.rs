@@ -129,6 +129,26 @@ fn only_what_certainly_never_ran_is_launched_again() {
 }
 
 #[test]
+fn a_task_whose_start_was_not_reported_is_repeated_only_if_its_agent_never_had_it() {
+    for (state, cause, is_repeated) in [
+        (TaskState::Gone, EndCause::NotOnAgent, true),
+        (TaskState::Gone, EndCause::NeverStarted, true),
+        (TaskState::Gone, EndCause::Other, false),
+        (TaskState::Unknown, EndCause::Other, false),
+    ] {
+        let mut bench = bench(1);
+        bench.subscribe();
+        let actions = bench.offers(&[offer(1, ENOUGH)]);
+        let mut end = (*status(&launched(&actions)[0].task_id, "S1", state)).clone();
+        end.end_cause = Some(cause);
+        let status = Arc::new(end);
+        let actions = bench.event(&Event::Update { status });
+        let has_stopped = matches!(actions.last(), Some(Action::Stop { .. }));
+        assert_eq!(has_stopped, !is_repeated, "{state} {cause:?}");
+    }
+}
+
+#[test]
 fn a_launch_that_is_always_dropped_is_given_up() {
     let mut bench = bench(1);
     bench.subscribe();
