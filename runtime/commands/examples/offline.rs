@@ -8,8 +8,8 @@ mod world;
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
+use tepui_api::sample::Size;
 use tepui_commands::Screen;
-use tepui_ui::sample::Size;
 
 fn main() -> ExitCode {
     let wanted = std::env::var("TEPUI_SAMPLE").unwrap_or_else(|_| "small".to_string());

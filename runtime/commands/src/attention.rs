@@ -7,19 +7,19 @@ use crate::session::{Session, encoded};
 use crate::text::{command, counted};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
-use tepui_ui::faults::Fault;
-use tepui_ui::faults::notes::{OFFERS_HOARDED, TASKS_FAILED, UNCHECKED};
-use tepui_ui::faults::sharing::OFFERS_HELD;
-use tepui_ui::model::Family;
-use tepui_ui::schedulers::{
+use tepui_api::faults::Fault;
+use tepui_api::faults::notes::{OFFERS_HOARDED, TASKS_FAILED, UNCHECKED};
+use tepui_api::faults::sharing::OFFERS_HELD;
+use tepui_api::model::Family;
+use tepui_api::schedulers::{
     AppsWithAlerts, Job, Rows, Scheduler, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX,
 };
-use tepui_ui::text::ended;
-use tepui_ui::view::{AgentRow, ClaimRow, Overview, TaskRow};
+use tepui_api::text::ended;
+use tepui_api::view::{AgentRow, ClaimRow, Overview, TaskRow};
 
 /// Adds the problems and notes of apps, jobs and failed tasks to an overview. Each scheduler must
 /// respond within `timeout`. The master and a scheduler may both report the same app;
-/// [`tepui_ui::faults::merge`] removes such duplicates.
+/// [`tepui_api::faults::merge`] removes such duplicates.
 pub fn complete(
     session: &mut Session<'_, '_>,
     view: &mut Overview,

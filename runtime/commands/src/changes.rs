@@ -5,8 +5,8 @@ use crate::session::{API, Session, encoded};
 use crate::world::Request;
 use std::io::{BufRead, BufReader, ErrorKind, Read};
 use std::time::Duration;
-use tepui_ui::query::natural;
-use tepui_ui::time::Moment;
+use tepui_api::query::natural;
+use tepui_api::time::Moment;
 
 /// The minimum time between two queries, since a busy cluster changes constantly.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -13,8 +13,9 @@ use crate::{
     admin, check, completion, events, files, logs, program, raw, search, status, top, why,
 };
 use clap::Subcommand;
-use tepui_ui::act::Act;
-use tepui_ui::schedulers::{Change, definition_schema};
+use tepui_api::act::Act;
+use tepui_api::change::Change;
+use tepui_api::schedulers::definition_schema;
 
 /// The commands for operating a cluster.
 #[derive(Clone, Debug, Subcommand)]

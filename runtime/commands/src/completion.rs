@@ -236,10 +236,10 @@ fn names(
     }
     Ok(match kind {
         "TASK" => names!(tasks::KIND, tasks::KIND.name),
-        "AGENT" => names!(agents::KIND, |agent: &tepui_ui::view::AgentRow| &*agent
+        "AGENT" => names!(agents::KIND, |agent: &tepui_api::view::AgentRow| &*agent
             .hostname),
         "FRAMEWORK" => {
-            names!(frameworks::KIND, |found: &tepui_ui::view::FrameworkRow| {
+            names!(frameworks::KIND, |found: &tepui_api::view::FrameworkRow| {
                 &*found.name
             })
         }

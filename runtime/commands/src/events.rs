@@ -11,9 +11,9 @@ use clap::Args;
 use serde_json::value::RawValue;
 use std::collections::HashSet;
 use std::sync::Arc;
-use tepui_ui::model::{Event, EventKind};
-use tepui_ui::query::{LIMIT_MAX, natural};
-use tepui_ui::time::{DAY, Moment, clock_millis};
+use tepui_api::model::{Event, EventKind};
+use tepui_api::query::{LIMIT_MAX, natural};
+use tepui_api::time::{DAY, Moment, clock_millis};
 
 /// The number of events shown, unless `--limit` or `--since` is given.
 const SHOWN: usize = 50;

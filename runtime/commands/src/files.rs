@@ -14,9 +14,9 @@ use clap::Args;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
-use tepui_ui::Entry;
-use tepui_ui::model::Family;
-use tepui_ui::view::TaskRow;
+use tepui_api::Entry;
+use tepui_api::model::Family;
+use tepui_api::view::TaskRow;
 
 /// The maximum number of bytes of one line that are written to a terminal at once.
 const PART: u64 = 64 * 1024;

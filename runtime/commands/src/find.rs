@@ -5,8 +5,8 @@ use crate::list::{Kind, ListRequest, first, term};
 use crate::session::Session;
 use crate::text::{cut, plain, width};
 use serde::de::DeserializeOwned;
-use tepui_ui::query::LIMIT_MAX;
-use tepui_ui::time::Moment;
+use tepui_api::query::LIMIT_MAX;
+use tepui_api::time::Moment;
 
 /// The maximum number of matches listed for an ambiguous name.
 const LISTED: usize = 10;

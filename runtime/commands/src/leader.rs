@@ -4,9 +4,9 @@
 use crate::failure::{Failure, code};
 use crate::session::{API, Session};
 use std::time::Duration;
+use tepui_api::time::Moment;
+use tepui_api::view::{Masters, Overview};
 use tepui_process::http::client;
-use tepui_ui::time::Moment;
-use tepui_ui::view::{Masters, Overview};
 
 /// The timeout for a request to another master while the command looks for the leader.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -69,7 +69,7 @@ pub use command::{Command, Scheduled, run};
 pub use contexts::{Access, Reach, To};
 pub use failure::{EXIT_CODES, code};
 pub use leader::absence_at;
-pub use tepui_ui::time::parse_span;
+pub use tepui_api::time::parse_span;
 pub use text::{command as command_line, plain};
 pub use things::masters::Flags as MastersFlags;
 pub use world::{Environment, Reply, Request, Screen, Unreachable, World};

@@ -17,8 +17,8 @@ use print::{Printer, Times};
 use select::{meant, previous};
 use source::{Line, Source};
 use std::time::Duration;
-use tepui_ui::model::Family;
-use tepui_ui::view::{TaskDetail, TaskRow};
+use tepui_api::model::Family;
+use tepui_api::view::{TaskDetail, TaskRow};
 
 /// The interval at which tasks are polled for new output.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -4,11 +4,11 @@ use super::agents::{allowed, find_agent};
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_api::encoded;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_process::cli::Failure;
 use tepui_process::http::client;
 use tepui_process::net::find::Masters;
-use tepui_ui::encoded;
 use tokio::sync::{Notify, watch};
 
 /// The pause before a file that has not grown is read again.

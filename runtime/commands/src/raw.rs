@@ -9,7 +9,7 @@ use crate::world::{Reply, Request};
 use clap::Args;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
-use tepui_ui::view::Masters;
+use tepui_api::view::Masters;
 
 const METRICS: &str = "/metrics/snapshot";
 

@@ -4,7 +4,7 @@ use crate::list::{ListRequest, first, term};
 use crate::session::{Session, encoded};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use tepui_ui::view::TaskRow;
+use tepui_api::view::TaskRow;
 
 /// Asks the leader to search the agents' sandboxes for task ids that contain `part`. Returns
 /// whether it found new tasks.

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
-use tepui_ui::view::{List, Search};
+use tepui_api::view::{List, Search};
 
 /// Flags of `tepui search`.
 #[derive(Clone, Debug, Default, Args)]

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt::Arguments;
 use std::io::Read;
 use std::time::Duration;
-use tepui_ui::time::Moment;
+use tepui_api::time::Moment;
 
-pub use tepui_ui::encoded;
+pub use tepui_api::encoded;
 
 /// The path prefix of the API.
 pub const API: &str = "/tepui/v1/";

@@ -13,13 +13,13 @@ use crate::things::write_json;
 use clap::Args;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
-use tepui_ui::faults::{BACKUP_PROBLEM, Fault, Severity, meanings, merge};
-use tepui_ui::model::{AgentState, TaskState};
-use tepui_ui::schedulers::{
+use tepui_api::faults::{BACKUP_PROBLEM, Fault, Severity, meanings, merge};
+use tepui_api::model::{AgentState, TaskState};
+use tepui_api::schedulers::{
     CERTIFICATE_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, NETWORK_PROBLEM, ROUTE_NOT_SERVED,
 };
-use tepui_ui::time::Moment;
-use tepui_ui::view::Overview;
+use tepui_api::time::Moment;
+use tepui_api::view::Overview;
 
 /// The id of the problem that reports a missing leader.
 pub const NO_LEADER: &str = "no_leader";

@@ -9,7 +9,7 @@ use crate::text::{Tone, clock, command, plain, toned};
 use crate::things::instances::with_short_id;
 use crate::things::write_json;
 use clap::Args;
-use tepui_ui::view::{FrameworkRow, RoleRow, Stops, TaskRow, Why, WhyQuestion};
+use tepui_api::view::{FrameworkRow, RoleRow, Stops, TaskRow, Why, WhyQuestion};
 
 /// Flags of `tepui why`.
 #[derive(Clone, Debug, Default, Args)]

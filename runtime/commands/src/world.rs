@@ -4,7 +4,7 @@ use std::fmt;
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::time::Duration;
-use tepui_ui::time::Moment;
+use tepui_api::time::Moment;
 
 /// A request to a master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

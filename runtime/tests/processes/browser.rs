@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use tepui_api::routes::{Method, ROUTES};
 use tepui_check::skip;
 use tepui_testkit::node::Node;
-use tepui_ui::routes::{Method, ROUTES};
 
 /// The tasks for the browser tests, as JSON. The browser scripts read the same file.
 const TASKS: &str = include_str!("../browser/tasks.json");

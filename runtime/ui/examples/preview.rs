@@ -6,13 +6,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
-use tepui_ui::model::{Cluster, TaskState};
-use tepui_ui::rights::{AllowAll, Caller};
-use tepui_ui::routes::Method;
-use tepui_ui::sample::{self, Size};
-use tepui_ui::time::Moment;
-use tepui_ui::view::{Cause, Fit, Remedy, Stops, Why, WhyQuestion, WrongAgents};
-use tepui_ui::{Answer, Entry, Given, Need, Request, Response, Text, answer};
+use tepui_api::model::{Cluster, TaskState};
+use tepui_api::rights::{AllowAll, Caller};
+use tepui_api::routes::Method;
+use tepui_api::sample::{self, Size};
+use tepui_api::time::Moment;
+use tepui_api::view::{Cause, Fit, Remedy, Stops, Why, WhyQuestion, WrongAgents};
+use tepui_api::{Answer, Entry, Given, Need, Request, Response, Text};
+use tepui_ui::answer;
 
 fn main() {
     let mut arguments = std::env::args().skip(1);
@@ -119,7 +120,7 @@ fn serve(world: &World, mut stream: TcpStream) -> Option<()> {
         caller: &Caller::default(),
         policy: &AllowAll,
         given: None,
-        room: Some(&tepui_ui::act::RoomAnswer::default()),
+        room: Some(&tepui_api::act::RoomAnswer::default()),
     };
     let mut answered = answer(&cluster, &request);
     let mut replies = Vec::new();

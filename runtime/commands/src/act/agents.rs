@@ -14,9 +14,9 @@ use crate::things::agents::FINDER;
 use clap::Args;
 use std::net::IpAddr;
 use std::time::Duration;
-use tepui_ui::act::Act;
-use tepui_ui::model::AgentState;
-use tepui_ui::view::{AgentDetail, AgentRow};
+use tepui_api::act::Act;
+use tepui_api::model::AgentState;
+use tepui_api::view::{AgentDetail, AgentRow};
 
 /// The maximum number of agents on one host that are examined to find the one with a given port.
 const SAME_HOST: usize = 100;

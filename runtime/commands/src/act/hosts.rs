@@ -20,11 +20,11 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
+use tepui_api::act::{Act, Preview};
+use tepui_api::model::AgentState;
+use tepui_api::time::Moment;
+use tepui_api::view::{AgentDetail, AgentRow};
 use tepui_security::api::{self, Whoami};
-use tepui_ui::act::{Act, Preview};
-use tepui_ui::model::AgentState;
-use tepui_ui::time::Moment;
-use tepui_ui::view::{AgentDetail, AgentRow};
 
 /// The maximum number of volumes that a message names.
 const VOLUMES_NAMED: usize = 5;

@@ -10,10 +10,10 @@ use crate::table::Cell;
 use crate::text::{Tone, age, clock};
 use clap::{Args, Subcommand};
 use std::time::Duration;
-use tepui_ui::act::{Act, MachineName, Planned};
-use tepui_ui::model::{Machine, Window};
-use tepui_ui::time::{DAY, Moment, clock_millis, parse_span};
-use tepui_ui::view::List;
+use tepui_api::act::{Act, MachineName, Planned};
+use tepui_api::model::{Machine, Window};
+use tepui_api::time::{DAY, Moment, clock_millis, parse_span};
+use tepui_api::view::List;
 
 /// Flags of `tepui maintenance`.
 #[derive(Clone, Debug, Default, Args)]
@@ -152,7 +152,7 @@ fn machine(
         ..failure
     })?;
     let path = format!("agents/{}", crate::session::encoded(&agent.agent_id));
-    let detail: tepui_ui::view::AgentDetail = session.view(&path)?;
+    let detail: tepui_api::view::AgentDetail = session.view(&path)?;
     Ok(machine_of(&agent.hostname, &detail.address))
 }
 

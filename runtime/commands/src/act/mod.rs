@@ -19,7 +19,7 @@ use crate::session::Session;
 use crate::text::{command, json_line, plain};
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use tepui_ui::act::{Act, Preview};
+use tepui_api::act::{Act, Preview};
 
 /// Flags shared by all commands that change the cluster.
 #[derive(Clone, Copy, Debug, Default, Args)]

@@ -8,8 +8,8 @@ use crate::list::{ListRequest, first, term};
 use crate::session::Session;
 use crate::things::{frameworks, tasks};
 use clap::Args;
-use tepui_ui::act::{Act, TaskName};
-use tepui_ui::view::OfferRow;
+use tepui_api::act::{Act, TaskName};
+use tepui_api::view::OfferRow;
 
 /// Flags of `tepui kill`.
 #[derive(Clone, Debug, Default, Args)]

@@ -9,9 +9,9 @@ use crate::short::Short;
 use crate::text::cpus;
 use crate::things::roles::{PREEMPTIBLE, most, sure};
 use clap::{Args, Subcommand};
-use tepui_ui::act::Act;
-use tepui_ui::model::{Amounts, Limit, milli};
-use tepui_ui::view::RoleRow;
+use tepui_api::act::Act;
+use tepui_api::model::{Amounts, Limit, milli};
+use tepui_api::view::RoleRow;
 
 /// Flags of `tepui quota`.
 #[derive(Clone, Debug, Default, Args)]
@@ -93,7 +93,7 @@ fn amounts(text: &str) -> Result<Option<Named>, Failure> {
             return Ok((name.to_string(), None));
         }
         let number = match is_size {
-            true => tepui_ui::query::mebibytes(value),
+            true => tepui_api::query::mebibytes(value),
             false => value.parse().ok(),
         };
         let number = number.ok_or_else(|| wrong(part))?;

@@ -14,13 +14,13 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tepui_api::schedulers::queue::{Submission, UNFINISHED};
+use tepui_api::schedulers::{App, Job, Rows};
+use tepui_api::time::Moment;
 use tepui_core::access::{Action, Object, Rights, SECRET_BYTES_MAX, check_secret_name};
 use tepui_security::api::{WHOAMI, Whoami};
 use tepui_security::secrets::{self as api, List};
 use tepui_services::ACME_SECRET_PREFIX;
-use tepui_ui::schedulers::queue::{Submission, UNFINISHED};
-use tepui_ui::schedulers::{App, Job, Rows};
-use tepui_ui::time::Moment;
 
 const OPEN: &str = "This cluster is insecure: anyone who can reach its masters can read its \
                     secrets by running a task.";

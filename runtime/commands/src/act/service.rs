@@ -15,11 +15,11 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use std::ops::ControlFlow;
 use std::time::Duration;
+use tepui_api::act::Preview;
+use tepui_api::schedulers::{Rows, Scheduler};
+use tepui_api::time::{Moment, SECOND};
+use tepui_api::view::FrameworkDetail;
 use tepui_process::http::client::Expect;
-use tepui_ui::act::Preview;
-use tepui_ui::schedulers::{Rows, Scheduler};
-use tepui_ui::time::{Moment, SECOND};
-use tepui_ui::view::FrameworkDetail;
 use tokio::runtime::{Builder, Runtime};
 
 /// The maximum size of a scheduler's response.

@@ -11,12 +11,12 @@ use clap::Args;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
+use tepui_api::schedulers::Rows;
+use tepui_api::time::{Moment, parse_span};
+use tepui_api::view::{AgentDetail, FrameworkDetail};
 use tepui_process::access::{AUDIT, AuditLine};
 use tepui_process::http::client::Expect;
 use tepui_process::net::address;
-use tepui_ui::schedulers::Rows;
-use tepui_ui::time::{Moment, parse_span};
-use tepui_ui::view::{AgentDetail, FrameworkDetail};
 use tokio::task::JoinSet;
 
 #[derive(Clone, Debug, Args)]

@@ -20,7 +20,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
-use tepui_ui::time::Moment;
+use tepui_api::time::Moment;
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
@@ -159,7 +159,7 @@ fn facts<const N: usize>(all: [(&str, String); N]) -> String {
 
 /// The addresses of the masters, the leader first.
 fn masters(session: &mut Session<'_, '_>) -> Result<Vec<String>, Failure> {
-    let mut masters = session.view::<tepui_ui::view::Masters>("masters")?.items;
+    let mut masters = session.view::<tepui_api::view::Masters>("masters")?.items;
     masters.sort_by_key(|row| !row.master.leads);
     Ok(Vec::from_iter(
         masters.iter().map(|row| row.master.address.to_string()),

@@ -1,7 +1,7 @@
 use crate::failure::Failure;
 use clap::{Args, ValueEnum};
 use std::time::Duration;
-use tepui_ui::time::parse_span;
+use tepui_api::time::parse_span;
 
 /// Parses a duration such as `90s`, `30m` or `2h`.
 pub(crate) fn span(text: &str) -> Result<Duration, String> {

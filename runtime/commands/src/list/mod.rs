@@ -15,9 +15,9 @@ use crate::text::{clock, cut, json_line, plain};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-use tepui_ui::query::LIMIT_MAX;
-use tepui_ui::time::{DAY, Moment};
-use tepui_ui::view::Overview;
+use tepui_api::query::LIMIT_MAX;
+use tepui_api::time::{DAY, Moment};
+use tepui_api::view::Overview;
 
 /// The default number of rows on a terminal.
 const ROWS: usize = 100;

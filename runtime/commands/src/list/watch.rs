@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use tepui_ui::query::LIMIT_MAX;
+use tepui_api::query::LIMIT_MAX;
 
 /// Waits until the number of matching rows satisfies the condition.
 pub fn wait<R: DeserializeOwned>(

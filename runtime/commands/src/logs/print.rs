@@ -6,8 +6,8 @@ use crate::session::Session;
 use crate::text::{Tone, plain, plain_line, toned, width};
 use crate::things::instances::label;
 use std::collections::HashSet;
-use tepui_ui::time::{DAY, Moment};
-use tepui_ui::view::TaskRow;
+use tepui_api::time::{DAY, Moment};
+use tepui_api::view::TaskRow;
 
 /// The width of a time in the format of RFC 3339, and of a time of day.
 const FULL_TIME_COLUMNS: usize = 24;

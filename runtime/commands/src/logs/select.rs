@@ -8,8 +8,8 @@ use crate::session::Session;
 use crate::things::instances::{Workload, with_short_id};
 use crate::things::schedulers::{task_of_app, task_of_job};
 use crate::things::tasks::{is_of, newest, one};
-use tepui_ui::query::LIMIT_MAX;
-use tepui_ui::view::TaskRow;
+use tepui_api::query::LIMIT_MAX;
+use tepui_api::view::TaskRow;
 
 /// The maximum number of tasks whose logs are read at once.
 const TASKS_MAX: usize = 64;

@@ -5,9 +5,9 @@ use crate::files::explained;
 use crate::find::short;
 use crate::session::{Session, encoded};
 use crate::things::tasks::path;
-use tepui_ui::Text;
-use tepui_ui::time::Moment;
-use tepui_ui::view::TaskRow;
+use tepui_api::Text;
+use tepui_api::time::Moment;
+use tepui_api::view::TaskRow;
 
 /// How much is read at a time, in bytes.
 const PART: u64 = 64 * 1024;

@@ -1,6 +1,6 @@
 //! Formats resource amounts compactly, for table columns.
 
-use tepui_ui::text;
+use tepui_api::text;
 
 /// A whole number with separators, as in `99,812`.
 pub fn count(number: u64) -> String {

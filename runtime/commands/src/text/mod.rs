@@ -4,12 +4,12 @@ mod amounts;
 mod time;
 
 pub use amounts::{bytes, count, counted, mib};
-pub use tepui_ui::text::{cpus, percent, plain, resources};
+pub use tepui_api::text::{cpus, percent, plain, resources};
 pub use time::{age, clock, day_clock};
 
 use std::borrow::Cow;
 use std::fmt::Write;
-use tepui_ui::text::{is_plain, symbol};
+use tepui_api::text::{is_plain, symbol};
 use unicode_width::UnicodeWidthChar;
 
 /// The ellipsis that ends a truncated string.
@@ -18,7 +18,7 @@ const CUT: char = '\u{2026}';
 /// Formats a `tepui` command that is safe to paste into a shell. Use this for every suggested
 /// command: names come from frameworks, and an unquoted name could inject a command.
 pub fn command(words: &[impl AsRef<str>]) -> String {
-    tepui_ui::text::command(words.iter().map(|word| plain(word.as_ref())))
+    tepui_api::text::command(words.iter().map(|word| plain(word.as_ref())))
 }
 
 /// Like [`plain`] for the output of a task, where tabs are harmless and common.

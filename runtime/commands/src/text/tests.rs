@@ -1,6 +1,6 @@
 use super::*;
-use tepui_ui::model::Amounts;
-use tepui_ui::time::{DAY, HOUR, MINUTE, Moment, SECOND};
+use tepui_api::model::Amounts;
+use tepui_api::time::{DAY, HOUR, MINUTE, Moment, SECOND};
 
 #[test]
 fn control_characters_are_shown() {

@@ -1,6 +1,6 @@
 //! Formats times, in UTC. Ages use a compact format, because most tables have an age column.
 
-use tepui_ui::time::{DAY, HOUR, MINUTE, Moment, SECOND};
+use tepui_api::time::{DAY, HOUR, MINUTE, Moment, SECOND};
 
 /// Formats a duration in its largest unit, as in `40s`, `6m`, `3h` or `12d`.
 pub fn age(millis: u64) -> String {

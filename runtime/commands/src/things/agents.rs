@@ -7,8 +7,8 @@ use crate::session::{Session, encoded};
 use crate::table::Cell;
 use crate::text::{age, clock, command, cpus, day_clock, mib, resources, toned};
 use clap::Args;
-use tepui_ui::model::host_alone;
-use tepui_ui::view::{AgentDetail, AgentRow};
+use tepui_api::model::host_alone;
+use tepui_api::view::{AgentDetail, AgentRow};
 
 /// Flags of `tepui agents`.
 #[derive(Clone, Debug, Default, Args)]

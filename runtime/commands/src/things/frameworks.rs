@@ -9,9 +9,9 @@ use crate::text::{
     Tone, age, clock, command, count, cpus, day_clock, mib, percent, resources, toned,
 };
 use clap::Args;
-use tepui_ui::model::FrameworkState;
-use tepui_ui::time::Moment;
-use tepui_ui::view::{FrameworkDetail, FrameworkRow};
+use tepui_api::model::FrameworkState;
+use tepui_api::time::Moment;
+use tepui_api::view::{FrameworkDetail, FrameworkRow};
 
 /// Flags of `tepui frameworks`.
 #[derive(Clone, Debug, Default, Args)]

@@ -5,10 +5,10 @@ use crate::find::short;
 use crate::list::{ListRequest, first, term};
 use crate::session::Session;
 use crate::text::{age, counted};
+use tepui_api::model::{TaskState, short_id};
+use tepui_api::query::LIMIT_MAX;
+use tepui_api::view::TaskRow;
 use tepui_formats::TaskIdParts;
-use tepui_ui::model::{TaskState, short_id};
-use tepui_ui::query::LIMIT_MAX;
-use tepui_ui::view::TaskRow;
 
 /// The id of a task without most of its UUID, such as `shop_web.59cf1a2b`, or `shop.59cf1a2b_db`
 /// for a pod's container. Other ids are unchanged.

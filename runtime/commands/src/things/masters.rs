@@ -8,7 +8,7 @@ use crate::short::Short;
 use crate::table::Cell;
 use crate::text::{Tone, count, json_line, percent};
 use clap::Args;
-use tepui_ui::view::{MasterRow, Masters};
+use tepui_api::view::{MasterRow, Masters};
 
 /// Flags of `tepui masters`.
 #[derive(Clone, Debug, Default, Args)]

@@ -18,7 +18,7 @@ use crate::session::Session;
 use crate::table::Cell;
 use crate::text::{Tone, cut, json_line, plain, toned, wrapped};
 use serde::de::DeserializeOwned;
-use tepui_ui::model::AgentState;
+use tepui_api::model::AgentState;
 
 /// The maximum length of a value in a detail view. The JSON has the full value.
 const TEXT_MAX: usize = 2000;
@@ -181,7 +181,7 @@ pub fn agent_state(state: AgentState) -> Cell {
 }
 
 /// The build that a master or an agent runs.
-fn release(release: Option<&tepui_ui::model::Release>) -> Cell {
+fn release(release: Option<&tepui_api::model::Release>) -> Cell {
     or_dash(release, ToString::to_string)
 }
 

@@ -4,7 +4,7 @@ use crate::list::{Column, Kind, Listing, Terms, list, number, text, wide};
 use crate::session::Session;
 use crate::text::{age, cpus, mib};
 use clap::Args;
-use tepui_ui::view::{ClaimRow, OfferRow};
+use tepui_api::view::{ClaimRow, OfferRow};
 
 /// Flags of `tepui offers`.
 #[derive(Clone, Debug, Default, Args)]

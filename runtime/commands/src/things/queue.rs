@@ -11,10 +11,10 @@ use crate::text::{self, clock, count, day_clock, json_line};
 use clap::Args;
 use std::fmt::Display;
 use std::time::Duration;
-use tepui_ui::schedulers::queue::{
+use tepui_api::schedulers::queue::{
     Address, Member, Queue, Submission, SubmissionDetail, UNFINISHED,
 };
-use tepui_ui::time::Moment;
+use tepui_api::time::Moment;
 
 /// How many submissions are fetched in one request.
 const PAGE: usize = 1000;
@@ -312,7 +312,7 @@ fn summary(running: u64, waiting: u64, listed: &[Submission]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_ui::schedulers::queue::Counts;
+    use tepui_api::schedulers::queue::Counts;
 
     #[test]
     fn the_status_counts_the_waiting_members_of_running_arrays() {

@@ -8,8 +8,8 @@ use crate::short::Short;
 use crate::table::Cell;
 use crate::text::{Tone, cpus, mib, percent, resources};
 use clap::Args;
-use tepui_ui::model::{Amounts, Limit, milli};
-use tepui_ui::view::{RoleDetail, RoleRow};
+use tepui_api::model::{Amounts, Limit, milli};
+use tepui_api::view::{RoleDetail, RoleRow};
 
 /// Flags of `tepui roles`.
 #[derive(Clone, Debug, Default, Args)]
@@ -75,7 +75,7 @@ pub fn most(limit: &Limit) -> String {
     // Show a limit of zero too, since it is a real limit.
     let units = [(limit.cpus, "CPU"), (limit.gpus, "GPU")];
     for (amount, unit) in units {
-        parts.extend(amount.map(|amount| tepui_ui::text::counted(cpus(milli(amount)), unit)));
+        parts.extend(amount.map(|amount| tepui_api::text::counted(cpus(milli(amount)), unit)));
     }
     let sizes = [(limit.mem, "memory"), (limit.disk, "disk")];
     for (amount, unit) in sizes {

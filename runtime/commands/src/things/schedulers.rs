@@ -11,11 +11,11 @@ use crate::text::{Tone, command, cpus, day_clock, json_line, mib, plain};
 use clap::Args;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use tepui_ui::schedulers::{
+use tepui_api::schedulers::{
     App, AppDetail, Autoscale, Job, JobDetail, Rollout, Rows, Run, TROUBLED_JOBS, instant,
     short_version,
 };
-use tepui_ui::time::Moment;
+use tepui_api::time::Moment;
 
 /// How many rows of a scheduler's list of apps or jobs are fetched in one request.
 const PAGE: usize = 1000;
@@ -334,7 +334,7 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
     let mem = mib(milli(app.mem));
     facts.add(
         "each",
-        format!("{}, {mem}", tepui_ui::text::counted(cpus, "CPU")),
+        format!("{}, {mem}", tepui_api::text::counted(cpus, "CPU")),
     );
     if let Some(one) = &view.deployment {
         let since = time(&one.version, now);

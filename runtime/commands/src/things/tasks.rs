@@ -11,8 +11,8 @@ use crate::session::{Session, encoded};
 use crate::table::Cell;
 use crate::text::{Tone, age, command, cpus, day_clock, first_line, mib, resources, toned};
 use clap::Args;
-use tepui_ui::model::{Family, Port, TaskState};
-use tepui_ui::view::{FrameworkRow, TaskDetail, TaskRow};
+use tepui_api::model::{Family, Port, TaskState};
+use tepui_api::view::{FrameworkRow, TaskDetail, TaskRow};
 
 /// Flags of `tepui tasks`.
 #[derive(Clone, Debug, Default, Args)]
@@ -467,7 +467,7 @@ pub fn show(session: &mut Session<'_, '_>, task: &TaskRow, is_json: bool) -> Res
         _ => &[],
     };
     let id = shown_id(session, &row.task_id);
-    let logs = tepui_ui::view::arguments("logs", &id, flags);
+    let logs = tepui_api::view::arguments("logs", &id, flags);
     facts.add("output", command(&logs));
     // The row has only the message's first line, so take the full message from the statuses. Mesos
     // appends statistics to some messages, which must not push the rest off the screen.

@@ -14,7 +14,7 @@ use keys::{Key, keys};
 use pane::Pane;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_ui::view::Overview;
+use tepui_api::view::Overview;
 
 /// The interval at which the cluster is polled for changes.
 const PAUSE: Duration = Duration::from_secs(2);

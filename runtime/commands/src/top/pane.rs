@@ -7,7 +7,7 @@ use crate::session::Session;
 use crate::things::{agents, frameworks, offers, roles, tasks};
 use crate::world::Environment;
 use serde::de::DeserializeOwned;
-use tepui_ui::view::TaskRow;
+use tepui_api::view::TaskRow;
 
 /// The maximum number of rows that a pane of `tepui top` loads. To see other rows, the user must
 /// set a filter.

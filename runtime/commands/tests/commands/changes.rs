@@ -2,8 +2,8 @@
 //! shell.
 
 use crate::world::Place;
-use tepui_ui::model::{AgentState, Cluster, FrameworkState, Task};
-use tepui_ui::sample::Size;
+use tepui_api::model::{AgentState, Cluster, FrameworkState, Task};
+use tepui_api::sample::Size;
 
 fn task(cluster: &Cluster, id: &str) -> Task {
     let mut tasks = cluster.tasks().iter();

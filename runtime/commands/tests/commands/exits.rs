@@ -2,8 +2,8 @@
 
 use crate::world::Place;
 use std::io::{self, ErrorKind, Write};
-use tepui_ui::sample::Size;
-use tepui_ui::time::Moment;
+use tepui_api::sample::Size;
+use tepui_api::time::Moment;
 
 #[test]
 fn exit_codes_say_what_happened() {

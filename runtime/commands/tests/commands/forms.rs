@@ -2,8 +2,8 @@
 
 use crate::world::Place;
 use serde_json::Value;
+use tepui_api::sample::Size;
 use tepui_commands::Screen;
-use tepui_ui::sample::Size;
 
 /// Commands that print untrusted names, labels, messages or task output.
 const SHOWN: &[&[&str]] = &[

@@ -3,10 +3,10 @@
 use crate::schedulers::edited;
 use crate::world::Place;
 use serde_json::json;
+use tepui_api::model::TaskState;
+use tepui_api::sample::{self, Size};
+use tepui_api::time::Moment;
 use tepui_commands::Screen;
-use tepui_ui::model::TaskState;
-use tepui_ui::sample::{self, Size};
-use tepui_ui::time::Moment;
 
 const UUID_END: &str = "-0000-4000-8000-000000000000";
 
@@ -97,7 +97,7 @@ fn following_ends_when_the_token_is_refused() {
         let mut place = shop();
         place.fake.on_sleep = Some(|fake, times| {
             assert!(times < 3, "the command still follows");
-            fake.policy = &tepui_ui::rights::DenyAll;
+            fake.policy = &tepui_api::rights::DenyAll;
         });
         assert_eq!(place.run(&["logs", name, "--follow"]).code, 5);
     }

@@ -1,8 +1,8 @@
 //! Tests how objects are found by partial names.
 
 use crate::world::Place;
-use tepui_ui::model::{Status, TaskState};
-use tepui_ui::sample::{NOW, Size};
+use tepui_api::model::{Status, TaskState};
+use tepui_api::sample::{NOW, Size};
 
 #[test]
 fn whole_names_win_over_parts() {

@@ -4,7 +4,7 @@ use crate::world::Place;
 use clap::CommandFactory;
 use std::path::PathBuf;
 use std::process::Command;
-use tepui_ui::sample::Size;
+use tepui_api::sample::Size;
 
 /// A test environment with an empty settings directory.
 fn place() -> (Place, tempfile::TempDir) {

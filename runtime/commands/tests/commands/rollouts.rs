@@ -4,8 +4,8 @@
 use crate::schedulers::edited;
 use crate::world::Place;
 use serde_json::json;
-use tepui_ui::sample::Size;
-use tepui_ui::schedulers::{Call, Reply};
+use tepui_api::sample::Size;
+use tepui_api::schedulers::{Call, Reply};
 
 /// Responds as a scheduler on which every deployment of `/shop/web` fails with `outcome`.
 fn ended(call: &Call, outcome: &str, successor: &str) -> Reply {

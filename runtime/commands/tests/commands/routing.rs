@@ -2,8 +2,8 @@
 
 use crate::world::{Place, Ran};
 use serde_json::{Value, json};
-use tepui_ui::sample::{self, Size};
-use tepui_ui::schedulers::{Call, Reply};
+use tepui_api::sample::{self, Size};
+use tepui_api::schedulers::{Call, Reply};
 
 const NO_CERTIFICATE: &str = "shop.example has no certificate yet: its DNS record points to \
                               192.0.2.7, where no load balancer answers.";

@@ -1,9 +1,9 @@
 //! Commands that wait for a scheduler.
 
 use crate::world::Place;
-use tepui_ui::sample::{self, Size};
-use tepui_ui::schedulers::{Call, Reply};
-use tepui_ui::time::SECOND;
+use tepui_api::sample::{self, Size};
+use tepui_api::schedulers::{Call, Reply};
+use tepui_api::time::SECOND;
 
 /// The sample response, with `from` replaced by `to`.
 pub fn edited(call: &Call, from: &str, to: &str) -> Reply {
@@ -198,7 +198,7 @@ fn why_names_the_agent_whose_disk_is_full() {
     let mut place = Place::new(Size::Small);
     let mut agents = place.fake.cluster.agents().values();
     let mut agent = agents.next().expect("the sample has agents").clone();
-    agent.state = tepui_ui::model::AgentState::DiskFull;
+    agent.state = tepui_api::model::AgentState::DiskFull;
     let text = format!("without disk space for new tasks: {}", agent.hostname);
     place.fake.cluster.put_agent(agent);
     for words in [&["why", "/shop/search"][..], &["why", "poll"], &["status"]] {

@@ -11,8 +11,8 @@
 use crate::world::Place;
 use std::fs;
 use std::path::Path;
+use tepui_api::sample::Size;
 use tepui_commands::Screen;
-use tepui_ui::sample::Size;
 
 /// Applies a `%` line, which changes the environment of the following commands.
 fn set(place: &mut Place, line: &str) {

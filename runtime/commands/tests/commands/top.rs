@@ -2,8 +2,8 @@
 
 use crate::world::Place;
 use std::collections::VecDeque;
+use tepui_api::sample::Size;
 use tepui_commands::Screen;
-use tepui_ui::sample::Size;
 
 /// The screen after these keys, without colours.
 fn screen(size: Size, keys: &[&str]) -> (u8, String) {

@@ -2,10 +2,10 @@
 
 use crate::world::{Change, Place};
 use std::collections::VecDeque;
-use tepui_ui::model::{AgentState, Cluster, TaskState};
-use tepui_ui::sample::Size;
+use tepui_api::model::{AgentState, Cluster, TaskState};
+use tepui_api::sample::Size;
 
-fn first_agent(cluster: &Cluster) -> tepui_ui::model::Agent {
+fn first_agent(cluster: &Cluster) -> tepui_api::model::Agent {
     let mut agents = cluster
         .agents()
         .values()
@@ -198,10 +198,10 @@ fn events_are_followed_without_gaps_or_repetitions() {
     // Give all events the same timestamp, which can also happen in a real cluster.
     fn happen(cluster: &mut Cluster, ids: &[&str]) {
         for id in ids {
-            cluster.happened(tepui_ui::model::Event {
+            cluster.happened(tepui_api::model::Event {
                 id: (*id).into(),
-                at: tepui_ui::sample::NOW,
-                kind: tepui_ui::model::EventKind::Master,
+                at: tepui_api::sample::NOW,
+                kind: tepui_api::model::EventKind::Master,
                 text: format!("event {id}").into(),
                 agent_id: None,
                 framework_id: None,

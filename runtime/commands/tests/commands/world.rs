@@ -5,16 +5,16 @@ use std::collections::VecDeque;
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::PathBuf;
 use std::time::Duration;
+use tepui_api::model::Cluster;
+use tepui_api::rights::{AllowAll, Caller, DenyAll, Policy};
+use tepui_api::routes::Method;
+use tepui_api::time::Moment;
+use tepui_api::view::{Cause, Remedy, Stops, Why, WhyQuestion};
+use tepui_api::{Answer, Entry, Given, Need, Part, Text, answer};
+use tepui_api::{sample, schedulers};
 use tepui_commands::{
     Command, EXIT_CODES, Environment, MastersFlags, Reply, Request, Screen, Unreachable, World, run,
 };
-use tepui_ui::model::Cluster;
-use tepui_ui::rights::{AllowAll, Caller, DenyAll, Policy};
-use tepui_ui::routes::Method;
-use tepui_ui::time::Moment;
-use tepui_ui::view::{Cause, Remedy, Stops, Why, WhyQuestion};
-use tepui_ui::{Answer, Entry, Given, Need, Part, Text, answer};
-use tepui_ui::{sample, schedulers};
 
 /// The part of the real program's command line that this package defines.
 #[derive(Debug, Parser)]
@@ -127,7 +127,7 @@ impl Fake {
         }
     }
 
-    fn part(&self, file: &tepui_ui::Place, part: Part) -> Text {
+    fn part(&self, file: &tepui_api::Place, part: Part) -> Text {
         let Some(timed) = self.timed else {
             let text = if file.path == "stderr" {
                 ""
@@ -310,7 +310,7 @@ impl World for Fake {
         let (path, query) = request.path.split_once('?').unwrap_or((request.path, ""));
         let mut given = None;
         loop {
-            let request = tepui_ui::Request {
+            let request = tepui_api::Request {
                 method: if request.body.is_some() {
                     Method::Post
                 } else {
@@ -325,7 +325,7 @@ impl World for Fake {
                 policy: self.policy,
                 given: given.as_ref(),
                 // The sample cluster has no export, so the capacity check returns no verdict.
-                room: Some(&tepui_ui::act::RoomAnswer::default()),
+                room: Some(&tepui_api::act::RoomAnswer::default()),
             };
             let need = match answer(&self.cluster, &request) {
                 Answer::Done(response) => {

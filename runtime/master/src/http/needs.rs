@@ -4,9 +4,10 @@
 use super::classic::metrics::METRICS;
 use axum::http::Method;
 use axum::http::request::Parts;
+use tepui_api::routes;
 use tepui_core::access::Action;
 use tepui_process::access::Need;
-use tepui_ui::{assets, login, routes};
+use tepui_ui::{assets, login};
 
 /// Returns the permission that a caller needs for the request's route. `None` means that only
 /// administrators may use the route.

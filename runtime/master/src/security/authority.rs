@@ -4,6 +4,8 @@ use super::duties::{address, nudge_agents};
 use super::routes::{Outcome, SecurityRequest, conflict, invalid, local_failure};
 use super::{AccessManager, hosts, networks};
 use std::time::Duration;
+use tepui_api::faults::CA_WARNING_TIME;
+use tepui_api::time::Moment;
 use tepui_core::access::{self, Access, Action, Change, Mode, Object};
 use tepui_core::master::MasterNode;
 use tepui_core::message::operator::Refusal;
@@ -12,8 +14,6 @@ use tepui_security::api::{self, Issued, Status};
 use tepui_security::certificates::{self, Authority};
 use tepui_security::directory;
 use tepui_security::seal::{self, ClusterKey};
-use tepui_ui::faults::CA_WARNING_TIME;
-use tepui_ui::time::Moment;
 
 /// How long another master may take to present its certificate.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);

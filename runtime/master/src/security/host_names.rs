@@ -4,8 +4,8 @@ use super::AccessManager;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
+use tepui_api::model::HostNames;
 use tepui_core::access::{Host, HostId};
-use tepui_ui::model::HostNames;
 
 /// The table of hosts in the access state.
 pub type Hosts = Arc<BTreeMap<HostId, Arc<Host>>>;

@@ -6,6 +6,7 @@ use super::host_names::wanted_name;
 use super::hosts::{self, canonical};
 use super::routes::{Outcome, SecurityRequest, conflict, invalid};
 use std::net::IpAddr;
+use tepui_api::model::host_alone;
 use tepui_core::access::{Change, Grant, Host, HostId, TokenId};
 use tepui_core::ids::MasterId;
 use tepui_core::message::operator::Refusal;
@@ -13,7 +14,6 @@ use tepui_process::net::address;
 use tepui_security::api::{Joined, Keys, UpdateHost};
 use tepui_security::directory::host_id;
 use tepui_security::token::{self, Token};
-use tepui_ui::model::host_alone;
 
 /// The host's names after the update. A host's first name is its address, which the new address
 /// replaces. All other names stay.

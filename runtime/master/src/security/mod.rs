@@ -87,7 +87,7 @@ pub struct AccessManager {
     /// The cached names of the masters' hosts, and the revision from which they were read.
     masters_names: Arc<Mutex<(u64, Vec<String>)>>,
     /// The cached names of all hosts, and the table from which they were derived.
-    host_names: Arc<Mutex<(Hosts, Arc<tepui_ui::model::HostNames>)>>,
+    host_names: Arc<Mutex<(Hosts, Arc<tepui_api::model::HostNames>)>>,
     /// A lock that is held from when a joining master's id is chosen until that id is stored, so
     /// that masters that join at the same time get different ids.
     numbering: Arc<tokio::sync::Mutex<()>>,

@@ -8,9 +8,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use tepui_api::act::{AppQuestion, RoomQuestion};
 use tepui_capacity::{Capacity, Outage, Verdict};
 use tepui_export::Export;
-use tepui_ui::act::{AppQuestion, RoomQuestion};
 
 /// A tool's prediction for a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

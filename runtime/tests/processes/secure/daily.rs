@@ -10,7 +10,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::SystemTime;
-use tepui_ui::schedulers::instant;
+use tepui_api::schedulers::instant;
 
 /// Starts two instances of `/shop/api`, which have a secret.
 fn shop(cmd: &str) -> SecureCluster {

@@ -1,7 +1,7 @@
 //! Detects memory that keeps growing. On a graph, slow growth is easy to miss.
 
 use super::chart::Unit;
-use crate::time::{DAY, SECOND, span};
+use tepui_api::time::{DAY, SECOND, span};
 
 /// The fewest values from which growth is reported.
 const VALUES_MIN: usize = 7;

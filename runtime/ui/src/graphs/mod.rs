@@ -3,7 +3,7 @@
 mod chart;
 mod growth;
 
-use crate::time::{Moment, SECOND};
+use tepui_api::time::{Moment, SECOND};
 use chart::{Chart, Series, Shape, Unit, highest};
 use tepui_usage_history::{AppUsage, InstanceUsage, Range, Values};
 

@@ -1,6 +1,6 @@
 use super::Plain;
-use crate::model::{AgentState, Amounts, milli};
-use crate::text::{self, separated};
+use tepui_api::model::{AgentState, Amounts, milli};
+use tepui_api::text::{self, separated};
 use askama::filters::Safe;
 use std::fmt;
 

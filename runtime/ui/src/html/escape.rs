@@ -36,7 +36,7 @@ fn escaped(dest: &mut impl Write, text: &str) -> fmt::Result {
             '"' => "&quot;",
             '\'' => "&#39;",
             ' '..='~' | '\n' | '\t' => continue,
-            c => match crate::text::symbol(c) {
+            c => match tepui_api::text::symbol(c) {
                 None => continue,
                 Some(shown) => {
                     symbol = shown.to_string();

@@ -1,4 +1,4 @@
-use crate::model::{AgentState, Family, FrameworkState, TaskState};
+use tepui_api::model::{AgentState, Family, FrameworkState, TaskState};
 use askama::filters::Safe;
 use std::fmt;
 

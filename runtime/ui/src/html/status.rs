@@ -1,7 +1,7 @@
 //! Icons for the states that schedulers report for apps, instances, jobs and runs.
 
 use super::sign::Sign;
-use crate::model::Family;
+use tepui_api::model::Family;
 use askama::filters::Safe;
 
 /// Returns the icon for a state. An unknown state is not displayed, because it is untrusted input

@@ -1,5 +1,5 @@
 use super::Plain;
-use crate::time::{DAY, Moment, span};
+use tepui_api::time::{DAY, Moment, span};
 use askama::filters::Safe;
 use std::fmt;
 

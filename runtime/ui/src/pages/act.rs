@@ -1,10 +1,10 @@
 //! Forms for changes. The first request shows a preview, and the second applies the change.
 
 use super::Frame;
-use crate::act::{self, Act, Preview};
+use tepui_api::act::{self, Act, Preview};
 use crate::answer::{Answer, Context, Given, Need, Refusal, Response, html, json};
 use crate::html as h;
-use crate::routes::Method;
+use tepui_api::routes::Method;
 use askama::Template;
 use serde_json::Value;
 

@@ -1,9 +1,9 @@
 use super::{Button, Frame, Listing, listed};
 use crate::answer::{Answer, Context, Refusal, html};
 use crate::html as h;
-use crate::model::{AgentState, Amounts};
-use crate::rights::{Object, Verb};
-use crate::view::{self, AgentDetail, AgentRow, List, Map};
+use tepui_api::model::{AgentState, Amounts};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::view::{self, AgentDetail, AgentRow, List, Map};
 use askama::Template;
 
 #[derive(Template)]

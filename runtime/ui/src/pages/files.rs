@@ -5,8 +5,8 @@ use super::sandboxes::search_first;
 use super::tasks::unknown;
 use crate::answer::{Answer, Context, Entry, Given, Need, Part, Place, Refusal, Text};
 use crate::html as h;
-use crate::model::{Task, app_of};
-use crate::view::{self, TaskDetail};
+use tepui_api::model::{Task, app_of};
+use tepui_api::view::{self, TaskDetail};
 use askama::Template;
 use askama::filters::Safe;
 

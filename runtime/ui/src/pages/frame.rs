@@ -1,10 +1,10 @@
 use crate::answer::{Context, Request};
 use crate::assets;
 use crate::html::link;
-use crate::model::{About, Cluster};
-use crate::query::{ListRequest, Problem};
-use crate::rights::{Object, Verb};
-use crate::time::Moment;
+use tepui_api::model::{About, Cluster};
+use tepui_api::query::{ListRequest, Problem};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::time::Moment;
 use askama::filters::Safe;
 use std::borrow::Borrow;
 use std::sync::LazyLock;

@@ -1,9 +1,9 @@
 use super::{Button, Frame, Listing, listed};
 use crate::answer::{Answer, Context, Refusal, html};
 use crate::html as h;
-use crate::model::{FrameworkState, TaskState};
-use crate::rights::{Object, Verb};
-use crate::view::{self, FrameworkDetail, FrameworkRow, List};
+use tepui_api::model::{FrameworkState, TaskState};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::view::{self, FrameworkDetail, FrameworkRow, List};
 use askama::Template;
 use askama::filters::Safe;
 

@@ -2,14 +2,14 @@
 
 use super::{Button, Frame, Listing, listed};
 use crate::answer::{Answer, Context, Need, Refusal, Response, html};
-use crate::faults;
-use crate::faults::notes::{NOTES, OFFERS_HOARDED};
+use tepui_api::faults;
+use tepui_api::faults::notes::{NOTES, OFFERS_HOARDED};
 use crate::html as h;
-use crate::model::{AgentState, Event, EventKind, TaskState, Window};
-use crate::query::{Field, Problem};
-use crate::rights::{Object, Verb};
-use crate::schedulers::Survey;
-use crate::view::{self, ClaimRow, List, Masters, OfferRow, Search};
+use tepui_api::model::{AgentState, Event, EventKind, TaskState, Window};
+use tepui_api::query::{Field, Problem};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::schedulers::Survey;
+use tepui_api::view::{self, ClaimRow, List, Masters, OfferRow, Search};
 use askama::Template;
 use askama::filters::Safe;
 

@@ -1,10 +1,10 @@
 use super::Frame;
 use crate::answer::{Answer, Context, Need, Refusal, html};
-use crate::faults::Fault;
+use tepui_api::faults::Fault;
 use crate::html as h;
-use crate::model::{AgentState, TaskState};
-use crate::schedulers::Survey;
-use crate::view::{self, Map, Overview};
+use tepui_api::model::{AgentState, TaskState};
+use tepui_api::schedulers::Survey;
+use tepui_api::view::{self, Map, Overview};
 use askama::Template;
 
 #[derive(Template)]
@@ -22,7 +22,7 @@ impl Page<'_> {
     }
 
     fn command(&self, note: &Fault) -> String {
-        crate::text::command(&note.command)
+        tepui_api::text::command(&note.command)
     }
 
     /// How many agents belong to the cluster.

@@ -1,9 +1,9 @@
 use super::{Button, Frame};
 use crate::answer::{Answer, Context, Refusal};
 use crate::html as h;
-use crate::model::Role;
-use crate::rights::{Object, Verb};
-use crate::view::{self, List, RoleDetail, RoleRow};
+use tepui_api::model::Role;
+use tepui_api::rights::{Object, Verb};
+use tepui_api::view::{self, List, RoleDetail, RoleRow};
 use askama::Template;
 
 #[derive(Template)]

@@ -3,10 +3,10 @@
 use super::Button;
 use crate::answer::Context;
 use crate::html::link;
-use crate::model::TaskState;
-use crate::rights::{Object, Verb};
-use crate::schedulers::{Api, with_query};
-use crate::view::TaskRow;
+use tepui_api::model::TaskState;
+use tepui_api::rights::{Object, Verb};
+use tepui_api::schedulers::{Api, with_query};
+use tepui_api::view::TaskRow;
 use askama::filters::Safe;
 
 pub fn buttons(context: &Context<'_>, task: &TaskRow, object: &Object) -> Vec<Button> {

@@ -1,9 +1,9 @@
 use super::{Button, Frame, Listing, listed};
 use crate::answer::{Answer, Context, Refusal, html};
 use crate::html as h;
-use crate::model::{Family, TaskState};
-use crate::rights::{Object, Verb};
-use crate::view::{self, List, TaskDetail, TaskRow};
+use tepui_api::model::{Family, TaskState};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::view::{self, List, TaskDetail, TaskRow};
 use askama::Template;
 
 /// The task states that the list offers as quick filters.

@@ -4,9 +4,9 @@ use super::Frame;
 use super::tasks::unknown;
 use crate::answer::{Answer, Context, Need, Refusal};
 use crate::html as h;
-use crate::model::TaskState;
-use crate::terminal::TerminalRequest;
-use crate::view::{self, TaskDetail};
+use tepui_api::model::TaskState;
+use tepui_api::terminal::TerminalRequest;
+use tepui_api::view::{self, TaskDetail};
 use askama::Template;
 
 #[derive(Template)]

@@ -4,7 +4,7 @@
 use super::Frame;
 use crate::answer::{Answer, Context, Given, Need, Refusal};
 use crate::html as h;
-use crate::view::{
+use tepui_api::view::{
     Fit, FrameworkRow, Overview, Remedy, Shape, Stops, Why, WhyQuestion, frameworks, overview,
 };
 use askama::Template;
@@ -29,7 +29,7 @@ struct Capacity<'a> {
 }
 
 fn command(remedy: &Remedy) -> String {
-    crate::text::command(&remedy.command)
+    tepui_api::text::command(&remedy.command)
 }
 
 /// Shows why something is not being scheduled, and what would help.
@@ -52,7 +52,7 @@ pub fn why(context: &Context<'_>) -> Result<Answer, Refusal> {
             "Specify a framework, role, app or shape, as in ?framework=marathon.".to_string();
         return Err(Refusal::Invalid(text));
     }
-    let live = crate::query::ListRequest {
+    let live = tepui_api::query::ListRequest {
         filter: "state:live",
         ..Default::default()
     };

@@ -3,10 +3,10 @@
 use crate::crawl::check;
 use crate::{TestRequest, text};
 use serde_json::{Value, json};
-use tepui_ui::model::Cluster;
-use tepui_ui::sample::{self, Size};
-use tepui_ui::schedulers::{Call, Reply};
-use tepui_ui::{Answer, Given, Need, Response, ServerCall};
+use tepui_api::model::Cluster;
+use tepui_api::sample::{self, Size};
+use tepui_api::schedulers::{Call, Reply};
+use tepui_api::{Answer, Given, Need, Response, ServerCall};
 
 const HOSTILE: &str = "<script>alert(1)</script>\u{202e}";
 

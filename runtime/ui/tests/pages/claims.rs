@@ -3,16 +3,16 @@
 use crate::{TestRequest, text};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tepui_core::access::{Action, Object};
-use tepui_core::model::ClaimState;
-use tepui_ui::faults::sharing;
-use tepui_ui::model::{
+use tepui_api::faults::sharing;
+use tepui_api::model::{
     Amounts, Claim, Cluster, Event, EventKind, Framework, Offer, Task, Victim, Visible,
 };
-use tepui_ui::sample::{self, NOW, Size};
-use tepui_ui::schedulers::Api;
-use tepui_ui::time::{Moment, SECOND};
-use tepui_ui::view;
+use tepui_api::sample::{self, NOW, Size};
+use tepui_api::schedulers::Api;
+use tepui_api::time::{Moment, SECOND};
+use tepui_api::view;
+use tepui_core::access::{Action, Object};
+use tepui_core::model::ClaimState;
 
 fn claim(cluster: &Cluster, name: &str, state: ClaimState) -> Claim {
     let mut frameworks = cluster.frameworks().values();
@@ -149,7 +149,7 @@ fn a_hoarder_is_a_note_after_10_s_and_a_problem_after_a_minute() {
             ..offer.clone()
         });
         let hoarders = sharing::hoarders(&cluster, NOW);
-        let mut faults = tepui_ui::faults::find(&cluster, NOW);
+        let mut faults = tepui_api::faults::find(&cluster, NOW);
         faults.retain(|fault| fault.id == sharing::OFFERS_HELD);
         assert_eq!(
             (hoarders.len(), faults.len()),

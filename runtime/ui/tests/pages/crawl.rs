@@ -3,8 +3,8 @@
 use crate::html::{Tag, read};
 use crate::{TestRequest, text};
 use std::collections::{BTreeSet, VecDeque};
-use tepui_ui::sample::{self, Size};
-use tepui_ui::{POLICY, Response};
+use tepui_api::sample::{self, Size};
+use tepui_api::{POLICY, Response};
 
 /// Links longer than this are not valid, so the crawl skips them.
 const ADDRESS_MAX: usize = 2000;
@@ -59,7 +59,7 @@ fn crawl(size: Size, pages: usize) {
 
 /// Checks a page, and returns its links to other pages of the web UI.
 pub fn check(address: &str, response: &Response) -> Vec<String> {
-    let short = tepui_ui::query::start(address, 200);
+    let short = tepui_api::query::start(address, 200);
     if response.status == 303 {
         return vec![response.header("location").unwrap().to_string()];
     }

@@ -3,10 +3,10 @@
 use crate::{TestRequest, text};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
-use tepui_ui::faults::Fault;
-use tepui_ui::model::{AgentState, Amounts, Cluster, Event, Window};
-use tepui_ui::sample::{self, Size};
-use tepui_ui::view::{
+use tepui_api::faults::Fault;
+use tepui_api::model::{AgentState, Amounts, Cluster, Event, Window};
+use tepui_api::sample::{self, Size};
+use tepui_api::view::{
     AgentDetail, AgentRow, FrameworkDetail, FrameworkRow, List, Map, Masters, OfferRow, Overview,
     RoleDetail, RoleRow, Search, TaskDetail, TaskRow,
 };

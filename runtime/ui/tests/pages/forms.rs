@@ -2,10 +2,10 @@
 
 use crate::html::{Tag, read};
 use crate::{TestRequest, text};
-use tepui_ui::act::{Act, Preview};
-use tepui_ui::model::Cluster;
-use tepui_ui::sample::{self, Size};
-use tepui_ui::{Answer, Need, Response};
+use tepui_api::act::{Act, Preview};
+use tepui_api::model::Cluster;
+use tepui_api::sample::{self, Size};
+use tepui_api::{Answer, Need, Response};
 
 /// Returns the fields of the page's form, as a browser would submit them. `typed` overrides the
 /// values of some fields.

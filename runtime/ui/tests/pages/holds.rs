@@ -1,11 +1,11 @@
 //! Tests what a waiting claim says about the things in its way.
 
 use std::collections::HashMap;
+use tepui_api::model::{Amounts, Claim, Cluster, Role, Task};
+use tepui_api::sample::{self, NOW, Size};
+use tepui_api::view::{ClaimDescriber, ClaimRow};
 use tepui_core::model::ClaimState;
 use tepui_core::resources::Role as RoleName;
-use tepui_ui::model::{Amounts, Claim, Cluster, Role, Task};
-use tepui_ui::sample::{self, NOW, Size};
-use tepui_ui::view::{ClaimDescriber, ClaimRow};
 
 fn cpus(count: f64) -> Amounts {
     Amounts::new(count, 0.0, 0.0, 0.0)

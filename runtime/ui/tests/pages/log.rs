@@ -3,13 +3,13 @@
 use crate::crawl::check;
 use crate::{TestRequest, text};
 use serde_json::Value;
-use tepui_ui::log::{Output, OutputQuery, Stream};
-use tepui_ui::model::{AgentState, Cluster, Sandbox, Task, TaskState};
-use tepui_ui::rights::{Caller, Object, Policy, Verb};
-use tepui_ui::sample::{self, NOW, Size};
-use tepui_ui::schedulers::Api;
-use tepui_ui::time::Moment;
-use tepui_ui::{Answer, Given, Need, Text, encoded};
+use tepui_api::log::{Output, OutputQuery, Stream};
+use tepui_api::model::{AgentState, Cluster, Sandbox, Task, TaskState};
+use tepui_api::rights::{Caller, Object, Policy, Verb};
+use tepui_api::sample::{self, NOW, Size};
+use tepui_api::schedulers::Api;
+use tepui_api::time::Moment;
+use tepui_api::{Answer, Given, Need, Text, encoded};
 
 const RUNNING: &str = "shop_web.aaaaaaaa-0000-0000-0000-000000000000";
 const CRASHED: &str = "shop_web.bbbbbbbb-0000-0000-0000-000000000000";

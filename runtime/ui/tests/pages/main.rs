@@ -15,13 +15,14 @@ mod room;
 mod schedulers;
 mod usage;
 
-use tepui_ui::act::RoomAnswer;
-use tepui_ui::model::Cluster;
-use tepui_ui::rights::{AllowAll, Caller, Policy};
-use tepui_ui::routes::Method;
-use tepui_ui::time::Moment;
-use tepui_ui::view::{Fit, Why};
-use tepui_ui::{Answer, Entry, Given, Need, Request, Response, Text, answer, sample};
+use tepui_api::act::RoomAnswer;
+use tepui_api::model::Cluster;
+use tepui_api::rights::{AllowAll, Caller, Policy};
+use tepui_api::routes::Method;
+use tepui_api::time::Moment;
+use tepui_api::view::{Fit, Why};
+use tepui_api::{Answer, Entry, Given, Need, Request, Response, Text, sample};
+use tepui_ui::answer;
 
 /// An HTTP request that a test sends to the web UI's handlers.
 #[derive(Clone, Copy)]

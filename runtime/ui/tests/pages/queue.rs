@@ -2,7 +2,7 @@
 
 use crate::schedulers::exchange;
 use crate::{TestRequest, crawl, text};
-use tepui_ui::sample::{self, Size};
+use tepui_api::sample::{self, Size};
 
 #[test]
 fn pages_show_failures_and_expected_starts() {

@@ -2,13 +2,14 @@
 
 use crate::{TestRequest, text};
 use std::sync::Mutex;
+use tepui_api::act::Act;
+use tepui_api::model::{Framework, Task, Visible};
+use tepui_api::rights::{AllowAll, Caller, DenyAll, Object, Policy, Verb};
+use tepui_api::sample::{self, Size};
+use tepui_api::{Answer, Need, POLICY};
 use tepui_core::access;
-use tepui_ui::act::Act;
-use tepui_ui::model::{Framework, Task, Visible};
-use tepui_ui::rights::{AllowAll, Caller, DenyAll, Object, Policy, Verb};
+use tepui_ui::login;
 use tepui_ui::routes::ROUTES;
-use tepui_ui::sample::{self, Size};
-use tepui_ui::{Answer, Need, POLICY, login};
 
 #[test]
 fn a_policy_that_denies_all_gives_403_everywhere() {

@@ -4,8 +4,8 @@
 use crate::schedulers::{encoded, exchange, hidden, send};
 use crate::{TestRequest, text};
 use serde_json::{Value, json};
-use tepui_ui::sample::{self, Size};
-use tepui_ui::schedulers::{Call, Reply};
+use tepui_api::sample::{self, Size};
+use tepui_api::schedulers::{Call, Reply};
 
 fn preview(definition: &Value) -> String {
     let body = json!({ "do": "put-app", "definition": definition, "dry_run": true }).to_string();

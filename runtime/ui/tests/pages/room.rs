@@ -4,11 +4,11 @@
 use crate::schedulers::exchange;
 use crate::{TestRequest, text};
 use serde_json::{Value, json};
+use tepui_api::act::{AppQuestion, RoomAnswer, RoomQuestion};
+use tepui_api::sample::{self, Size};
+use tepui_api::{Answer, Given, Need};
 use tepui_capacity::sample::{self as site, Cluster as Site};
 use tepui_export::{Export, Gap};
-use tepui_ui::act::{AppQuestion, RoomAnswer, RoomQuestion};
-use tepui_ui::sample::{self, Size};
-use tepui_ui::{Answer, Given, Need};
 
 /// Returns the capacity check that a request asks for after the scheduler has replied.
 fn question_of(asked: TestRequest<'_>) -> RoomQuestion {

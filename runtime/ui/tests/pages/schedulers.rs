@@ -4,12 +4,12 @@ use crate::crawl::check;
 use crate::html::read;
 use crate::{TestRequest, text};
 use serde_json::{Value, json};
-use tepui_ui::model::{Cluster, Framework};
-use tepui_ui::rights::{Caller, Object, Policy, Verb};
-use tepui_ui::sample::{self, Size};
-use tepui_ui::schedulers::{Call, Graph, Reply, instant};
-use tepui_ui::time::Moment;
-use tepui_ui::{Answer, Given, Need, Response};
+use tepui_api::model::{Cluster, Framework};
+use tepui_api::rights::{Caller, Object, Policy, Verb};
+use tepui_api::sample::{self, Size};
+use tepui_api::schedulers::{Call, Graph, Reply, instant};
+use tepui_api::time::Moment;
+use tepui_api::{Answer, Given, Need, Response};
 
 const PAGES: [&str; 17] = [
     "/ui/apps",
@@ -238,7 +238,7 @@ fn the_editor_keeps_yaml_as_it_was_typed_until_a_field_changes() {
 #[test]
 fn a_short_version_selects_the_same_rollback() {
     let version = "2026-12-09T09:30:00.000Z";
-    let short = tepui_ui::schedulers::short_version(version);
+    let short = tepui_api::schedulers::short_version(version);
     let fields = hidden(&send(TestRequest::get(&REVERT.replace(version, &short))).0);
     let (_, changes) = send(TestRequest::post("/ui/change", &fields));
     assert_eq!(changes[0].body, json!({ "version": version }).to_string());

@@ -4,8 +4,8 @@ use crate::crawl::check;
 use crate::html::read;
 use crate::schedulers::exchange;
 use crate::{TestRequest, text};
-use tepui_ui::sample::{self, NOW, Size};
-use tepui_ui::schedulers::{Call, Reply};
+use tepui_api::sample::{self, NOW, Size};
+use tepui_api::schedulers::{Call, Reply};
 use tepui_usage_history::{
     AppSeries, AppUsage, Fit, InstanceUsage, Mark, Range, Requested, Resource, Values, Verdict,
 };
@@ -110,7 +110,7 @@ fn a_leak_of_minutes_fills_the_graph_and_is_named() {
 fn the_period_and_the_instance_can_be_chosen() {
     assert!(page("range=1d", 200).contains("viewBox=\"0 0 287 500\""));
     assert!(page("range=never", 200).contains("viewBox=\"0 0 20 500\""));
-    let one = page(&format!("task={}", tepui_ui::encoded(HOSTILE)), 200);
+    let one = page(&format!("task={}", tepui_api::encoded(HOSTILE)), 200);
     assert!(one.contains("Usage of") && !one.contains("class=\"g-app\""));
     assert!(page("task=other", 200).contains("no history of other alone"));
     assert!(page("", 500).contains("The scheduler reports no usage"));

@@ -6,10 +6,10 @@ use crate::list::{ListRequest, path};
 use crate::session::Session;
 use serde::Deserialize;
 use std::collections::HashMap;
+use tepui_api::model::{AgentState, host_alone};
+use tepui_api::query::LIMIT_MAX;
+use tepui_api::view::{AgentRow, List};
 use tepui_security::api::{self, ListedHost};
-use tepui_ui::model::{AgentState, host_alone};
-use tepui_ui::query::LIMIT_MAX;
-use tepui_ui::view::{AgentRow, List};
 
 /// One of the cluster's masters, in the leader's response to `/masters`.
 #[derive(Clone, Debug, Deserialize)]

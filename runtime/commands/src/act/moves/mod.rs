@@ -15,7 +15,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use survey::Status;
-use tepui_ui::time::Moment;
+use tepui_api::time::Moment;
 
 /// The maximum number of moves in one request.
 const MOVES_AT_ONCE: usize = 500;

@@ -17,12 +17,12 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
+use tepui_api::act::{Act, Preview};
+use tepui_api::model::AgentState;
+use tepui_api::time::Moment;
+use tepui_api::view::AgentRow;
 use tepui_export::Gap;
 use tepui_services::PathId;
-use tepui_ui::act::{Act, Preview};
-use tepui_ui::model::AgentState;
-use tepui_ui::time::Moment;
-use tepui_ui::view::AgentRow;
 
 /// How long the replacements may take to become ready.
 const MOVES_TIMEOUT: Duration = Duration::from_secs(120);

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::ops::ControlFlow;
-use tepui_ui::schedulers::RoutingAlertKind;
-use tepui_ui::time::SECOND;
-use tepui_ui::view::AgentRow;
+use tepui_api::schedulers::RoutingAlertKind;
+use tepui_api::time::SECOND;
+use tepui_api::view::AgentRow;
 
 const PATH: &str = "/v2/balancers";
 

@@ -8,8 +8,8 @@ use crate::session::Session;
 use crate::table::Cell;
 use crate::text::{Tone, clock};
 use clap::Args;
-use tepui_ui::schedulers::{Domains, Published, RoutingAlertKind};
-use tepui_ui::time::Moment;
+use tepui_api::schedulers::{Domains, Published, RoutingAlertKind};
+use tepui_api::time::Moment;
 
 /// Flags of `tepui domains`.
 #[derive(Clone, Debug, Args)]

@@ -17,10 +17,10 @@ use clap::Args;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
+use tepui_api::act::Preview;
+use tepui_api::schedulers::{AppsWithAlerts, RoutingAlert};
+use tepui_api::view::AgentRow;
 use tepui_security::api::some_of;
-use tepui_ui::act::Preview;
-use tepui_ui::schedulers::{AppsWithAlerts, RoutingAlert};
-use tepui_ui::view::AgentRow;
 
 /// The first release whose agents run the cluster network and load balancers.
 const FIRST_RELEASE: [u32; 2] = [0, 3];

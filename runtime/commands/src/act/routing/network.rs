@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
+use tepui_api::query::LIMIT_MAX;
+use tepui_api::time::SECOND;
+use tepui_api::view::AgentRow;
 use tepui_network::{Subnet, Tunnel};
 use tepui_security::api::some_of;
-use tepui_ui::query::LIMIT_MAX;
-use tepui_ui::time::SECOND;
-use tepui_ui::view::AgentRow;
 
 const PATH: &str = "/v2/network";
 

@@ -7,11 +7,11 @@ use crate::things::schedulers::Scheduler;
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::Path;
+use tepui_api::change::{Change, Planned};
 use tepui_core::time::Wall;
 use tepui_documents::{Kind, Lines, find_unknown_keys};
 use tepui_formats::short::{Expanded, describe, key_name};
 use tepui_services::Problem;
-use tepui_ui::schedulers::{Change, Planned};
 
 /// The maximum size of a file. Masters reject larger requests.
 const FILE_BYTES_MAX: u64 = 1 << 20;

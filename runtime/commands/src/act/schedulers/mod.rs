@@ -19,7 +19,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::time::Duration;
-use tepui_ui::schedulers::{AppDetail, Change, DEFINITION_KINDS, Done, Planned};
+use tepui_api::change::{Change, Done, Planned};
+use tepui_api::schedulers::{AppDetail, DEFINITION_KINDS};
 
 /// Flags of every change of an app or a job.
 #[derive(Clone, Debug, Default, Args)]
@@ -63,7 +64,7 @@ pub struct Waiting {
 }
 
 fn span(text: &str) -> Result<Duration, &'static str> {
-    let millis = tepui_ui::time::parse_span(text).ok_or("write a time such as 90s or 5m")?;
+    let millis = tepui_api::time::parse_span(text).ok_or("write a time such as 90s or 5m")?;
     Ok(Duration::from_millis(millis))
 }
 

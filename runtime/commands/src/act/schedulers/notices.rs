@@ -3,8 +3,8 @@
 use crate::session::Session;
 use crate::text::day_clock;
 use crate::things::schedulers::Scheduler;
-use tepui_ui::schedulers::{App, AppDetail, ForcedStop, Notices};
-use tepui_ui::time::Moment;
+use tepui_api::schedulers::{App, AppDetail, ForcedStop, Notices};
+use tepui_api::time::Moment;
 
 /// Reads an app's notices. Errors are ignored, because they only add to a command's result.
 fn read(session: &mut Session<'_, '_>, of: &Scheduler, app: &str) -> Notices {

@@ -15,9 +15,10 @@ use crate::things::schedulers::Scheduler;
 use crate::world::Request;
 use clap::Args;
 use serde_json::{Value, json};
+use tepui_api::change::{Change, Done};
+use tepui_api::schedulers::Run;
+use tepui_api::time::SECOND;
 use tepui_formats::short::{Kind, expand};
-use tepui_ui::schedulers::{Change, Done, Run};
-use tepui_ui::time::SECOND;
 
 /// Exit codes above this one stand for a signal.
 pub const SIGNAL_BASE: u8 = 128;

@@ -12,7 +12,8 @@ use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use tepui_ui::schedulers::{Change, Done, Planned, Run};
+use tepui_api::change::{Change, Done, Planned};
+use tepui_api::schedulers::Run;
 
 /// The maximum number of bytes shown of a run's standard error.
 const ERROR_BYTES_MAX: u64 = 1 << 20;

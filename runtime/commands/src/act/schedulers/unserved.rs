@@ -6,7 +6,8 @@ use crate::text::plain;
 use crate::things::schedulers::Scheduler;
 use serde_json::Value;
 use std::time::Duration;
-use tepui_ui::schedulers::{AppsWithAlerts, Change, RoutingAlert, RoutingAlertKind};
+use tepui_api::change::Change;
+use tepui_api::schedulers::{AppsWithAlerts, RoutingAlert, RoutingAlertKind};
 
 /// How long load balancers get to apply a change and to report what they have left out. They do not
 /// confirm a change that they accept, so there is no event to wait for.

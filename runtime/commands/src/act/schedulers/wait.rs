@@ -8,10 +8,11 @@ use crate::things::schedulers::Scheduler;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_ui::schedulers::{
-    AppDetail, Deployment, Done, FailedDeployment, JobDetail, Rollout, Rows, Run,
+use tepui_api::change::Done;
+use tepui_api::schedulers::{
+    AppDetail, Deployment, FailedDeployment, JobDetail, Rollout, Rows, Run,
 };
-use tepui_ui::time::{Moment, SECOND};
+use tepui_api::time::{Moment, SECOND};
 
 /// The interval at which a waiting command polls the scheduler.
 const PAUSE: Duration = Duration::from_millis(250);

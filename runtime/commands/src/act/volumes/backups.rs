@@ -12,7 +12,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use tepui_ui::time::{Moment, span};
+use tepui_api::time::{Moment, span};
 
 /// How many characters of an id the table shows. Commands accept any unique start of an id.
 const SHORT_ID: usize = 8;

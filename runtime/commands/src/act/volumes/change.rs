@@ -21,9 +21,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
-use tepui_ui::act::Preview;
-use tepui_ui::model::AgentState;
-use tepui_ui::schedulers::App;
+use tepui_api::act::Preview;
+use tepui_api::model::AgentState;
+use tepui_api::schedulers::App;
 use waiter::Waiter;
 
 const DAY_SECONDS: u64 = 24 * 3600;

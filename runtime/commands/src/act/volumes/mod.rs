@@ -20,9 +20,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
-use tepui_ui::query::LIMIT_MAX;
-use tepui_ui::time::Moment;
-use tepui_ui::view::AgentRow;
+use tepui_api::query::LIMIT_MAX;
+use tepui_api::time::Moment;
+use tepui_api::view::AgentRow;
 
 /// How many volumes the preview of a host's removal names for each scheduler.
 const DETACHED_NAMED: usize = 10;

@@ -7,9 +7,9 @@ use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_api::model::{Cluster, Release};
+use tepui_api::view;
 use tepui_core::access::Mode;
-use tepui_ui::model::{Cluster, Release};
-use tepui_ui::view;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

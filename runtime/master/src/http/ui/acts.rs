@@ -6,15 +6,15 @@ use crate::http::master::MasterHttp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_api::act::{Act, MachineName, Planned};
+use tepui_api::model::{Amounts, Limit};
+use tepui_api::time::Moment;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::Input;
 use tepui_core::message::operator::{Amount, QuotaConfig, Request, WeightConfig};
 use tepui_core::model::{DrainConfig, MachineId, Unavailability, Window};
 use tepui_core::placement::is_marked;
 use tepui_core::resources::Role;
-use tepui_ui::act::{Act, MachineName, Planned};
-use tepui_ui::model::{Amounts, Limit};
-use tepui_ui::time::Moment;
 
 /// How long rescinded resources are withheld from the same framework, so that other frameworks get
 /// them first.
@@ -150,7 +150,7 @@ async fn ask(master: &MasterHttp, request: Request) -> Result<(), String> {
     match expected.answered().await {
         None => Err(ending()),
         Some(Ok(_)) => Ok(()),
-        Some(Err(why)) => Err(tepui_ui::text::ended(&why.to_string())),
+        Some(Err(why)) => Err(tepui_api::text::ended(&why.to_string())),
     }
 }
 

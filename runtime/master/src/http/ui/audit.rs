@@ -6,13 +6,13 @@ use axum::http::HeaderName;
 use axum::http::request::Parts;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use tepui_api::model::{Event, EventKind};
+use tepui_api::rights::Caller;
 use tepui_core::message::operator::{Amount, QuotaConfig, Request};
 use tepui_core::model::MachineId;
 use tepui_http::secure::Name;
 use tepui_process::access;
 use tepui_process::http::client::USER;
-use tepui_ui::model::{Event, EventKind};
-use tepui_ui::rights::Caller;
 
 /// Marks a request that a follower forwarded to the leader. Its value is the client's address.
 pub(super) const PASSED_ON: HeaderName = HeaderName::from_static("x-tepui-passed-on");

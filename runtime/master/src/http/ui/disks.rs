@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tepui_api::model;
 use tepui_process::histogram::{JOURNAL_SYNC, Window};
 use tepui_process::http::client;
 use tepui_process::http::reply::json;
-use tepui_ui::model;
 
 /// The path at which a master reports on its disk.
 pub const PATH: &str = "/tepui/v1/disk";

@@ -10,11 +10,11 @@ use axum::response::{IntoResponse, Response};
 use http_body_util::Full;
 use serde::Deserialize;
 use std::time::Duration;
+use tepui_api::time::Moment;
+use tepui_api::{Entry, Part, Place, Text, encoded};
 use tepui_process::access::Caller;
 use tepui_process::http::client;
 use tepui_process::http::file_query::READ_BYTES_MAX;
-use tepui_ui::time::Moment;
-use tepui_ui::{Entry, Part, Place, Text, encoded};
 use tokio::sync::Semaphore;
 
 /// The maximum number of concurrent requests that the web UI sends to agents for sandbox files.

@@ -9,6 +9,8 @@ use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
+use tepui_api::routes::Method;
+use tepui_api::{Response as Page, encoded};
 use tepui_core::access::Mode;
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Arrival;
@@ -17,8 +19,6 @@ use tepui_process::http::ending;
 use tepui_process::http::reply::Parameters;
 use tepui_security::api::Issued;
 use tepui_ui::login::{LOGIN, LOGOUT, form, own_page, sharing};
-use tepui_ui::routes::Method;
-use tepui_ui::{Response as Page, encoded};
 
 const SPENT: &str = "This link was used already, has expired, or is incomplete. \
                      `tepui login --link` prints a new one.";

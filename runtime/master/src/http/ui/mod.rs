@@ -46,18 +46,19 @@ use rights::CallerPolicy;
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tepui_api::act::{Act, RoomAnswer};
+use tepui_api::faults::Severity;
+use tepui_api::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
+use tepui_api::model::Cluster;
+use tepui_api::schedulers::Reply;
+use tepui_api::time::Moment;
+use tepui_api::{Answer, Given, Need, routes};
 use tepui_core::access::{Action, Object};
 use tepui_http::server::Routes;
 use tepui_http::server::prometheus;
 use tepui_process::access::Caller;
 use tepui_process::http::reply::{Parameters, json, method_not_allowed};
-use tepui_ui::act::{Act, RoomAnswer};
-use tepui_ui::faults::Severity;
-use tepui_ui::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
-use tepui_ui::model::Cluster;
-use tepui_ui::schedulers::Reply;
-use tepui_ui::time::Moment;
-use tepui_ui::{Answer, Given, Need, assets, routes};
+use tepui_ui::assets;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The longest accepted request body.
@@ -145,11 +146,11 @@ pub async fn faults(master: &MasterHttp) -> String {
     }
     reserve::refresh(master).await;
     let found = master.mirror.read(|cluster| {
-        let notes = tepui_ui::reserve::notes(cluster);
-        (tepui_ui::faults::find(cluster, now()), notes)
+        let notes = tepui_api::reserve::notes(cluster);
+        (tepui_api::faults::find(cluster, now()), notes)
     });
     let (found, notes) = found.unwrap_or_default();
-    let lines = tepui_ui::faults::CONDITIONS.iter().map(|condition| {
+    let lines = tepui_api::faults::CONDITIONS.iter().map(|condition| {
         let same = found.iter().filter(|fault| fault.id == condition.id);
         let count: usize = same.map(|fault| fault.count).sum();
         let severity = match condition.severity {
@@ -188,7 +189,7 @@ struct UiRequest {
     body: Bytes,
     caller: Caller,
     /// The caller's name and address, for the web UI and the timeline.
-    actor: Arc<tepui_ui::rights::Caller>,
+    actor: Arc<tepui_api::rights::Caller>,
 }
 
 async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
@@ -282,7 +283,7 @@ impl UiRequest {
         let accepted = accepted.and_then(|accepted| accepted.to_str().ok());
         let answer = tepui_ui::answer(
             cluster,
-            &tepui_ui::Request {
+            &tepui_api::Request {
                 method: self.method,
                 path: self.head.uri.path(),
                 query: self.head.uri.query().unwrap_or_default(),
@@ -452,7 +453,7 @@ async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
     };
     let path = asked.head.uri.path();
     if path.starts_with("/tepui/v1") && !WITHOUT_LEADER.contains(&path) {
-        let masters = tepui_ui::view::masters(&cluster);
+        let masters = tepui_api::view::masters(&cluster);
         let next = match masters.are_too_few() {
             true => format!("{}.", masters.absence()),
             false => String::from("Try again."),
@@ -471,7 +472,7 @@ async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
 }
 
 /// Converts a response of `tepui-ui` to an axum response.
-fn sent(response: tepui_ui::Response) -> Response {
+fn sent(response: tepui_api::Response) -> Response {
     let mut answer = Response::builder().status(response.status);
     for (name, value) in &response.headers {
         answer = answer.header(*name, &**value);

@@ -3,9 +3,9 @@
 use super::files;
 use super::mirror::Mirror;
 use std::time::Duration;
+use tepui_api::log::{Output, OutputQuery};
+use tepui_api::{Part, Text};
 use tepui_process::access::Caller;
-use tepui_ui::log::{Output, OutputQuery};
-use tepui_ui::{Part, Text};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -5,13 +5,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tepui_api::model::{Event, EventKind};
+use tepui_api::text::shortened;
+use tepui_api::view::explain;
 use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::master::MasterNode;
 use tepui_core::model::TaskState;
 use tepui_mesos::convert::status::reason_to_v1;
-use tepui_ui::model::{Event, EventKind};
-use tepui_ui::text::shortened;
-use tepui_ui::view::explain;
 
 /// How long an event waits for the task's last status, which contains the reason. An agent reports
 /// the new state at once, but sends the status only after the scheduler has acknowledged the

@@ -5,10 +5,10 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tepui_api::model::{Cluster, Release};
+use tepui_api::time::Moment;
 use tepui_process::cli::exposure;
 use tepui_process::http::{client, version};
-use tepui_ui::model::{Cluster, Release};
-use tepui_ui::time::Moment;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

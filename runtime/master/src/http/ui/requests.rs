@@ -4,10 +4,10 @@ use super::{UiRequest, audit, schedulers};
 use crate::http::master::MasterHttp;
 use axum::http::{HeaderMap, HeaderValue};
 use std::time::Duration;
+use tepui_api::schedulers::Reply;
+use tepui_api::{ServerCall, ServerKind};
 use tepui_core::access::Mode;
 use tepui_process::http::client::{Expect, USER};
-use tepui_ui::schedulers::Reply;
-use tepui_ui::{ServerCall, ServerKind};
 
 /// A page needs up to three batches, and a follower that forwarded the request waits for 30 s.
 const TIMEOUT: Duration = Duration::from_secs(9);

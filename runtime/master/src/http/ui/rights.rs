@@ -1,11 +1,11 @@
 //! Applies the caller's permissions to the web UI.
 
 use parking_lot::Mutex;
+use tepui_api::model::{Cluster, Framework, Task, Visible};
+use tepui_api::rights::{self, Object as Named, Policy, Verb};
 use tepui_core::access::{Action, Object};
 use tepui_process::access::Caller;
 use tepui_process::access::objects::{Owner, Work};
-use tepui_ui::model::{Cluster, Framework, Task, Visible};
-use tepui_ui::rights::{self, Object as Named, Policy, Verb};
 
 /// Decides which roles, apps and other objects a caller with limited permissions may see in the web
 /// UI.

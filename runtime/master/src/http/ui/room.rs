@@ -2,10 +2,10 @@
 
 use crate::http::export::Reader;
 use crate::http::master::MasterHttp;
+use tepui_api::act::{RoomAnswer, RoomQuestion};
 use tepui_core::access::{Action, Object};
 use tepui_export::Source;
 use tepui_process::access::Caller;
-use tepui_ui::act::{RoomAnswer, RoomQuestion};
 use tokio::sync::Semaphore;
 
 /// Allows only one capacity check to run at a time, because each holds an export of the cluster in
@@ -16,7 +16,7 @@ pub async fn answer(master: &MasterHttp, caller: &Caller, question: RoomQuestion
     if !caller.may(Action::ViewCluster, &Object::endpoint(tepui_export::PATH)) {
         return RoomAnswer::default();
     }
-    if master.mirror.read(tepui_ui::reserve::is_too_large) == Some(true) {
+    if master.mirror.read(tepui_api::reserve::is_too_large) == Some(true) {
         return RoomAnswer::cannot_tell("The cluster has too many tasks for a preview.");
     }
     let turn = TURN.acquire().await;

@@ -13,9 +13,9 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderValue, Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use std::time::Duration;
+use tepui_api::schedulers::{Call, Calls, Reply};
 use tepui_process::access::Caller;
 use tepui_process::http::client;
-use tepui_ui::schedulers::{Call, Calls, Reply};
 use tokio::sync::Semaphore;
 
 /// The timeout for one batch of calls. A page needs up to three batches, and a follower that

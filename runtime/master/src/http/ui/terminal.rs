@@ -20,6 +20,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use tepui_api::routes::Method;
+use tepui_api::terminal::{Input, Size, TerminalRequest};
 use tepui_core::ids::{FrameworkId, TaskId, UpdateId};
 use tepui_core::master::MasterNode;
 use tepui_mesos::convert::restore;
@@ -33,8 +35,6 @@ use tepui_process::access::Caller;
 use tepui_process::http::records::Records;
 use tepui_process::http::session::{self, Agent, HEARTBEAT, Output, SessionError};
 use tepui_process::node::fresh_rng;
-use tepui_ui::routes::Method;
-use tepui_ui::terminal::{Input, Size, TerminalRequest};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 

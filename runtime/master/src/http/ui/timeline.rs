@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
+use tepui_api::model::{Cluster, Event, EventKind};
+use tepui_api::query::start;
+use tepui_api::time::{MINUTE, Moment};
 use tepui_core::master::Notice;
 use tepui_core::master::leading::Notice as Of;
 use tepui_core::model::{ClaimState, DrainState, TaskState};
 use tepui_core::time::Wall;
 use tepui_process::http::client;
-use tepui_ui::model::{Cluster, Event, EventKind};
-use tepui_ui::query::start;
-use tepui_ui::time::{MINUTE, Moment};
 
 /// How many events are kept in memory.
 const EVENTS_MAX: usize = 20_000;

@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tepui_api::model::{Amounts, Cluster, Measured};
 use tepui_process::http::client;
-use tepui_ui::model::{Amounts, Cluster, Measured};
 
 /// The pause between two batches of requests that poll agents for their resource usage.
 const INTERVAL: Duration = Duration::from_secs(4);

@@ -3,22 +3,20 @@
 //! They call the routes under `/security/` on behalf of the caller, as the commands do. So the same
 //! code checks permissions, validates changes and writes the audit log.
 
-pub mod audit;
 pub mod principals;
 pub mod secrets;
 pub mod tokens;
-mod users;
 
 use super::Frame;
 use crate::answer::{
     Answer, Context, Given, Need, Parameters, Refusal, Response, ServerCall, ServerKind, html,
 };
 use crate::html as h;
-use crate::model::{Framework, FrameworkState};
-use crate::query::{contains, start};
-use crate::routes::Method;
-use crate::schedulers::{Api, Call, Reply};
-use crate::text::ended;
+use tepui_api::model::{Framework, FrameworkState};
+use tepui_api::query::{contains, start};
+use tepui_api::routes::Method;
+use tepui_api::schedulers::{Api, Call, Reply};
+use tepui_api::text::ended;
 use askama::Template;
 use askama::filters::Safe;
 use serde::Serialize;

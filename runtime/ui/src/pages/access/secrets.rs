@@ -7,8 +7,8 @@ use super::{
 use crate::answer::{Answer, Context, Refusal, html};
 use crate::html as h;
 use crate::pages::Frame;
-use crate::rights::{Object, Verb};
-use crate::time::Moment;
+use tepui_api::rights::{Object, Verb};
+use tepui_api::time::Moment;
 use askama::Template;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -210,7 +210,7 @@ fn effects_of_deletion(name: &str, users: &Users) -> Vec<String> {
         let more = own.len() - USERS_MAX;
         effects.push(format!(
             "It has {}.",
-            crate::text::counted(more, "more user")
+            tepui_api::text::counted(more, "more user")
         ));
     }
     if name.starts_with(ACME_SECRET_PREFIX) {

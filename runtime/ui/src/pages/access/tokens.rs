@@ -6,8 +6,8 @@ use super::{
 use crate::answer::{Answer, Context, Parameters, Refusal, html};
 use crate::html as h;
 use crate::pages::Frame;
-use crate::text::command;
-use crate::time::{Moment, parse_span};
+use tepui_api::text::command;
+use tepui_api::time::{Moment, parse_span};
 use askama::Template;
 use std::cmp::Reverse;
 use tepui_security::api::{self, Id, Issued, ListedPrincipal, ListedToken, NewToken, Purpose};

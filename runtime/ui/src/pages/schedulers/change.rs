@@ -2,12 +2,13 @@
 //! the change.
 
 use super::{Links, exact, sentence, served};
-use crate::act::Preview;
+use tepui_api::act::Preview;
 use crate::answer::{Answer, Context, Parameters, Refusal, Response, html, json};
 use crate::html as h;
 use crate::pages::Frame;
-use crate::routes::Method;
-use crate::schedulers::{Api, Change};
+use tepui_api::routes::Method;
+use tepui_api::change::{Change};
+use tepui_api::schedulers::{Api};
 use askama::Template;
 use serde::Deserialize;
 use serde_json::{Map, Value};

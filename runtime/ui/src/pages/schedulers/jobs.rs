@@ -4,9 +4,9 @@ use super::{Links, clock, pretty, selected, sentence, served, when};
 use crate::answer::{Answer, Context, Refusal};
 use crate::html as h;
 use crate::pages::{Button, Frame};
-use crate::rights::{Object, Verb};
-use crate::schedulers::{self, Api, Calendar, Graph, Job, JobDetail, Rows, SLOTS, Wanted};
-use crate::time::{DAY, HOUR, MINUTE, Moment};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::schedulers::{self, Api, Calendar, Graph, Job, JobDetail, Rows, SLOTS, Wanted};
+use tepui_api::time::{DAY, HOUR, MINUTE, Moment};
 use askama::Template;
 use askama::filters::Safe;
 
@@ -141,7 +141,7 @@ impl GraphPage<'_> {
 
     fn parents(&self, child: usize) -> String {
         let links = self.view.links.iter().filter(|link| link.1 == child);
-        let names = links.map(|link| crate::query::start(&self.view.nodes[link.0].name, 100));
+        let names = links.map(|link| tepui_api::query::start(&self.view.nodes[link.0].name, 100));
         names.take(10).collect::<Vec<_>>().join(", ")
     }
 }

@@ -3,14 +3,14 @@
 use super::{Links, absent, selected};
 use crate::answer::{Answer, Context, Given, Need, Refusal, SandboxSearch};
 use crate::html as h;
-use crate::log::{Cursor, Line, Log, Reader, Tasks, instance_name};
-use crate::model::Task;
+use tepui_api::log::{Cursor, Line, Log, Reader, Tasks, instance_name};
+use tepui_api::model::Task;
 use crate::pages::Frame;
 use crate::pages::sandboxes::ID_BYTES_MAX;
 use crate::pages::tasks::unknown;
-use crate::rights::{Object, Verb};
-use crate::schedulers::{Api, Connection, absolute};
-use crate::time::Moment;
+use tepui_api::rights::{Object, Verb};
+use tepui_api::schedulers::{Api, Connection, absolute};
+use tepui_api::time::Moment;
 use askama::Template;
 
 #[derive(Template)]

@@ -10,10 +10,10 @@ pub mod queue;
 use super::{Button, Frame};
 use crate::answer::{Answer, Context, Need, Refusal, html};
 use crate::html as h;
-use crate::query::start;
-use crate::rights::{Object, Verb};
-use crate::schedulers::{Api, Connection, Scheduler, Stop, instant, with_query};
-use crate::time::{HOUR, Moment};
+use tepui_api::query::start;
+use tepui_api::rights::{Object, Verb};
+use tepui_api::schedulers::{Api, Connection, Scheduler, Stop, instant, with_query};
+use tepui_api::time::{HOUR, Moment};
 use askama::Template;
 use askama::filters::Safe;
 

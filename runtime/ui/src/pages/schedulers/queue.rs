@@ -4,9 +4,9 @@ use super::{Links, clock, selected, sentence, served};
 use crate::answer::{Answer, Context, Refusal};
 use crate::html as h;
 use crate::pages::{Button, Frame};
-use crate::rights::{Object, Verb};
-use crate::schedulers::queue::{self, Submission, SubmissionDetail, User};
-use crate::schedulers::{Api, Rows, Wanted};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::schedulers::queue::{self, Submission, SubmissionDetail, User};
+use tepui_api::schedulers::{Api, Rows, Wanted};
 use askama::Template;
 use askama::filters::Safe;
 

@@ -8,8 +8,8 @@ use crate::session::{API, Session, encoded};
 use crate::text::plain_line;
 use crate::world::Request;
 use std::io::{self, BufRead, BufReader, Read};
-use tepui_ui::Text;
-use tepui_ui::view::TaskDetail;
+use tepui_api::Text;
+use tepui_api::view::TaskDetail;
 
 /// The maximum number of reads in one poll, so that a fast writer does not delay Ctrl-C.
 const READS_MAX: usize = 16;

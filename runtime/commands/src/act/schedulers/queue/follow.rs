@@ -8,8 +8,8 @@ use crate::things::queue::command;
 use crate::things::schedulers::Scheduler;
 use crate::things::write_json;
 use std::time::Duration;
-use tepui_ui::schedulers::queue::{Address, Member, Submission, SubmissionDetail};
-use tepui_ui::time::SECOND;
+use tepui_api::schedulers::queue::{Address, Member, Submission, SubmissionDetail};
+use tepui_api::time::SECOND;
 
 /// The minimum time between two lines about an array's progress.
 const PROGRESS_EVERY: u64 = 5 * SECOND;

@@ -12,8 +12,8 @@ use crate::things::queue::{self, ListFlags};
 use crate::things::schedulers::Scheduler;
 use clap::{Args, Subcommand};
 use std::time::Duration;
-use tepui_ui::schedulers::Change;
-use tepui_ui::schedulers::queue::Address;
+use tepui_api::change::Change;
+use tepui_api::schedulers::queue::Address;
 
 /// Flags of `tepui queue`.
 #[derive(Clone, Debug, Args)]

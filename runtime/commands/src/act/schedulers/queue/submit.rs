@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tepui_api::change::{Change, Done, Planned};
+use tepui_api::schedulers::queue::{Address, RUN_SCRIPT, SCRIPT};
 use tepui_http::secure;
-use tepui_ui::schedulers::queue::{Address, RUN_SCRIPT, SCRIPT};
-use tepui_ui::schedulers::{Change, Done, Planned};
 
 /// The maximum length of a name that is derived from the command, in characters.
 const NAME_CHARS_MAX: usize = 32;

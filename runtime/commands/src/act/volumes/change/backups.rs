@@ -17,9 +17,9 @@ use crate::text::{bytes, command, counted};
 use serde_json::{Value, json};
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
-use tepui_ui::act::Preview;
-use tepui_ui::model::AgentState;
-use tepui_ui::view::AgentRow;
+use tepui_api::act::Preview;
+use tepui_api::model::AgentState;
+use tepui_api::view::AgentRow;
 
 /// How many agents a restore considers if the user names none.
 const CANDIDATES_MAX: usize = 100;

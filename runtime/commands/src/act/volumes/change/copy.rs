@@ -16,7 +16,7 @@ use crate::text::command;
 use serde_json::{Value, json};
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
-use tepui_ui::view::AgentRow;
+use tepui_api::view::AgentRow;
 
 /// A validated request to restore a volume from an archive: the agent to restore to, and the
 /// existing volumes that it replaces.

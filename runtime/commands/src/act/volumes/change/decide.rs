@@ -12,7 +12,7 @@ use crate::text::counted;
 use serde_json::Value;
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
-use tepui_ui::act::Preview;
+use tepui_api::act::Preview;
 
 /// How long `wipe` waits for a connected agent to delete the volume.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(20);

@@ -6,6 +6,7 @@ use super::copy::{self, Interner, amounts, moment};
 use crate::http::masters::Masters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_api::model::{Agent, AgentState, Amounts, Cluster};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, TaskId};
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::{
@@ -15,7 +16,6 @@ use tepui_core::master::leading::{
 use tepui_core::model::{AgentInfo, AgentMark, FrameworkInfo, MachineMode, Offer};
 use tepui_core::registry::{OperatorState, Unreachable};
 use tepui_core::time::Wall;
-use tepui_ui::model::{Agent, AgentState, Amounts, Cluster};
 
 /// How many agents, frameworks and tasks are read at once. The node does nothing else meanwhile.
 const READ_MAX: usize = 200;

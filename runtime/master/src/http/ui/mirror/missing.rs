@@ -4,7 +4,7 @@ use super::copy;
 use super::facts::Settings;
 use std::collections::HashSet;
 use std::sync::Arc;
-use tepui_ui::model::{Amounts, Cluster, Task, TaskState};
+use tepui_api::model::{Amounts, Cluster, Task, TaskState};
 
 /// The mirror's placeholders for tasks on missing agents, by framework and ID. A new leader has
 /// only the IDs of these tasks, from their schedulers' reconciliation requests.

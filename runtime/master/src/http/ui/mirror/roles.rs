@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
+use tepui_api::model::{self, AgentState, Amounts, Cluster, FrameworkState, Limit};
 use tepui_core::model::Quota;
 use tepui_core::registry::OperatorState;
 use tepui_core::resources::Role;
-use tepui_ui::model::{self, AgentState, Amounts, Cluster, FrameworkState, Limit};
 
 /// The amounts of one role, without its child roles.
 #[derive(Default)]
@@ -117,8 +117,8 @@ fn amounts(quota: &Quota) -> (Amounts, Limit) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tepui_api::sample;
     use tepui_core::resources::Scalar;
-    use tepui_ui::sample;
 
     #[test]
     fn parents_include_their_children() {

@@ -5,8 +5,8 @@ use super::copy;
 use super::facts::Settings;
 use super::roles::roles;
 use std::sync::Arc;
+use tepui_api::model::{self, Cluster, FrameworkState};
 use tepui_core::ids::FrameworkId;
-use tepui_ui::model::{self, Cluster, FrameworkState};
 
 /// The parts of the cluster's state that rarely change, converted to the web UI's model.
 pub struct SlowState {

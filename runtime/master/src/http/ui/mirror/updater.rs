@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tepui_api::model::{self, AgentState, Cluster, FrameworkState};
 use tepui_core::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::{ClaimView, KnownTask};
 use tepui_core::model::{Offer, TaskState};
 use tepui_core::time::Wall;
-use tepui_ui::model::{self, AgentState, Cluster, FrameworkState};
 
 /// How often the updater copies changes from the leader's state to the mirror.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -146,7 +146,7 @@ impl Updater {
         self.ended.clear();
         let mut cluster = Cluster::default();
         cluster.about = self.about(&everything);
-        cluster.reserve = tepui_ui::reserve::Reserve::pending();
+        cluster.reserve = tepui_api::reserve::Reserve::pending();
         let made_at = offers.iter().map(|(offer, at)| (&offer.id, *at)).collect();
         self.put_claims(&everything.snapshot.claims, &mut cluster);
         self.copy_all(everything, &made_at, &mut cluster);

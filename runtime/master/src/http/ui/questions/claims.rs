@@ -1,10 +1,10 @@
 //! The causes that the allocator does not report, because it counts held capacity as allocated.
 
+use tepui_api::model::{Amounts, Claim, Cluster};
+use tepui_api::text::ended;
+use tepui_api::time::Moment;
+use tepui_api::view::{Cause, ClaimDescriber, Stops};
 use tepui_core::model::ClaimState;
-use tepui_ui::model::{Amounts, Claim, Cluster};
-use tepui_ui::text::ended;
-use tepui_ui::time::Moment;
-use tepui_ui::view::{Cause, ClaimDescriber, Stops};
 
 /// The most claims that one answer describes.
 const CLAIMS_MAX: usize = 5;

@@ -1,10 +1,10 @@
 //! Hides the names of other teams from a caller with limited permissions.
 
 use super::super::{Mirror, rights};
+use tepui_api::model::Cluster;
+use tepui_api::view::{Cause, WhyQuestion};
 use tepui_core::access::{Action, Object};
 use tepui_process::access::Caller;
-use tepui_ui::model::Cluster;
-use tepui_ui::view::{Cause, WhyQuestion};
 
 /// The cluster as one caller sees it.
 pub struct Seen<'a> {

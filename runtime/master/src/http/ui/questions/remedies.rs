@@ -1,10 +1,10 @@
 //! Turns the allocator's remedies for a waiting framework into suggestions for operators, with
 //! readable names and with commands that can be pasted into a shell.
 
+use tepui_api::model::{AgentState, Cluster, Framework};
+use tepui_api::view;
 use tepui_core::allocator::Remedy;
 use tepui_core::ids::AgentId;
-use tepui_ui::model::{AgentState, Cluster, Framework};
-use tepui_ui::view;
 
 /// Converts one of the allocator's remedies to one or more suggestions, each with a command.
 /// `waiting` is the framework that the query is about.

@@ -2,10 +2,10 @@
 //! query.
 
 use std::sync::Arc;
+use tepui_api::model::{Amounts, Task};
+use tepui_api::query::mebibytes;
 use tepui_core::allocator::Wanted;
 use tepui_core::resources::{Quantities, Resources, Role};
-use tepui_ui::model::{Amounts, Task};
-use tepui_ui::query::mebibytes;
 
 const EXAMPLE: &str = "write for example cpus=1,mem=2g,gpus=1,model=A100,ports=80|443";
 

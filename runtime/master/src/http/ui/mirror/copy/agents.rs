@@ -3,15 +3,15 @@
 use super::{Interner, amounts, moment, only};
 use std::net::IpAddr;
 use std::sync::Arc;
+use tepui_api::model::{
+    Agent, AgentState, AgentWait, Amounts, Duplicate, Executor, Volume, WaitReason,
+};
+use tepui_api::time::Moment;
 use tepui_core::master::leading::{self, AgentPart, Conflict, ConflictKind};
 use tepui_core::model::{AgentInfo, AgentMark, DrainState};
 use tepui_core::resources::{Attributes, Resources, Role, Value};
 use tepui_core::time::Wall;
 use tepui_mesos::convert::agent::MESOS_VERSION;
-use tepui_ui::model::{
-    Agent, AgentState, AgentWait, Amounts, Duplicate, Executor, Volume, WaitReason,
-};
-use tepui_ui::time::Moment;
 
 /// An agent that has registered with this leader. `is_down` tells whether its machine is down for
 /// maintenance.

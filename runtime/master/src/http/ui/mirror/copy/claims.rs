@@ -3,9 +3,9 @@
 use super::{Interner, amounts, moment};
 use std::collections::HashMap;
 use std::sync::Arc;
+use tepui_api::model::{Amounts, Claim, Victim};
 use tepui_core::master::leading::ClaimView;
 use tepui_core::resources::Quantities;
-use tepui_ui::model::{Amounts, Claim, Victim};
 
 /// Converts one claim.
 pub fn claim(view: &ClaimView, strings: &mut Interner) -> Claim {

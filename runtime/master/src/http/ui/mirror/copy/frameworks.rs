@@ -2,14 +2,14 @@
 
 use super::{Interner, amounts, moment, of_quantities, short};
 use std::sync::Arc;
+use tepui_api::ASKS_FOR_LABEL;
+use tepui_api::model::{self, Cluster, Framework, FrameworkState, OfferHistory, PastOffer};
+use tepui_api::schedulers::Api;
+use tepui_api::time::{Moment, SECOND, span};
 use tepui_core::master::leading::{FrameworkPart, OfferMemory, OfferOutcome};
 use tepui_core::model::{FrameworkInfo, Offer};
 use tepui_core::time::Wall;
 use tepui_mesos::convert::framework::{capabilities_to_v1, to_v1};
-use tepui_ui::ASKS_FOR_LABEL;
-use tepui_ui::model::{self, Cluster, Framework, FrameworkState, OfferHistory, PastOffer};
-use tepui_ui::schedulers::Api;
-use tepui_ui::time::{Moment, SECOND, span};
 
 /// Converts a framework to the web UI's model, without its offers. If the framework is a replicated
 /// scheduler, `stored` is the name under which the masters store its state.

@@ -6,10 +6,10 @@ use crate::http::ui::mirror::facts::{Settings, positions};
 use crate::http::ui::{now, releases};
 use std::collections::HashMap;
 use std::sync::Arc;
+use tepui_api::model::{self, Cluster};
+use tepui_api::time::Moment;
 use tepui_core::master::MasterNode;
 use tepui_core::model::{InverseOfferAnswer, MachineId, Unavailability};
-use tepui_ui::model::{self, Cluster};
-use tepui_ui::time::Moment;
 
 /// Converts the leader's view of all masters to the web UI's model. `positions` has the log
 /// position of each master.

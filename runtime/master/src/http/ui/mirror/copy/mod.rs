@@ -11,14 +11,14 @@ pub use claims::{claim, held_on, of_quantities};
 pub use frameworks::{ended_framework, framework, offer, offers};
 pub use masters::{maintenance, masters, without_leader};
 pub use tasks::task;
-pub use tepui_ui::model::host_alone;
+pub use tepui_api::model::host_alone;
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use tepui_api::model::Amounts;
+use tepui_api::time::Moment;
 use tepui_core::resources::{Resource, Resources};
 use tepui_core::time::Wall;
-use tepui_ui::model::Amounts;
-use tepui_ui::time::Moment;
 
 /// The maximum length of a name in the mirror, in bytes. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 1_000;
@@ -49,7 +49,7 @@ impl Interner {
 /// list.
 #[must_use]
 pub fn short(name: &str) -> &str {
-    tepui_ui::query::start(name, NAME_BYTES_MAX)
+    tepui_api::query::start(name, NAME_BYTES_MAX)
 }
 
 /// Converts a time to the web UI's model.

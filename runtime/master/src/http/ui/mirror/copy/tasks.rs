@@ -2,6 +2,8 @@
 
 use super::{Interner, amounts, moment, short};
 use std::sync::Arc;
+use tepui_api::model::{Describe, Port, Status, Task, TaskState as Shown};
+use tepui_api::query::start;
 use tepui_core::master::leading::KnownTask;
 use tepui_core::model::{TaskInfo, TaskState, TaskStatus};
 use tepui_core::resources::{Ranges, Resources, Role, Value};
@@ -9,8 +11,6 @@ use tepui_core::time::Wall;
 use tepui_mesos::convert::status::reason_to_v1;
 use tepui_mesos::convert::task::public;
 use tepui_mesos::{json, v1};
-use tepui_ui::model::{Describe, Port, Status, Task, TaskState as Shown};
-use tepui_ui::query::start;
 
 /// The most ports of a task that are shown.
 const PORTS_MAX: usize = 100;

@@ -1,0 +1,155 @@
+//! Plans the changes that a user requests for a job.
+
+use super::{Change, Plan, REPLACES};
+use crate::answer::Refusal;
+use crate::link::encoded;
+use crate::schedulers::jobs::{due, found, job, status_of};
+use crate::schedulers::{Call, Connection, Stop, counted};
+use serde_json::{Value, json};
+
+pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop> {
+    let name = change.name();
+    let what = format!("job {}", change.name());
+    if let Change::PutJob { definition } = change {
+        return define(to, name, definition);
+    }
+    let current = job(to, name)?;
+    let open = counted(current.runs.len(), "active run");
+    let own = format!("/scheduler/job/{}", encoded(name));
+    let mut plan;
+    match change {
+        Change::RunJob { .. } => {
+            let call = Call::new("POST", format!("{own}/runs"), None);
+            plan = Plan::new(["Run", "Started"], &what, call);
+            plan.say("It runs once, now. Its schedule is unchanged.");
+            if !current.children.is_empty() {
+                let children = current.children.join(", ");
+                plan.say(format!("The result can trigger its children: {children}."));
+            }
+        }
+        Change::Abort { .. } if current.runs.is_empty() => {
+            return Err(Refusal::Invalid(format!("Job {name} has no active run.")).into());
+        }
+        Change::Abort { .. } => {
+            let path = format!("/scheduler/task/kill/{}", encoded(name));
+            let what = format!("the runs of {what}");
+            plan = Plan::new(["Kill", "Killed"], &what, Call::new("DELETE", path, None));
+            plan.say(format!(
+                "Kills {open} without retrying. Later runs start as usual."
+            ));
+            plan.planned.preview.ends = current.runs.len();
+        }
+        Change::DeleteJob { .. } => {
+            plan = Plan::new(["Delete", "Deleted"], &what, Call::new("DELETE", own, None));
+            plan.say("Its definition and its history are removed.");
+            if !current.runs.is_empty() {
+                plan.say(format!("Kills {open}."));
+            }
+            if !current.children.is_empty() {
+                let children = current.children.join(", ");
+                plan.say(format!(
+                    "Refused if it is the only parent of one of: {children}."
+                ));
+            }
+            plan.planned.preview.typed = Some(name.to_string());
+        }
+        _ => {
+            let disables = matches!(change, Change::Disable { .. });
+            let mut definition = current.definition.clone();
+            definition["disabled"] = json!(disables);
+            let (words, effect) = match disables {
+                true => (
+                    ["Disable", "Disabled"],
+                    "No new run starts until it is enabled.",
+                ),
+                false => (
+                    ["Enable", "Enabled"],
+                    "It runs again at its scheduled times.",
+                ),
+            };
+            plan = Plan::new(words, &what, put(&definition));
+            plan.say(effect);
+        }
+    }
+    plan.expect(&settings(&current.definition));
+    Ok(plan)
+}
+
+fn put(definition: &Value) -> Call {
+    let list = json!([definition]);
+    Call::new("POST", "/scheduler/jobs".to_string(), Some(&list))
+}
+
+/// Lists a job definition's fields as `key=value` strings. The schedule is left out, because its
+/// text changes with each run.
+fn settings(definition: &Value) -> Vec<String> {
+    let keys = definition
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(key, _)| *key != "schedule");
+    keys.map(|(key, value)| format!("{key}={value}")).collect()
+}
+
+fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Plan, Stop> {
+    let mut calls = vec![status_of(name)];
+    // Send the extra request to `/scheduler/check` only if the job has one of the settings below,
+    // because the scheduler returns hints about no others.
+    let has = |key: &str| !crate::schedulers::editor::is_empty(&definition[key]);
+    let options = tepui_formats::options::KEYS.into_iter();
+    let mut keys = options.chain(["container", "fetch", "secrets"]);
+    if keys.any(|key| key != "command" && has(key)) || has("parents") && has("schedule") {
+        calls.push(Call::new(
+            "POST",
+            "/scheduler/check".to_string(),
+            Some(definition),
+        ));
+    }
+    let replies = to.ask_all(calls)?;
+    let current = found(to, replies[0])?.map(|job| job.definition);
+    let words = match current {
+        Some(_) => ["Change", "Changed"],
+        None => ["Create", "Created"],
+    };
+    let mut plan = Plan::new(words, &format!("job {name}"), put(definition));
+    let checked = replies.get(1).and_then(|reply| reply.parse::<Value>().ok());
+    let checked = checked.unwrap_or_default();
+    if let Some(current) = &current {
+        plan.say(REPLACES);
+        let mut comparable = definition.clone();
+        tepui_formats::normalize_options(&mut comparable);
+        if checked["defaults"].is_null() {
+            super::apps::drop_keys_of_0_4(&mut comparable);
+            // For a job, `command` also takes effect with the defaults of 0.3.
+            if let Some(command) = definition.get("command") {
+                comparable["command"] = command.clone();
+            }
+        }
+        plan.say_differences(current, &comparable);
+    }
+    plan.warn(&checked["hints"]);
+    let text = |key: &str| definition[key].as_str().unwrap_or_default();
+    let parents: Vec<&str> = definition["parents"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
+    if !text("schedule").is_empty() {
+        plan.planned.next_runs = due(to, text("schedule"), text("scheduleTimeZone"))?;
+    }
+    let effect = match plan.planned.next_runs.first() {
+        _ if definition["disabled"] == true => "It is disabled, and does not run.".to_string(),
+        Some(first) => format!("Its next run is at {first}."),
+        None if !text("schedule").is_empty() => {
+            "Its schedule has no later scheduled time.".to_string()
+        }
+        None if !parents.is_empty() => format!("It runs after {}.", parents.join(", ")),
+        None if definition["manual"] == true => "It runs only on request.".to_string(),
+        None => "It has neither a schedule nor parents: it runs once, now.".to_string(),
+    };
+    plan.say(effect);
+    super::fit::of_job(&mut plan, to, definition);
+    plan.expect(&current.as_ref().map(settings));
+    Ok(plan)
+}

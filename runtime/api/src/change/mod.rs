@@ -1,0 +1,517 @@
+//! The changes that operators can make to apps and jobs, and their previews.
+
+mod apps;
+pub(crate) mod differences;
+mod fit;
+mod jobs;
+mod queue;
+mod rollout;
+mod routing;
+mod volumes;
+
+use crate::act::Preview;
+use crate::answer::{Context, Refusal};
+use crate::query::start;
+use crate::rights::{Object, Verb};
+use crate::schedulers::{Api, Call, Connection, Stop, absolute};
+use differences::{COMPLETE, Difference, below, different_keys, is_within};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use tepui_documents::{Kind, unknown_keys};
+use tepui_formats::options;
+use tepui_formats::short::{self, Expanded};
+
+/// The maximum number of apps or keys listed individually.
+const NAMED: usize = 10;
+
+/// Settings that have no default, and so are absent unless a definition sets them.
+const WITHOUT_DEFAULT: [&str; 23] = [
+    "aliases",
+    "allowFrom",
+    "args",
+    "autoscale",
+    "check",
+    "cmd",
+    "constraints",
+    "container",
+    "dependencies",
+    "env",
+    "environment",
+    "environmentVariables",
+    "fetch",
+    "healthChecks",
+    "labels",
+    "networkGroup",
+    "publish",
+    "resourceLimits",
+    "rollout",
+    "secrets",
+    "stableIdentity",
+    "timeouts",
+    "volumes",
+];
+
+const REPLACES: &str = "It already exists. Its whole definition is replaced, and omitted \
+                        settings are reset to their defaults.";
+
+/// A change of apps or jobs. In JSON, `{"do":"scale","app":"/web","instances":3}`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Change {
+    /// Create an app, or replace its whole definition.
+    PutApp {
+        definition: Value,
+    },
+    /// Create a pod, or replace its whole definition.
+    PutPod {
+        definition: Value,
+    },
+    /// Create a group of apps, or replace it.
+    PutGroup {
+        definition: Value,
+    },
+    /// Set an app's number of instances. Scaling to zero suspends the app.
+    Scale {
+        app: String,
+        instances: u32,
+    },
+    /// Replace all instances, following the app's `upgradeStrategy`.
+    Restart {
+        app: String,
+    },
+    /// Deploy an earlier version.
+    Revert {
+        app: String,
+        version: String,
+    },
+    /// Stop all instances and remove the app.
+    Destroy {
+        app: String,
+        /// Delete the app's volumes now, even if the scheduler would otherwise retain them.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        wipe: bool,
+    },
+    /// Promote the canaries and continue the deployment. As for `Pause` and `Resume`, `app` can
+    /// also be a group or a deployment id.
+    Promote {
+        app: String,
+        /// Promote even if some canaries are not ready.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        early: bool,
+    },
+    Pause {
+        app: String,
+    },
+    Resume {
+        app: String,
+    },
+    /// Recover detached volumes and attach them to their app. As with `DeleteVolumes`, the volume
+    /// ids are separated by commas.
+    TakeBack {
+        app: String,
+        volumes: String,
+    },
+    DeleteVolumes {
+        app: String,
+        volumes: String,
+    },
+    /// Reset the launch backoff after failures.
+    ResetDelay {
+        app: String,
+    },
+    /// Stop a deployment and redeploy the previous definitions.
+    Rollback {
+        deployment: String,
+    },
+    /// Stop a deployment and keep its definitions.
+    Cancel {
+        deployment: String,
+    },
+    /// Create a job, or replace its whole definition.
+    PutJob {
+        definition: Value,
+    },
+    RunJob {
+        job: String,
+    },
+    Disable {
+        job: String,
+    },
+    Enable {
+        job: String,
+    },
+    /// Kill the active runs, without retries.
+    Abort {
+        job: String,
+    },
+    DeleteJob {
+        job: String,
+    },
+    /// Add work to the queue.
+    Submit {
+        definition: Value,
+    },
+    /// Kill the running members of a submission, and start no others.
+    CancelSubmission {
+        submission: String,
+    },
+    /// Queue the failed and the cancelled members of a submission again.
+    RetrySubmission {
+        submission: String,
+    },
+}
+
+/// What a change will do.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Planned {
+    #[serde(flatten)]
+    pub preview: Preview,
+    /// Whether the change only adds, and modifies nothing that exists.
+    pub only_adds: bool,
+    /// For a job, its first few scheduled times.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next_runs: Vec<String>,
+    /// A warning about the keys of a definition that the scheduler will ignore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+    /// The scheduler's warnings about settings that are valid, but probably unintended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<String>,
+}
+
+/// A change that the scheduler has accepted.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Done {
+    /// A sentence that describes what was done.
+    pub done: String,
+    /// The id of the deployment that applies the change.
+    pub deployment: Option<String>,
+    /// The version of the apps that the deployment changes.
+    pub version: Option<String>,
+    /// Some of the apps that the deployment starts, scales or restarts.
+    pub apps: Vec<String>,
+    /// The id of the run that the change started, or null.
+    pub run: Value,
+    /// The id of the submission, if the change has submitted work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submission: Option<u64>,
+    /// Whether an earlier request with the same key had already submitted that work.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeated: bool,
+}
+
+/// A validated change, together with the scheduler request that applies it.
+pub(crate) struct Plan {
+    pub planned: Planned,
+    call: Call,
+    /// Additional requests to send after `call`.
+    further: Vec<Call>,
+    apps: Vec<String>,
+    /// The existing deployment that the change continues, if it does not start a new one.
+    continued: Done,
+    /// Whether the deployment begins paused.
+    is_paused: bool,
+}
+
+impl Change {
+    /// Returns a warning about the keys in the change's definition that the scheduler will ignore.
+    #[must_use]
+    pub fn ignored_keys(&self) -> Option<String> {
+        match self {
+            Change::PutApp { definition } => unknown_keys(Kind::App, definition),
+            Change::PutPod { definition } => unknown_keys(Kind::Pod, definition),
+            Change::PutGroup { definition } => unknown_keys(Kind::Group, definition),
+            Change::PutJob { definition } => unknown_keys(Kind::Job, definition),
+            _ => None,
+        }
+    }
+
+    /// Replaces the change's definition by its long form, and returns the outcome of that
+    /// expansion. `None` if the change has no definition.
+    pub fn expand(&mut self) -> Option<Expanded> {
+        let (kind, definition) = match self {
+            Change::PutApp { definition } => (short::Kind::App, definition),
+            Change::PutPod { definition } => (short::Kind::Pod, definition),
+            Change::PutGroup { definition } => (short::Kind::Group, definition),
+            Change::PutJob { definition } => (short::Kind::Job, definition),
+            _ => return None,
+        };
+        let expanded = short::expand(kind, definition);
+        definition.clone_from(&expanded.definition);
+        Some(expanded)
+    }
+
+    /// Chooses the change for a definition. It defines a group if it has `apps` or `groups`, a pod
+    /// if it has `containers`, and otherwise an app.
+    #[must_use]
+    pub fn put_app_or_group(definition: Value) -> Change {
+        match Kind::in_marathon(&definition) {
+            Kind::Group => Change::PutGroup { definition },
+            Kind::Pod => Change::PutPod { definition },
+            _ => Change::PutApp { definition },
+        }
+    }
+
+    /// Returns the change that deploys a definition from a file, or `None` if the definition has
+    /// neither an id nor a job name.
+    #[must_use]
+    pub fn of_definition(definition: Value) -> Option<Change> {
+        match (definition.get("id"), definition.get("name")) {
+            (Some(_), _) => Some(Change::put_app_or_group(definition)),
+            (None, Some(_)) => Some(Change::PutJob { definition }),
+            (None, None) => None,
+        }
+    }
+
+    #[must_use]
+    pub const fn api(&self) -> Api {
+        match self.verb() {
+            Verb::UpdateApps => Api::Marathon,
+            _ => Api::Chronos,
+        }
+    }
+
+    /// The permission that the change requires.
+    #[must_use]
+    pub const fn verb(&self) -> Verb {
+        match self {
+            Change::RunJob { .. }
+            | Change::Abort { .. }
+            | Change::CancelSubmission { .. }
+            | Change::RetrySubmission { .. } => Verb::RunJobs,
+            Change::PutJob { .. }
+            | Change::Submit { .. }
+            | Change::Disable { .. }
+            | Change::Enable { .. }
+            | Change::DeleteJob { .. } => Verb::UpdateJobs,
+            _ => Verb::UpdateApps,
+        }
+    }
+
+    /// The object on which the permission is checked. A change to a group or deployment can affect
+    /// any app.
+    #[must_use]
+    pub fn object(&self) -> Object {
+        match self {
+            Change::PutGroup { .. } | Change::Rollback { .. } | Change::Cancel { .. } => {
+                Object::All
+            }
+            // The scheduler checks the submission's name and its submitter.
+            Change::CancelSubmission { .. } | Change::RetrySubmission { .. } => Object::All,
+            _ if self.api() == Api::Marathon => Object::App(absolute(self.name())),
+            _ => Object::Job(self.name().to_string()),
+        }
+    }
+
+    /// The name of the app, group, deployment, job or submission that is changed.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Change::PutApp { definition }
+            | Change::PutPod { definition }
+            | Change::PutGroup { definition } => definition["id"].as_str().unwrap_or_default(),
+            Change::PutJob { definition } | Change::Submit { definition } => {
+                definition["name"].as_str().unwrap_or_default()
+            }
+            Change::CancelSubmission { submission } | Change::RetrySubmission { submission } => {
+                submission
+            }
+            Change::Scale { app, .. }
+            | Change::Restart { app }
+            | Change::Revert { app, .. }
+            | Change::Destroy { app, .. }
+            | Change::Promote { app, .. }
+            | Change::Pause { app }
+            | Change::Resume { app }
+            | Change::TakeBack { app, .. }
+            | Change::DeleteVolumes { app, .. }
+            | Change::ResetDelay { app } => app,
+            Change::Rollback { deployment } | Change::Cancel { deployment } => deployment,
+            Change::RunJob { job }
+            | Change::Disable { job }
+            | Change::Enable { job }
+            | Change::Abort { job }
+            | Change::DeleteJob { job } => job,
+        }
+    }
+
+    /// Fails if the caller lacks the permission that this change requires.
+    pub(crate) fn allowed(&self, context: &Context<'_>) -> Result<(), Refusal> {
+        match context.may(self.verb(), &self.object()) {
+            true => Ok(()),
+            false => Err(Refusal::Denied(self.verb(), self.object())),
+        }
+    }
+
+    /// Asks the scheduler what the change would do. With `may_force`, the change may override a
+    /// deployment in progress, and the preview then warns about that.
+    pub(crate) fn plan(&self, to: &mut Connection<'_>, may_force: bool) -> Result<Plan, Stop> {
+        // An empty name would address the list of all apps or jobs.
+        let is_root = matches!(self, Change::PutGroup { .. }) && self.name() == "/";
+        if self.name().trim_matches(['/', ' ']).is_empty() && !is_root {
+            let key = match self.api() {
+                Api::Marathon => "id",
+                Api::Chronos => "name",
+            };
+            return Err(Refusal::Invalid(format!("The {key} is missing.")).into());
+        }
+        // Previews compare the definition with the scheduler's, which has only long forms.
+        let mut long = self.clone();
+        let expanded = long.expand();
+        if let Some(error) = expanded.iter().flat_map(Expanded::errors).next() {
+            let text = format!("{}.", start(&short::describe(error), 1000));
+            return Err(Refusal::Invalid(text).into());
+        }
+        let mut plan = match self {
+            Change::Promote { .. } | Change::Pause { .. } | Change::Resume { .. } => {
+                rollout::plan(self, to)
+            }
+            Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
+                volumes::plan(self, volumes, to)
+            }
+            Change::Submit { definition } => queue::submit(to, self.name(), definition),
+            Change::CancelSubmission { submission } => queue::cancel(to, submission),
+            Change::RetrySubmission { submission } => queue::retry(to, submission),
+            _ if self.api() == Api::Marathon => apps::plan(&long, to, may_force),
+            _ => jobs::plan(&long, to),
+        }?;
+        for warning in expanded.iter().flat_map(Expanded::warnings).take(NAMED) {
+            let hint = format!("{}: {warning}.", self.name());
+            plan.planned.hints.push(start(&hint, 1000).to_string());
+        }
+        plan.planned.warning = self.ignored_keys();
+        Ok(plan)
+    }
+}
+
+impl Plan {
+    /// Creates a plan. `verb` starts the confirmation question, `past` starts the result message,
+    /// and `what` completes both.
+    fn new([verb, past]: [&str; 2], what: &str, mut call: Call) -> Plan {
+        let what = start(what, 300);
+        call.done = Some(format!("{past} {what}."));
+        let preview = Preview {
+            title: format!("{verb} {what}?"),
+            button: verb.to_string(),
+            ..Preview::default()
+        };
+        Plan {
+            planned: Planned {
+                preview,
+                only_adds: ["Create", "Run"].contains(&verb),
+                ..Planned::default()
+            },
+            call,
+            further: Vec::new(),
+            apps: Vec::new(),
+            continued: Done::default(),
+            is_paused: false,
+        }
+    }
+
+    /// Adds the scheduler's `hints`, a list of strings. Earlier releases send none.
+    fn warn(&mut self, hints: &Value) {
+        let hints = hints
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .take(2 * NAMED);
+        self.planned.hints = hints.map(|hint| start(hint, 1000).to_string()).collect();
+    }
+
+    fn say(&mut self, effect: impl Into<String>) {
+        self.planned.preview.effects.push(effect.into());
+    }
+
+    /// Records the state that must be unchanged when the operator confirms.
+    fn expect(&mut self, state: &impl Hash) {
+        let mut hasher = DefaultHasher::new();
+        (&self.call.path, state).hash(&mut hasher);
+        self.planned.preview.expect = format!("{:016x}", hasher.finish());
+    }
+
+    /// Describes the settings that `new` changes or removes, compared with `old`.
+    fn say_differences(&mut self, old: &Value, new: &Value) {
+        routing::say_published(self, old, new);
+        let is_changed = |key: &&String| match (&old[*key], &new[*key]) {
+            _ if *key == "publish" => false,
+            // The scheduler stores `uris` under the key `fetch`. So if the new definition has
+            // `uris`, its missing `fetch` does not count as a change.
+            (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
+            (before, Value::Null) if options::KEYS.contains(&key.as_str()) => {
+                !crate::schedulers::editor::is_empty(before)
+            }
+            _ if options::KEYS.contains(&key.as_str()) => true,
+            (before, Value::Null) => WITHOUT_DEFAULT.contains(&key.as_str()) && !before.is_null(),
+            (Value::Object(_) | Value::Array(_), _) if COMPLETE.contains(&key.as_str()) => true,
+            (before, after) => *key != "id" && !is_within(after, before),
+        };
+        let keys = different_keys(old, new).into_iter().filter(is_changed);
+        self.say_each(keys.flat_map(|key| below(key, [old, new], false)));
+    }
+
+    /// Describes the differences between two stored definitions. Both include their defaults, so
+    /// every difference counts.
+    fn say_all_differences(&mut self, old: &Value, new: &Value) {
+        routing::say_published(self, old, new);
+        let keys = different_keys(old, new)
+            .into_iter()
+            .filter(|key| *key != "publish");
+        self.say_each(keys.flat_map(|key| below(key, [old, new], true)));
+    }
+
+    fn say_each<'a>(&mut self, mut differences: impl Iterator<Item = Difference<'a>>) {
+        for one in differences.by_ref().take(NAMED) {
+            let [before, after] = [one.old, one.new].map(Value::to_string);
+            let is_shown = before.len() + after.len() < 200 && !one.may_be_secret();
+            let key = &one.path;
+            self.say(match (one.of_image(), is_shown) {
+                (Some(image), _) => format!("Changes {image}."),
+                (_, true) if one.new.is_null() => format!("Removes {key}, which is {before}."),
+                (_, true) if one.old.is_null() => format!("Sets {key} to {after}."),
+                (_, true) => format!("Changes {key} from {before} to {after}."),
+                (_, false) => format!("Changes {key}."),
+            });
+        }
+        match differences.count() {
+            0 => {}
+            more => self.say(format!("And {more} more settings.")),
+        }
+    }
+
+    /// Sends the change.
+    pub fn carry_out(self, to: &mut Connection<'_>) -> Result<Done, Stop> {
+        let done = self.call.done.clone().unwrap_or_default();
+        let replies = to.ask_all([vec![self.call], self.further].concat())?;
+        replies.iter().try_for_each(|reply| reply.check())?;
+        // Ignore parse errors, because the responses to some changes have no body.
+        let body: Value = replies[0].parse().unwrap_or_default();
+        // Look for each key under `tepui` first, and then at the top level, because the response
+        // for a pod is the pod's own definition.
+        let text = |key: &str| {
+            body["tepui"][key]
+                .as_str()
+                .or(body[key].as_str())
+                .map(str::to_string)
+        };
+        let deployment = text("deploymentId");
+        let first = body["deployments"][0]["id"].as_str().map(str::to_string);
+        // Return no deployment if it is paused, or clients would wait for it indefinitely.
+        let deployment = if self.is_paused {
+            None
+        } else {
+            self.continued.deployment.or(deployment).or(first)
+        };
+        Ok(Done {
+            done,
+            deployment,
+            version: self.continued.version.or(text("version")),
+            apps: self.apps,
+            run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
+            submission: body.get("repeated").and_then(|_| body["id"].as_u64()),
+            repeated: body["repeated"] == true,
+        })
+    }
+}

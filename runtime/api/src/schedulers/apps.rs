@@ -1,0 +1,540 @@
+//! Apps and their deployments, from Marathon's API.
+
+use super::connection::unreadable;
+use super::definitions::definition;
+use super::deployments::{DEPLOYMENTS, Deployment};
+use super::{Autoscale, Container, FailedDeployment, Rollout, Volume, pods, routing};
+use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
+use crate::answer::Refusal;
+use crate::faults::Severity;
+use crate::link::encoded;
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// The maximum number of instances in an app's detail view. Instances with problems are listed
+/// first.
+const INSTANCES_MAX: usize = 100;
+
+/// The maximum number of versions in an app's detail view.
+const LISTED_MAX: usize = 50;
+
+/// The maximum number of ports, and of containers, listed for one instance.
+const ENDPOINTS_MAX: usize = 8;
+
+/// The maximum number of unresponsive agents listed in a request to the scheduler. Instances on
+/// other agents are shown as the scheduler last saw them.
+const SILENT_AGENTS_MAX: usize = 400;
+
+/// An app as it appears in a scheduler's list of apps.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct App {
+    pub id: String,
+    pub instances: u32,
+    /// CPUs per instance.
+    pub cpus: f64,
+    /// Memory per instance, in MiB.
+    pub mem: f64,
+    pub version: String,
+    #[serde(alias = "tasksRunning")]
+    pub running: u32,
+    #[serde(alias = "tasksHealthy")]
+    pub healthy: u32,
+    #[serde(alias = "tasksUnhealthy")]
+    pub unhealthy: u32,
+    #[serde(alias = "tepui")]
+    pub progress: Progress,
+}
+
+/// How closely an app's running instances match its definition.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// `running`, `deploying`, `waiting`, `delayed`, `degraded` or `suspended`.
+    pub status: String,
+    pub why: Option<String>,
+    /// The problems with the app's network, routes and certificates, with which `why` ends.
+    /// Lists of apps omit them.
+    #[serde(alias = "notReachable", skip_serializing_if = "Option::is_none")]
+    pub not_reachable: Option<String>,
+    #[serde(alias = "everyAgent")]
+    pub every_agent: bool,
+    /// Instances of the current definition that are healthy and ready.
+    pub serving: u32,
+    /// Instances of an earlier definition.
+    pub outdated: u32,
+    /// Instances whose agent is disconnected or missing. They do not count as ready.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub unknown: u32,
+    /// The names of the secrets that the app uses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<String>,
+    /// The names of the secrets with the app's certificates.
+    #[serde(alias = "certificateSecrets", skip_serializing_if = "Vec::is_empty")]
+    pub certificate_secrets: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Rollout>,
+    #[serde(rename = "setback", skip_serializing_if = "Option::is_none")]
+    pub failed_deployment: Option<FailedDeployment>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub pod: bool,
+}
+
+const fn is_zero(count: &u32) -> bool {
+    *count == 0
+}
+
+impl Progress {
+    /// The part of `why` that concerns the app's instances.
+    #[must_use]
+    pub fn why_not_ready(&self) -> Option<&str> {
+        let why = self.why.as_deref()?;
+        let suffix = self.not_reachable.as_deref().unwrap_or_default();
+        match why.strip_suffix(suffix).unwrap_or(why).trim_end() {
+            "" => None,
+            rest => Some(rest),
+        }
+    }
+}
+
+impl App {
+    /// Returns how severe it is that the app lacks instances: critical if no instance is ready and
+    /// none of an earlier definition runs, otherwise a warning.
+    #[must_use]
+    pub const fn severity(&self) -> Severity {
+        // The scheduler does not report whether instances of an earlier definition are ready.
+        let old_ones_run = self.progress.outdated > 0 && self.running > 0;
+        if self.instances > 0 && self.progress.serving == 0 && !old_ones_run {
+            Severity::Critical
+        } else {
+            Severity::Warning
+        }
+    }
+
+    /// The app's status, or the more specific `sleeping` or `paused`.
+    #[must_use]
+    pub fn word(&self) -> &str {
+        match (&self.progress.autoscale, &self.progress.rollout) {
+            (Some(autoscale), _) if autoscale.sleeping => "sleeping",
+            (_, Some(rollout)) if rollout.phase == "paused" => "paused",
+            _ => &self.progress.status,
+        }
+    }
+
+    /// The note that a list of apps shows for this app: what the app is waiting for, or else the
+    /// outcome of its last deployment, if that failed and needs attention.
+    #[must_use]
+    pub fn note(&self) -> Option<String> {
+        let failed_deployment = self.progress.failed_deployment.as_ref();
+        let failed_deployment =
+            failed_deployment.filter(|failed_deployment| failed_deployment.needs_attention());
+        let failed = failed_deployment
+            .map(|failed_deployment| format!("Its last deployment {}", failed_deployment.text()));
+        self.progress.why.clone().or(failed)
+    }
+
+    /// The desired number of instances.
+    #[must_use]
+    pub const fn wanted(&self) -> u32 {
+        if self.progress.every_agent && self.instances > 0 {
+            self.progress.serving.saturating_add(self.progress.unknown)
+        } else {
+            self.instances
+        }
+    }
+
+    /// The ready count for a table column: `2 of 3`, or `0 of 3, 3 old` during a rolling update.
+    #[must_use]
+    pub fn serving(&self) -> String {
+        let Progress {
+            serving, outdated, ..
+        } = self.progress;
+        let count = match self.progress.every_agent && self.instances > 0 {
+            true => format!("on {}", counted(serving, "agent")),
+            false => format!("{serving} of {}", self.instances),
+        };
+        match outdated {
+            0 => count,
+            _ => format!("{count}, {outdated} old"),
+        }
+    }
+
+    /// The ready count for a sentence: `2 of 3 ready`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let Progress {
+            serving, outdated, ..
+        } = self.progress;
+        let new = if outdated > 0 { " new" } else { "" };
+
+        let count = if self.progress.every_agent && self.instances > 0 {
+            format!("{serving}{new} ready, one on each agent")
+        } else {
+            format!("{serving} of {}{new} ready", self.instances)
+        };
+        match outdated {
+            0 => count,
+            1 => format!("1 old instance still runs, {count}"),
+            _ => format!("{outdated} old instances still run, {count}"),
+        }
+    }
+
+    /// Summarizes the health checks. Empty for an app without any.
+    #[must_use]
+    pub fn health(&self) -> String {
+        match (self.healthy, self.unhealthy) {
+            (0, 0) => String::new(),
+            (healthy, 0) => format!("{healthy} healthy"),
+            (_, unhealthy) => format!("{unhealthy} unhealthy"),
+        }
+    }
+}
+
+/// A warning that an app is valid but probably does not do what its author intended.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Hint {
+    pub app: String,
+    pub text: String,
+}
+
+/// A task of an app.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Instance {
+    pub id: String,
+    pub host: String,
+    /// The task's state, by its name in Mesos, such as `TASK_RUNNING`.
+    pub state: String,
+    #[serde(alias = "stagedAt")]
+    pub staged_at: Moment,
+    pub version: String,
+    #[serde(alias = "healthCheckResults")]
+    pub checks: Vec<Check>,
+    #[serde(alias = "tepui")]
+    pub service: Service,
+}
+
+/// The state of one health check of an instance.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Check {
+    pub alive: bool,
+    #[serde(alias = "lastFailureCause")]
+    pub last_failure_cause: Option<String>,
+}
+
+/// An instance's readiness, health and endpoints.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Service {
+    pub outdated: bool,
+    pub ready: bool,
+    /// `None` without health checks, or before their first result.
+    pub healthy: Option<bool>,
+    /// The addresses of this instance, as `host:port`, one for each of its ports.
+    pub endpoints: Vec<String>,
+    /// The containers of a pod instance. Empty for an app.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub containers: Vec<Container>,
+    /// Set if the app has `stableIdentity`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<InstanceIdentity>,
+}
+
+/// The number and the names that an instance keeps through restarts.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InstanceIdentity {
+    pub number: u32,
+    /// The name with the number, such as `db-0`.
+    pub name: String,
+    /// `None` if the app is not on the cluster network.
+    #[serde(alias = "dnsName")]
+    pub dns_name: Option<String>,
+}
+
+pub(crate) fn status(state: &str, healthy: Option<bool>) -> String {
+    match (state, healthy) {
+        ("TASK_RUNNING", Some(true)) => "healthy".to_string(),
+        ("TASK_RUNNING", Some(false)) => "unhealthy".to_string(),
+        _ => state.trim_start_matches("TASK_").to_lowercase(),
+    }
+}
+
+impl Instance {
+    /// The name with the instance's number. Empty if it has no identity.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.service.identity.as_ref().map_or("", |own| &own.name)
+    }
+
+    /// State and health in one word.
+    #[must_use]
+    pub fn status(&self) -> String {
+        status(&self.state, self.service.healthy)
+    }
+
+    /// Why the instance is not ready. Empty if it is ready, or if its state already explains that.
+    #[must_use]
+    pub fn note(&self) -> &str {
+        let mut failed = self.checks.iter().filter(|check| !check.alive);
+        match failed.find_map(|check| check.last_failure_cause.as_deref()) {
+            Some(cause) => cause,
+            None if self.service.outdated => "runs an earlier version",
+            None if self.state == "TASK_RUNNING" && !self.service.ready => "not ready yet",
+            None => "",
+        }
+    }
+}
+
+/// The most recent failure of one of the app's tasks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Failure {
+    #[serde(alias = "taskId")]
+    pub task_id: String,
+    pub host: String,
+    pub state: String,
+    pub message: String,
+    #[serde(alias = "timestamp")]
+    pub at: Moment,
+}
+
+/// Everything about one app.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AppDetail {
+    pub scheduler: Scheduler,
+    pub app: App,
+    pub instances: Vec<Instance>,
+    /// The total number of instances. `instances` may list fewer.
+    pub instance_count: usize,
+    pub last_failure: Option<Failure>,
+    pub deployment: Option<Deployment>,
+    /// The app's versions, newest first.
+    pub versions: Vec<String>,
+    /// The versions of which no instance ever became ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub never_served: Vec<String>,
+    /// A summary of the changes in each of the newest versions. Only filled in with `changes=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
+    /// The newest version that differs from the current one, and is not in `never_served`.
+    #[serde(default)]
+    pub rollback_to: Option<String>,
+    pub definition: Value,
+    /// The app's volumes. Only filled in with `changes=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<Volume>,
+    /// The app's full DNS name, if it is on the cluster network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_name: Option<String>,
+    /// The URLs and TCP ports that the app publishes. Only filled in with `changes=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub urls: Vec<String>,
+}
+
+/// An app's id with its leading slash.
+pub(crate) fn absolute(id: &str) -> String {
+    format!("/{}", id.trim_matches('/'))
+}
+
+/// The API path of an app or group, with `list` as its prefix.
+pub(crate) fn path(list: &str, id: &str) -> String {
+    let parts = id.split('/').filter(|part| !part.is_empty());
+    parts.fold(format!("/v2/{list}"), |path, part| {
+        format!("{path}/{}", encoded(part))
+    })
+}
+
+/// The query parameter that makes the scheduler report instances on unresponsive agents as unknown.
+/// It is needed because the master notifies the scheduler only once an agent is marked unreachable.
+fn silent_agents(to: &Connection<'_>) -> String {
+    let silent = to.cluster().silent_agents().take(SILENT_AGENTS_MAX);
+    let ids: Vec<&str> = silent.map(|agent| &*agent.id).collect();
+    ids.join(",")
+}
+
+pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<App>, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        apps: Vec<App>,
+        #[serde(default)]
+        tepui: Counted,
+    }
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Counted {
+        counts: BTreeMap<String, u32>,
+        hints: Vec<Hint>,
+        failing: Option<Vec<String>>,
+    }
+    let query = [
+        ("id", wanted.name),
+        ("status", wanted.status),
+        ("label", wanted.label),
+        ("offset", &wanted.offset.to_string()),
+        ("limit", &wanted.limit.to_string()),
+        ("silentAgents", &silent_agents(to)),
+    ];
+    let [reply] = to.ask([Call::get(with_query("/v2/apps?embed=tepui", &query))])?;
+    let Listed { apps, mut tepui } = reply.read()?;
+    tepui.hints.truncate(LISTED_MAX);
+    Ok(Rows {
+        counts: tepui.counts,
+        hints: tepui.hints,
+        failing: tepui.failing.filter(|ids| ids.len() <= super::ROWS_MAX),
+        ..wanted.rows(to.scheduler(), apps, reply.total.unwrap_or(0))
+    })
+}
+
+/// Parses the scheduler's response for one app. Returns `None` if the app does not exist.
+pub(crate) fn found(reply: &Reply) -> Result<Option<Value>, Refusal> {
+    if reply.status == 404 {
+        return Ok(None);
+    }
+    let mut body: Value = reply.read()?;
+    let app = body.get_mut("app").filter(|app| app.is_object());
+    Ok(Some(app.ok_or_else(unreadable)?.take()))
+}
+
+pub(crate) fn unknown(id: &str) -> Refusal {
+    let next = "See the list of apps.".to_string();
+    Refusal::NotFound(format!("There is no app {}.", absolute(id)), next)
+}
+
+/// The fields that only the response for a single app contains, unlike lists of apps.
+#[derive(Deserialize)]
+struct Own {
+    tasks: Vec<Instance>,
+    #[serde(rename = "lastTaskFailure")]
+    last_failure: Option<Failure>,
+}
+
+pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
+    let path = path("apps", id);
+    let silent = silent_agents(to);
+    let query = [("embed", "tepui"), ("silentAgents", &silent)];
+    let [own, versions, running] = to.ask([
+        Call::get(with_query(&path, &query)),
+        Call::get(format!("{path}/versions?embed=tepui")),
+        Call::get(DEPLOYMENTS.to_string()),
+    ])?;
+    let json = found(own)?.ok_or_else(|| unknown(id))?;
+    let app = App::deserialize(&json).map_err(|_| unreadable())?;
+    let mut own = Own::deserialize(&json).map_err(|_| unreadable())?;
+    let instance_count = own.tasks.len();
+    own.tasks
+        .sort_by_key(|one| one.note().is_empty() && one.state == "TASK_RUNNING");
+    own.tasks.truncate(INSTANCES_MAX);
+    for one in &mut own.tasks {
+        one.service.endpoints.truncate(ENDPOINTS_MAX);
+        one.service.containers.truncate(ENDPOINTS_MAX);
+    }
+    let mut running = running.read::<Vec<Deployment>>()?.into_iter();
+    let (versions, history) = newest(versions, &app.version)?;
+    let definition = definition(json);
+    Ok(AppDetail {
+        scheduler: to.scheduler().clone(),
+        instances: own.tasks,
+        instance_count,
+        last_failure: own.last_failure,
+        deployment: running
+            .find(|one| one.apps.contains(&app.id))
+            .map(Deployment::shown),
+        versions,
+        never_served: history.never_served,
+        rollback_to: history.rollback_to,
+        changes: Vec::new(),
+        volumes: Vec::new(),
+        network_name: routing::network_name(&app.id, &definition),
+        urls: Vec::new(),
+        definition,
+        app,
+    })
+}
+
+/// Fetches the app's definition at `version`, or its current definition if `version` is empty.
+pub(crate) fn definition_at(
+    to: &mut Connection<'_>,
+    id: &str,
+    version: &str,
+) -> Result<Value, Stop> {
+    if super::is_short_version(version) {
+        let version = super::versions::find_version(to, id, version)?;
+        return definition_at(to, id, &version);
+    }
+    if !version.is_empty() {
+        let [app, pod] = to.ask([false, true].map(|is_pod| pods::version(id, version, is_pod)))?;
+        return Ok(definition(if pod.is_success() { pod } else { app }.read()?));
+    }
+    let path = path("apps", id);
+    let [reply] = to.ask([Call::get(format!("{path}?embed=tepui"))])?;
+    Ok(definition(found(reply)?.ok_or_else(|| unknown(id))?))
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct History {
+    never_served: Vec<String>,
+    rollback_to: Option<String>,
+}
+
+/// Parses the scheduler's list of an app's versions. Returns the versions, newest first, and a
+/// `History` that says which of them never became ready and which one a rollback would restore.
+fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusal> {
+    #[derive(Deserialize)]
+    struct Listed {
+        versions: Vec<String>,
+        tepui: Option<History>,
+    }
+    let listed: Listed = reply.read()?;
+    let mut versions = listed.versions;
+    versions.sort_unstable_by(|a, b| b.cmp(a));
+    versions.truncate(LISTED_MAX);
+    // An older scheduler does not report which versions became ready.
+    let mut history = listed.tepui.unwrap_or_else(|| History {
+        never_served: Vec::new(),
+        rollback_to: versions.iter().find(|one| one.as_str() < current).cloned(),
+    });
+    history.never_served.truncate(LISTED_MAX);
+    Ok((versions, history))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Panics if a field has its default value, which means that its key was not found.
+    fn assert_filled(path: &str, value: &Value) {
+        let is_filled = match value {
+            Value::Null => false,
+            Value::Bool(flag) => *flag,
+            Value::Number(number) => number.as_f64() != Some(0.0),
+            Value::String(text) => !text.is_empty() && *text != Moment(0).to_string(),
+            Value::Array(items) => items
+                .first()
+                .inspect(|item| assert_filled(path, item))
+                .is_some(),
+            Value::Object(keys) => {
+                keys.iter()
+                    .for_each(|(key, value)| assert_filled(&format!("{path}.{key}"), value));
+                true
+            }
+        };
+        assert!(is_filled, "{path} was not read");
+    }
+
+    #[test]
+    fn every_field_is_read_from_a_key_that_the_scheduler_writes() {
+        let text = include_str!("../../../schedulers/src/marathon/tests/readers.json");
+        let json: Value = serde_json::from_str(text).unwrap();
+        let app = App::deserialize(&json).unwrap();
+        let own = Own::deserialize(&json).unwrap();
+        let read = serde_json::json!({ "app": app, "tasks": own.tasks, "last": own.last_failure });
+        assert_filled("", &read);
+    }
+}

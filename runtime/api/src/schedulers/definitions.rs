@@ -1,0 +1,118 @@
+//! Converts the schedulers' responses back to definitions, in the form that users write.
+
+use super::{Api, Call, Connection, Rows, Stop, Wanted, pods};
+use serde_json::{Value, json};
+use tepui_documents::REDUNDANT_APP_KEYS;
+use tepui_formats::options;
+
+/// Settings that the scheduler encodes as JSON in a label, unless the request has `embed=tepui`.
+const IN_LABELS: [(&str, &str); 8] = [
+    ("rollout", "TEPUI_ROLLOUT"),
+    ("autoscale", "TEPUI_AUTOSCALE"),
+    ("publish", "TEPUI_PUBLISH"),
+    ("allowFrom", "TEPUI_ALLOW_FROM"),
+    ("timeouts", "TEPUI_TIMEOUTS"),
+    ("backup", "TEPUI_BACKUP"),
+    ("stableIdentity", "TEPUI_STABLE_IDENTITY"),
+    ("aliases", "TEPUI_ALIASES"),
+];
+
+/// Returns the definitions of many apps or jobs in one response, for `tepui rehearse`. Each item
+/// has a `definition`, and items for apps also have a `progress`.
+pub(crate) fn definitions(
+    to: &mut Connection<'_>,
+    api: Api,
+    wanted: &Wanted<'_>,
+) -> Result<Rows<Value>, Stop> {
+    let list = match api {
+        Api::Marathon => "/v2/apps?embed=tepui&",
+        Api::Chronos => "/scheduler/jobs/search?",
+    };
+    // Request one extra item to find out whether there is a next page.
+    let offset = wanted.offset;
+    let limit = wanted.limit + 1;
+    let [reply] = to.ask([Call::get(format!("{list}offset={offset}&limit={limit}"))])?;
+    let listed = match reply.read()? {
+        Value::Object(mut keys) => keys.remove("apps").unwrap_or_default(),
+        jobs => jobs,
+    };
+    let Value::Array(listed) = listed else {
+        return Err(super::connection::unreadable().into());
+    };
+    let total = reply.total.unwrap_or(offset.saturating_add(listed.len()));
+    let items = listed.into_iter().map(|mut one| match api {
+        Api::Marathon => {
+            // Include the progress, because a rehearsal starts from the current instance count of
+            // an autoscaled app.
+            let progress = one.get_mut("tepui").map(Value::take);
+            json!({ "progress": progress, "definition": definition(one) })
+        }
+        Api::Chronos => json!({ "definition": one }),
+    });
+    Ok(wanted.rows(to.scheduler(), items.collect(), total))
+}
+
+/// Moves settings that are encoded in labels to their own top-level keys.
+pub(crate) fn lift_labels(app: &mut Value) {
+    for (key, label) in IN_LABELS {
+        let text = app["labels"][label].as_str();
+        let settings = text.and_then(|text| serde_json::from_str(text).ok());
+        if let Some((settings, labels)) = settings.zip(app.get_mut("labels")) {
+            labels.as_object_mut().map(|labels| labels.remove(label));
+            if app[key].is_null() {
+                app[key] = settings;
+            }
+        }
+    }
+    lift_options(app);
+}
+
+/// Like [`lift_labels`], for the label that has all options of the container.
+fn lift_options(app: &mut Value) {
+    let text = app["labels"][options::LABEL].as_str();
+    let Some(Value::Object(keys)) = text.and_then(|text| serde_json::from_str(text).ok()) else {
+        return;
+    };
+    if let Some(labels) = app["labels"].as_object_mut() {
+        labels.remove(options::LABEL);
+    }
+    for (key, value) in keys {
+        if app[&key].is_null() {
+            app[key] = value;
+        }
+    }
+}
+
+/// Reduces an app to what a user would write: no status, and each setting in only one form. With
+/// two forms, editing one would contradict the other.
+pub(crate) fn definition(mut app: Value) -> Value {
+    let defined = app.pointer("/tepui/autoscale/definedInstances").cloned();
+    if let Some(pod) = app.pointer_mut("/tepui/spec") {
+        app = pod.take();
+    }
+    lift_labels(&mut app);
+    // The response contains the current autoscaled count. Sending back a count of 0 would suspend
+    // the app.
+    let at = pods::instances_at(&app);
+    if let Some((defined, instances)) = defined.zip(app.pointer_mut(at)) {
+        *instances = defined;
+    }
+    let has_mappings = app.pointer("/container/portMappings").is_some();
+    let docker = app.pointer_mut("/container/docker");
+    if let Some(docker) = docker.and_then(Value::as_object_mut) {
+        docker.remove("portMappings");
+        // `networks` cannot express the mode `NONE`, so keep it.
+        if docker.get("network").is_some_and(|mode| mode != "NONE") {
+            docker.remove("network");
+        }
+    }
+    if let Some(keys) = app.as_object_mut() {
+        keys.retain(|key, value| match key.as_str() {
+            // Keep this key even if it is empty, unless the app has port mappings. Without it, the
+            // app would get one port by default.
+            "portDefinitions" => !has_mappings,
+            key => !REDUNDANT_APP_KEYS.contains(&key) && !super::editor::is_empty(value),
+        });
+    }
+    app
+}

@@ -1,0 +1,403 @@
+//! Jobs and their runs, from Chronos' API.
+
+use super::{Call, Connection, Rows, Scheduler, Stop, Wanted, with_query};
+use crate::answer::Refusal;
+use crate::link::encoded;
+use crate::time::{Moment, clock_millis};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use tepui_documents::JOB_STATUS_KEYS;
+
+/// The maximum number of runs, upcoming runs, parents and children in a job's detail view.
+const LISTED_MAX: usize = 50;
+
+/// The maximum number of attempts listed for one run. The latest attempts are kept.
+const ATTEMPTS_MAX: usize = 5;
+
+/// A job in a list.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Job {
+    pub name: String,
+    pub description: String,
+    /// Its last result: `fresh`, `success` or `failure`.
+    pub status: String,
+    /// The job's activity: `idle`, `queued`, or a count such as `2 running`.
+    pub state: String,
+    pub disabled: bool,
+    pub schedule: String,
+    #[serde(alias = "scheduleTimeZone")]
+    pub zone: String,
+    pub parents: Vec<String>,
+    /// Which results of its parent jobs start this job: `success`, `failure` or `any`.
+    pub on: String,
+    /// The time of the next run, with the UTC offset of the job's time zone. [`instant`] parses it.
+    #[serde(alias = "nextRun")]
+    pub next_run: Option<String>,
+    #[serde(alias = "lastRun")]
+    pub last_run: Option<Run>,
+    pub waiting: Vec<Waiting>,
+    pub totals: Totals,
+    /// The names of the secrets that the job uses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<String>,
+}
+
+/// What a job or one of its runs waits for.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Waiting {
+    pub reason: String,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Totals {
+    pub succeeded: u64,
+    pub failed: u64,
+    pub missed: u64,
+    pub skipped: u64,
+}
+
+impl Job {
+    /// One word for the job's current activity, or else for the result of its last run.
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        let last = self.last_run.as_ref().map(|run| run.status.as_str());
+        match (self.state.as_str(), self.status.as_str()) {
+            (state, _) if state.ends_with("running") => "running",
+            ("queued", _) => "queued",
+            _ if self.disabled => "disabled",
+            // Chronos' status does not reflect missed runs, so check the last run.
+            _ if last == Some("missed") => "missed",
+            _ if last == Some("skipped") => "skipped",
+            (_, "success") => "succeeded",
+            (_, "failure") => "failed",
+            (_, "missed") => "missed",
+            _ => "new",
+        }
+    }
+
+    /// Describes what triggers the job.
+    #[must_use]
+    pub fn trigger(&self) -> String {
+        match (self.schedule.is_empty(), self.parents.is_empty()) {
+            (false, _) => format!("{} {}", in_words(&self.schedule), self.zone)
+                .trim()
+                .into(),
+            (true, false) => format!("{} {}", self.after(), self.parents.join(", ")),
+            (true, true) => "on request".to_string(),
+        }
+    }
+
+    /// The text that precedes the names of the job's parents when its trigger is described.
+    #[must_use]
+    pub fn after(&self) -> &'static str {
+        match self.on.as_str() {
+            "failure" => "after a failure of",
+            "any" => "after any result of",
+            _ => "after",
+        }
+    }
+
+    /// Describes the job's last run, unless it succeeded.
+    #[must_use]
+    pub fn trouble(&self) -> Option<String> {
+        let last = self
+            .last_run
+            .as_ref()
+            .filter(|run| run.status != "succeeded")?;
+        let text = format!("Last run {}: {}", last.status, last.note());
+        Some(text.trim_end_matches([':', ' ']).to_string())
+    }
+
+    /// Why an active run is blocked. Waiting for the next scheduled time does not count.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<&str> {
+        let usual = ["disabled", "usedUp", "request", "dueTime", "parents"];
+        let mut all = self.waiting.iter();
+        let found = all.find(|one| !usual.contains(&one.reason.as_str()));
+        found.map(|one| one.text.as_str())
+    }
+}
+
+/// Describes an ISO 8601 schedule in words. The start time is omitted, because Chronos sets it to
+/// the time of the next run. A cron expression is returned unchanged.
+fn in_words(schedule: &str) -> String {
+    let parts: Vec<&str> = schedule.split('/').collect();
+    let (Some(count), Some(period)) = (parts[0].strip_prefix('R'), parts.get(2)) else {
+        return schedule.to_string();
+    };
+    let units = match period.strip_prefix("PT") {
+        Some(_) => [('S', "s"), ('M', "min"), ('H', "h")],
+        None => [('D', "days"), ('W', "weeks"), ('M', "months")],
+    };
+    let simple = units.into_iter().find_map(|(sign, unit)| {
+        let number = period.trim_start_matches(['P', 'T']).strip_suffix(sign)?;
+        Some(format!("{} {unit}", number.parse::<u32>().ok()?))
+    });
+    let period = match *period {
+        "PT1H" => String::from("hour"),
+        "P1D" => String::from("day"),
+        "P1W" => String::from("week"),
+        "P1M" => String::from("month"),
+        other => simple.unwrap_or_else(|| other.to_string()),
+    };
+    match count {
+        "" => format!("every {period}"),
+        "0" => String::from("no more runs"),
+        "1" => String::from("once"),
+        _ => format!("every {period}, {count} more times"),
+    }
+}
+
+/// An active or finished run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Run {
+    pub id: Value,
+    pub due: Moment,
+    /// What started the run: `schedule`, `catchUp`, `parents` or `manual`.
+    pub cause: String,
+    /// The phase of an active run, such as `queued`, or the outcome of a finished one, such as
+    /// `failed`.
+    #[serde(alias = "phase", alias = "outcome")]
+    pub status: String,
+    /// Why the run was missed or skipped.
+    pub why: Option<String>,
+    /// How many scheduled times in a row were missed or skipped.
+    pub count: u64,
+    pub attempts: Vec<Attempt>,
+}
+
+/// One task of a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Attempt {
+    #[serde(alias = "taskId")]
+    pub task_id: String,
+    /// The attempt's number within its run, counted from 1. It is zero if the attempt was read as
+    /// part of a list.
+    pub number: usize,
+    pub launched: Option<Moment>,
+    pub hostname: String,
+    pub seconds: Option<f64>,
+    pub ending: Option<String>,
+    pub exit: Option<i32>,
+    pub message: Option<String>,
+}
+
+impl Run {
+    /// Explains the run's status. Empty for a run that succeeded on the first attempt.
+    #[must_use]
+    pub fn note(&self) -> String {
+        let last = self.attempts.last();
+        let failed = last.filter(|last| last.ending.as_deref() != Some("succeeded"));
+        let message = failed.and_then(|last| last.message.clone());
+        let exit = || Some(format!("exit status {}", failed?.exit?));
+        let attempts = last.map_or(0, |last| last.number.max(self.attempts.len()));
+        // The message of a task that was killed for its time limit names only the signal.
+        let is_overdue = last.is_some_and(|last| last.ending.as_deref() == Some("timedOut"))
+            && !message.iter().any(|text| text.contains("time limit"));
+        let notes = [
+            self.why.clone(),
+            is_overdue.then(|| String::from("The time limit has passed")),
+            message.filter(|text| !text.is_empty()).or_else(exit),
+            (self.count > 1).then(|| format!("{} scheduled times", self.count)),
+            (attempts > 1).then(|| format!("{attempts} attempts")),
+        ];
+        notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+
+    /// How long its last attempt took. Empty while it runs.
+    #[must_use]
+    pub fn took(&self) -> String {
+        let seconds = self.attempts.last().and_then(|last| last.seconds);
+        seconds.map(took).unwrap_or_default()
+    }
+}
+
+fn took(seconds: f64) -> String {
+    match seconds {
+        0.0..60.0 => format!("{seconds:.1} s"),
+        _ => crate::time::span((seconds * 1e3) as u64),
+    }
+}
+
+/// How long the runs that succeeded took, in seconds.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Durations {
+    pub count: u64,
+    pub median: f64,
+    #[serde(alias = "75thPercentile")]
+    pub p75: f64,
+    #[serde(alias = "95thPercentile")]
+    pub p95: f64,
+    #[serde(alias = "99thPercentile")]
+    pub p99: f64,
+}
+
+impl Durations {
+    /// Formats the percentiles. Empty before the first success.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let [median, p75, p95, p99] = [self.median, self.p75, self.p95, self.p99].map(took);
+        match self.count {
+            0 => String::new(),
+            _ => format!("median {median}; percentile 75: {p75}, 95: {p95}, 99: {p99}"),
+        }
+    }
+}
+
+/// Everything about one job.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JobDetail {
+    pub scheduler: Scheduler,
+    #[serde(flatten)]
+    pub row: Job,
+    #[serde(alias = "nextRuns")]
+    pub next_runs: Vec<String>,
+    pub children: Vec<String>,
+    /// The active runs.
+    pub runs: Vec<Run>,
+    /// The runs that have ended, the newest first.
+    pub history: Vec<Run>,
+    #[serde(alias = "histogram")]
+    pub durations: Durations,
+    #[serde(alias = "job")]
+    pub definition: Value,
+}
+
+/// Reads a time in UTC, or with an offset as in `2026-12-18T02:30:00.000+01:00`.
+#[must_use]
+pub fn instant(text: &str) -> Option<Moment> {
+    if text.ends_with('Z') {
+        return Moment::parse(text);
+    }
+    let (local, offset) = text.split_at(text.rfind(['+', '-'])?);
+    let local = Moment::parse(local)?.0;
+    let millis = clock_millis(&offset[1..])?;
+    match offset.starts_with('+') {
+        true => local.checked_sub(millis).map(Moment),
+        false => Some(Moment(local + millis)),
+    }
+}
+
+pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<Job>, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        total: usize,
+        #[serde(default)]
+        counts: BTreeMap<String, u32>,
+        jobs: Vec<Job>,
+    }
+    let query = [
+        ("name", wanted.name),
+        ("status", wanted.status),
+        ("offset", &wanted.offset.to_string()),
+        ("limit", &wanted.limit.to_string()),
+    ];
+    let listed: Listed = to.get(with_query("/scheduler/status", &query))?;
+    Ok(Rows {
+        counts: listed.counts,
+        ..wanted.rows(to.scheduler(), listed.jobs, listed.total)
+    })
+}
+
+/// Fetches a job's details. Returns `None` if there is no such job.
+fn find(to: &mut Connection<'_>, name: &str) -> Result<Option<JobDetail>, Stop> {
+    let [reply] = to.ask([status_of(name)])?;
+    found(to, reply)
+}
+
+pub(crate) fn status_of(name: &str) -> Call {
+    Call::get(format!("/scheduler/status/{}?next=5", encoded(name)))
+}
+
+/// Parses the scheduler's reply to the [`status_of`] request into a job's details. `None` if the
+/// job does not exist.
+pub(crate) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<JobDetail>, Stop> {
+    if reply.status == 404 {
+        return Ok(None);
+    }
+    let mut job: JobDetail = reply.read()?;
+    job.scheduler = to.scheduler().clone();
+    job.row.waiting.truncate(LISTED_MAX);
+    for names in [&mut job.next_runs, &mut job.children, &mut job.row.parents] {
+        names.truncate(LISTED_MAX);
+    }
+    for runs in [&mut job.runs, &mut job.history] {
+        runs.truncate(LISTED_MAX);
+        for Run { attempts, .. } in runs {
+            for (index, attempt) in attempts.iter_mut().enumerate() {
+                attempt.number = index + 1;
+            }
+            attempts.drain(..attempts.len().saturating_sub(ATTEMPTS_MAX));
+        }
+    }
+    let keys = job
+        .definition
+        .as_object_mut()
+        .ok_or_else(super::connection::unreadable)?;
+    // Keep `runAsUser` even if it is empty, because API clients read it. It is empty if the agent
+    // chooses the user.
+    let is_shown = |key: &str, value: &_| key == "runAsUser" || !super::editor::is_empty(value);
+    keys.retain(|key, value| !JOB_STATUS_KEYS.contains(&&**key) && is_shown(key, value));
+    Ok(Some(job))
+}
+
+pub(crate) fn job(to: &mut Connection<'_>, name: &str) -> Result<JobDetail, Stop> {
+    let next = "See the list of jobs.".to_string();
+    let unknown = || Refusal::NotFound(format!("There is no job {name}."), next).into();
+    find(to, name)?.ok_or_else(unknown)
+}
+
+/// The next scheduled times of a schedule. Fails if it is invalid.
+pub(crate) fn due(
+    to: &mut Connection<'_>,
+    schedule: &str,
+    zone: &str,
+) -> Result<Vec<String>, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        #[serde(rename = "nextRuns")]
+        times: Vec<String>,
+    }
+    let query = [("schedule", schedule), ("zone", zone)];
+    let Listed { mut times } = to.get(with_query("/scheduler/preview?next=5", &query))?;
+    times.truncate(5);
+    Ok(times)
+}
+
+#[test]
+fn schedules_and_missed_runs_are_named() {
+    for (schedule, words) in [
+        ("R/2027-01-01T00:00:00Z/PT5M", "every 5 min"),
+        ("R3//P2M", "every 2 months, 3 more times"),
+        ("R//P1DT5M", "every P1DT5M"),
+        ("R1//PT24H", "once"),
+        ("R//P1D", "every day"),
+        ("*/5 */2 * * *", "*/5 */2 * * *"),
+    ] {
+        assert_eq!(in_words(schedule), words);
+    }
+    let job = serde_json::json!({ "status": "fresh", "lastRun": { "outcome": "missed" } });
+    assert_eq!(Job::deserialize(job).unwrap().word(), "missed");
+}
+
+#[test]
+fn a_run_that_was_killed_for_its_time_limit_says_so() {
+    let note = |message: &str| {
+        let attempt = serde_json::json!({ "ending": "timedOut", "message": message });
+        let run = Run::deserialize(serde_json::json!({ "attempts": [attempt] }));
+        run.unwrap().note()
+    };
+    let killed = "Command terminated with signal Killed";
+    assert_eq!(note(killed), format!("The time limit has passed; {killed}"));
+    let late = "The time limit passed before the result was reported";
+    assert_eq!(note(late), late);
+}

@@ -1,0 +1,160 @@
+//! Apps and jobs, read and changed through the REST APIs of `tepui service` and `tepui cron`.
+//!
+//! The master does not interpret the schedulers' stored state. Any process that can reach the
+//! master can register as such a scheduler, so responses are untrusted: they are parsed into the
+//! types of this module, and every list is bounded. A field has an alias if the scheduler's name
+//! for it differs from its name in `/tepui/v1`.
+
+pub(crate) mod apps;
+mod calendar;
+mod connection;
+pub(crate) mod definitions;
+pub(crate) mod deployments;
+pub(crate) mod editor;
+mod graph;
+pub(crate) mod jobs;
+mod notices;
+pub(crate) mod pods;
+pub mod queue;
+pub(crate) mod rollout;
+pub(crate) mod routing;
+mod settings;
+mod survey;
+pub(crate) mod usage;
+pub(crate) mod versions;
+pub(crate) mod volumes;
+
+pub use apps::{App, AppDetail, Failure, Hint, Instance, Progress};
+pub use calendar::{Calendar, CalendarRow};
+pub use connection::{Api, Call, Calls, Reply, Scheduler};
+pub use deployments::{Deployment, StepApp};
+pub use graph::Graph;
+pub use jobs::{Attempt, Job, JobDetail, Run, instant};
+pub use notices::{ForcedStop, Notices};
+pub use pods::Container;
+pub use rollout::{Autoscale, FailedDeployment, Rollout};
+pub use routing::{
+    CERTIFICATE_PROBLEM, Certificate, Domains, NETWORK_PROBLEM, Published, ROUTE_NOT_SERVED,
+    RoutingAlert, RoutingAlertKind,
+};
+pub use settings::Setting;
+pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
+pub use tepui_documents::{DEFINITION_KINDS, definition_schema, read_yaml};
+pub use versions::{is_short_version, short_version};
+pub use volumes::{
+    AppsWithAlerts, DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
+    Volume, VolumeAlert, VolumePath,
+};
+
+pub(crate) use crate::text::counted;
+pub(crate) use apps::{absolute, app, apps, definition_at};
+pub(crate) use calendar::{SLOTS, calendar};
+pub(crate) use connection::{Connection, Stop};
+pub(crate) use definitions::definitions;
+pub(crate) use deployments::deployments;
+pub(crate) use graph::graph;
+pub(crate) use jobs::{job, jobs};
+pub(crate) use notices::notices;
+pub(crate) use survey::Survey;
+pub(crate) use versions::describe_versions;
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The default number of rows per page.
+const ROWS: usize = 100;
+
+/// The maximum number of rows per page.
+const ROWS_MAX: usize = 1000;
+
+/// One page of a scheduler's list.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Rows<T> {
+    pub scheduler: Scheduler,
+    pub items: Vec<T>,
+    /// The total number of rows that match the filter, across all pages.
+    pub total: usize,
+    /// The `offset` with which to request the next page of rows. `None` on the last page.
+    pub next: Option<usize>,
+    /// The number of items with each status, among those that match the rest of the filter.
+    #[serde(default)]
+    pub counts: BTreeMap<String, u32>,
+    /// Warnings about all of the scheduler's apps, not only those listed. Only present if the
+    /// request filters by `status`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<Hint>,
+    /// All apps whose current definition failed recently. `None` if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing: Option<Vec<String>>,
+}
+
+impl<T> Rows<T> {
+    /// The number of items with this status, or of all items if `status` is empty.
+    #[must_use]
+    pub fn count(&self, status: &str) -> u64 {
+        let counts = self
+            .counts
+            .iter()
+            .filter(|(own, _)| status.is_empty() || *own == status);
+        counts.map(|(_, count)| u64::from(*count)).sum()
+    }
+}
+
+/// Which rows of a list the caller asks for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Wanted<'a> {
+    /// Only rows whose name contains this text are listed.
+    pub name: &'a str,
+    /// The statuses to list, separated by commas.
+    pub status: &'a str,
+    /// A label selector, such as `team==shop`. Only apps have labels.
+    pub label: &'a str,
+    pub offset: usize,
+    pub limit: usize,
+}
+
+impl<'a> Wanted<'a> {
+    pub fn of(parameters: &'a crate::answer::Parameters) -> Wanted<'a> {
+        let limit = parameters.get("limit").parse().unwrap_or(ROWS);
+        Wanted {
+            name: parameters.get("q").trim(),
+            status: parameters.get("status"),
+            label: parameters.get("label").trim(),
+            offset: parameters.get("offset").parse().unwrap_or(0),
+            limit: limit.clamp(1, ROWS_MAX),
+        }
+    }
+
+    pub fn has_status(&self, status: &str) -> bool {
+        self.status == status
+    }
+
+    pub const fn is_filtered(&self) -> bool {
+        !(self.name.is_empty() && self.status.is_empty() && self.label.is_empty())
+    }
+
+    fn rows<T>(&self, scheduler: &Scheduler, mut items: Vec<T>, total: usize) -> Rows<T> {
+        items.truncate(self.limit);
+        let end = self.offset.saturating_add(items.len());
+        Rows {
+            scheduler: scheduler.clone(),
+            next: (end < total && items.len() == self.limit).then_some(end),
+            total: total.max(items.len()),
+            items,
+            counts: BTreeMap::new(),
+            hints: Vec::new(),
+            failing: None,
+        }
+    }
+}
+
+/// Appends `parameters` to `path` as a query string, as in `path?a=1&b=2`. Parameters with an empty
+/// value are left out.
+pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
+    let mut address = path.to_string();
+    for (name, value) in parameters.iter().filter(|(_, value)| !value.is_empty()) {
+        address.push(if address.contains('?') { '&' } else { '?' });
+        address.push_str(&format!("{name}={}", crate::link::encoded(value)));
+    }
+    address
+}

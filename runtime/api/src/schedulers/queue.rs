@@ -1,0 +1,416 @@
+//! Submissions and their members, from the queue of `tepui cron`.
+
+use super::settings::{Setting, of_job};
+use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
+use crate::answer::Refusal;
+use crate::text::{ended, separated};
+use crate::time::{Moment, span};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fmt;
+
+pub(crate) const PATH: &str = "/scheduler/queue";
+
+/// The states of submissions that have not finished, as a filter.
+pub const UNFINISHED: &str = "waiting,running";
+
+/// The variable that carries a script to the task.
+pub const SCRIPT: &str = "TEPUI_SCRIPT";
+
+/// Writes the script into the sandbox and runs it, so that its `#!` line applies. The script's
+/// arguments follow.
+pub const RUN_SCRIPT: &str = concat!(
+    r#"s="$MESOS_SANDBOX/script" && printf %s "$TEPUI_SCRIPT" >"$s" && "#,
+    r#"unset TEPUI_SCRIPT && chmod +x "$s" && exec "$s""#
+);
+
+/// The maximum number of members in a detail view, and of users in a list.
+const LISTED_MAX: usize = 100;
+
+/// The maximum number of hosts that are named for one member.
+const HOSTS_MAX: usize = 16;
+
+/// A submission, or one member of it: `12` or `12.3`. A leading `q` is allowed, which tells it from
+/// a task with such an id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Address {
+    pub id: u64,
+    pub index: Option<u32>,
+}
+
+impl Address {
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Address> {
+        let text = text.strip_prefix('q').unwrap_or(text);
+        let (id, index) = match text.split_once('.') {
+            Some((id, index)) => (id, Some(index.parse().ok()?)),
+            None => (text, None),
+        };
+        let id = id.parse().ok()?;
+        Some(Address { id, index })
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.index {
+            Some(index) => write!(f, "{}.{index}", self.id),
+            None => write!(f, "{}", self.id),
+        }
+    }
+}
+
+/// How many members of a submission are in each state.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Counts {
+    pub waiting: u32,
+    pub running: u32,
+    pub succeeded: u32,
+    pub failed: u32,
+    pub cancelled: u32,
+}
+
+impl Counts {
+    #[must_use]
+    pub fn unfinished(self) -> u64 {
+        u64::from(self.waiting) + u64::from(self.running)
+    }
+
+    /// The members that a retry would run again.
+    #[must_use]
+    pub fn unsuccessful(self) -> u64 {
+        u64::from(self.failed) + u64::from(self.cancelled)
+    }
+
+    /// Lists the counts that are not zero, as in `90 succeeded, 8 running`.
+    #[must_use]
+    pub fn text(self) -> String {
+        let all = [
+            (self.succeeded, "succeeded"),
+            (self.failed, "failed"),
+            (self.cancelled, "cancelled"),
+            (self.running, "running"),
+            (self.waiting, "waiting"),
+        ];
+        let given = all.into_iter().filter(|(count, _)| *count > 0);
+        let parts = given.map(|(count, word)| format!("{} {word}", separated(&count.to_string())));
+        parts.collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// A submission in a list.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Submission {
+    pub id: u64,
+    pub name: String,
+    pub submitter: String,
+    /// `waiting`, `running`, `succeeded`, `failed` or `cancelled`.
+    pub status: String,
+    #[serde(alias = "isArray")]
+    pub is_array: bool,
+    /// On how many hosts each member runs.
+    pub hosts: u32,
+    pub counts: Counts,
+    pub submitted: Moment,
+    pub started: Option<Moment>,
+    pub finished: Option<Moment>,
+    /// Its place among the submissions that could start now, from 1.
+    pub position: Option<usize>,
+    /// Why its waiting members do not start.
+    pub why: Option<String>,
+    #[serde(alias = "expectedStart")]
+    pub expected_start: Option<Moment>,
+    #[serde(alias = "neverFits")]
+    pub never_fits: bool,
+    /// The names of the secrets that its members receive.
+    pub secrets: Vec<String>,
+}
+
+impl Submission {
+    /// The counts of an array, or the size of a gang. Empty for a single task.
+    #[must_use]
+    pub fn members(&self) -> String {
+        match self.hosts {
+            _ if self.is_array => self.counts.text(),
+            0 | 1 => String::new(),
+            hosts => counted(hosts, "host"),
+        }
+    }
+
+    /// Why it waits, as a sentence, and when it should start. `None` if no member waits.
+    #[must_use]
+    pub fn obstacle(&self, now: Moment) -> Option<String> {
+        let mut letters = self.why.as_deref()?.chars();
+        let first = letters.next()?.to_uppercase();
+        let mut text = ended(&format!("{first}{}", letters.as_str()));
+        if let Some(start) = self.expected_start {
+            let whose = if self.is_array {
+                " of the next member"
+            } else {
+                ""
+            };
+            text += &format!(" Expected start{whose}: {} UTC.", start.near(now));
+        } else if let Some(position @ 2..) = self.position {
+            text += &format!(" Position in the queue: {position}.");
+        }
+        Some(text)
+    }
+}
+
+/// One member, with its latest attempt.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    pub index: u32,
+    pub status: String,
+    pub attempts: u32,
+    /// The task that runs the command.
+    #[serde(alias = "taskId")]
+    pub task_id: Option<String>,
+    pub hostnames: Vec<String>,
+    pub started: Option<Moment>,
+    pub ended: Option<Moment>,
+    /// How the attempt ended, such as `timed out` or `preempted`.
+    pub ending: Option<String>,
+    pub exit: Option<i32>,
+    pub message: Option<String>,
+    /// Whether it fills a gap, and may be stopped for the first submission.
+    pub evictable: bool,
+}
+
+impl Member {
+    /// Explains the status. Empty for a member whose first attempt runs or has succeeded.
+    #[must_use]
+    pub fn note(&self) -> String {
+        let mut notes = Vec::new();
+        let ending = self.ending.as_deref().unwrap_or("succeeded");
+        if ending != "succeeded" {
+            // The lines after the first are details, such as a cgroup's memory statistics.
+            let message = self.message.as_deref().unwrap_or_default();
+            let message = message.lines().next().unwrap_or_default();
+            if ending != self.status && !message.to_lowercase().contains(ending) {
+                notes.push(ending.to_string());
+            }
+            match (message, self.exit) {
+                ("", Some(exit)) => notes.push(format!("exit status {exit}")),
+                ("", None) => {}
+                (message, _) => notes.push(message.to_string()),
+            }
+        }
+        if self.evictable {
+            notes.push("fills a gap, and may be evicted".to_string());
+        }
+        if self.attempts > 1 {
+            notes.push(format!("{} attempts", self.attempts));
+        }
+        notes.join("; ")
+    }
+
+    /// How long the attempt took. Empty if it has not ended, or its times are not kept.
+    #[must_use]
+    pub fn took(&self) -> String {
+        match (self.started, self.ended) {
+            (Some(started), Some(ended)) => span(ended.since(started)),
+            _ => String::new(),
+        }
+    }
+}
+
+/// Everything about one submission.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SubmissionDetail {
+    pub scheduler: Scheduler,
+    #[serde(flatten)]
+    pub row: Submission,
+    /// All members of a small array. Of a large one, some that failed and some that run.
+    pub members: Vec<Member>,
+    /// The indices of the `failed` and of the `cancelled` members, as in `3,7-9`.
+    pub indices: BTreeMap<String, String>,
+    pub definition: Value,
+}
+
+impl SubmissionDetail {
+    /// Summarizes what was submitted.
+    #[must_use]
+    pub fn settings(&self) -> Vec<Setting> {
+        let definition = &self.definition;
+        let mut settings = of_job(definition);
+        if let Some(("command", line)) = settings.first_mut()
+            && let Some(arguments) = line.strip_prefix(RUN_SCRIPT)
+        {
+            *line = format!("(a script){arguments}");
+        }
+        let arguments = definition["arguments"].as_array().into_iter().flatten();
+        let arguments = Vec::from_iter(arguments.filter_map(Value::as_str).skip(1));
+        if !arguments.is_empty() {
+            settings.insert(settings.len().min(1), ("arguments", arguments.join(" ")));
+        }
+        if let Some(gpus @ 1..) = definition["gpus"].as_u64() {
+            settings.push(("GPUs", gpus.to_string()));
+        }
+        if self.row.hosts > 1 {
+            settings.push(("hosts", self.row.hosts.to_string()));
+        }
+        if let Some(array) = definition["array"].as_str() {
+            settings.push(("array", array.to_string()));
+        }
+        if let Some(most) = definition["runningMax"].as_u64() {
+            settings.push(("at once", format!("at most {most}")));
+        }
+        if let Some(seconds) = definition["maxCompletionTime"].as_f64() {
+            settings.push(("time limit", exact_span(seconds)));
+        }
+        if definition["revocable"] == true {
+            settings.push(("borrows", "idle resources".to_string()));
+        }
+        settings
+    }
+
+    /// The indices of the members that failed. Empty unless this is an array.
+    #[must_use]
+    pub fn failed(&self) -> &str {
+        match self.indices.get("failed") {
+            Some(indices) if self.row.is_array => indices,
+            _ => "",
+        }
+    }
+}
+
+/// Formats a duration in the largest unit that needs no rounding.
+fn exact_span(seconds: f64) -> String {
+    let units = [(3600.0, "h"), (60.0, "min")];
+    match units.into_iter().find(|(unit, _)| seconds % unit == 0.0) {
+        Some((unit, name)) => format!("{} {name}", seconds / unit),
+        None => format!("{seconds} s"),
+    }
+}
+
+/// What one user has used. The user with the least usage goes first.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct User {
+    pub name: String,
+    /// The past usage, which decays.
+    #[serde(alias = "cpuSeconds")]
+    pub cpu_seconds: f64,
+    #[serde(alias = "runningCpus")]
+    pub running_cpus: f64,
+    /// How many unfinished submissions the user has.
+    pub submissions: usize,
+}
+
+impl User {
+    #[must_use]
+    pub fn cpu_hours(&self) -> String {
+        separated(&format!("{:.2}", self.cpu_seconds / 3600.0))
+    }
+}
+
+/// One page of the queue: unfinished submissions, then finished ones, each with the newest first.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Queue {
+    #[serde(flatten)]
+    pub rows: Rows<Submission>,
+    #[serde(default)]
+    pub users: Vec<User>,
+}
+
+/// Fails if `reply`, to a request for [`PATH`] itself, shows that the scheduler has no queue.
+pub(crate) fn check_release(reply: &Reply) -> Result<(), Refusal> {
+    if reply.status == 404 {
+        let text = "The scheduler of jobs runs a release that has no queue.";
+        let next = "Upgrade all instances of `tepui cron`.";
+        return Err(Refusal::NotFound(text.to_string(), next.to_string()));
+    }
+    Ok(())
+}
+
+pub(crate) fn list(
+    to: &mut Connection<'_>,
+    wanted: &Wanted<'_>,
+    submitter: &str,
+) -> Result<Queue, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        total: usize,
+        counts: BTreeMap<String, u32>,
+        submissions: Vec<Submission>,
+        users: Vec<User>,
+    }
+    let query = [
+        ("name", wanted.name),
+        ("status", wanted.status),
+        ("submitter", submitter),
+        ("offset", &wanted.offset.to_string()),
+        ("limit", &wanted.limit.to_string()),
+    ];
+    let [reply] = to.ask([Call::get(with_query(PATH, &query))])?;
+    check_release(reply)?;
+    let mut listed: Listed = reply.read()?;
+    listed.users.truncate(LISTED_MAX);
+    let rows = Rows {
+        counts: listed.counts,
+        ..wanted.rows(to.scheduler(), listed.submissions, listed.total)
+    };
+    let users = listed.users;
+    Ok(Queue { rows, users })
+}
+
+/// Fetches a submission. If `name` is that of a member, no other member is listed. A brief view
+/// lacks what takes long to compute: the position, the indices, and the members of an array.
+pub(crate) fn one(
+    to: &mut Connection<'_>,
+    name: &str,
+    is_brief: bool,
+) -> Result<SubmissionDetail, Stop> {
+    let unknown = || {
+        let text = format!("There is no submission {name}.");
+        Refusal::NotFound(text, "See the queue.".to_string())
+    };
+    let address = Address::parse(name).ok_or_else(unknown)?;
+    let query = match address.index {
+        Some(index) => format!("?from={index}&limit=1&brief={is_brief}"),
+        None if is_brief => "?limit=1&brief=true".to_string(),
+        None => String::new(),
+    };
+    let [reply] = to.ask([Call::get(format!("{PATH}/{}{query}", address.id))])?;
+    if reply.status == 404 {
+        return Err(unknown().into());
+    }
+    let mut view: SubmissionDetail = reply.read()?;
+    view.scheduler = to.scheduler().clone();
+    view.members.truncate(LISTED_MAX);
+    for member in &mut view.members {
+        member.hostnames.truncate(HOSTS_MAX);
+    }
+    if let Some(index) = address.index
+        && view.members.iter().all(|member| member.index != index)
+    {
+        let text = format!("Submission {} has no member {index}.", address.id);
+        return Err(Refusal::NotFound(text, String::new()).into());
+    }
+    Ok(view)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_is_one_line_and_names_the_ending_once() {
+        let note = |ending: &str, message: &str| {
+            let member = Member {
+                ending: Some(ending.into()),
+                message: Some(message.into()),
+                ..Member::default()
+            };
+            member.note()
+        };
+        assert_eq!(note("preempted", "Preempted for it"), "Preempted for it");
+        assert_eq!(note("timed out", "Killed\nrss 0"), "timed out; Killed");
+    }
+}

@@ -1,0 +1,263 @@
+//! How traffic reaches apps: their names on the cluster network, their URLs, and the scheduler's
+//! alerts about both.
+
+use super::{Api, AppDetail, AppsWithAlerts, Call, Connection, Stop, counted};
+use crate::faults::Fault;
+use crate::link;
+use crate::query::start;
+use crate::text::shortened;
+use crate::time::Moment;
+use crate::view::Overview;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The ids of the faults for the scheduler's [`RoutingAlert`]s.
+pub const NETWORK_PROBLEM: &str = "network_problem";
+pub const ROUTE_NOT_SERVED: &str = "route_not_served";
+pub const CERTIFICATE_PROBLEM: &str = "certificate_problem";
+
+/// The maximum number of alerts of one kind that are reported individually.
+const LISTED: usize = 5;
+
+/// The maximum length of an alert in bytes. It is high because the fix comes last.
+const TEXT_BYTES_MAX: usize = 1_500;
+
+/// The maximum number of URLs in an app's detail view.
+const URLS_MAX: usize = 20;
+
+/// The fragment of an app's page that shows its alerts.
+const ANCHOR: &str = "#traffic";
+
+/// A problem with the cluster network, a route or a certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoutingAlert {
+    pub kind: RoutingAlertKind,
+    /// The affected app. `None` for a problem of a host.
+    #[serde(default)]
+    pub app: Option<String>,
+    pub text: String,
+}
+
+/// What a [`RoutingAlert`] concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RoutingAlertKind {
+    Network,
+    Route,
+    Certificate,
+    /// A kind that a later release has added.
+    #[serde(other)]
+    Unknown,
+}
+
+/// One entry of an app's `publish`, as the scheduler lists it in `/v2/domains`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all(deserialize = "camelCase"))]
+pub struct Published {
+    /// The domain followed by the path, or a text such as `port 5432`.
+    pub address: String,
+    pub domain: Option<String>,
+    pub path: Option<String>,
+    pub tcp_port: Option<u16>,
+    pub app: String,
+    /// False if the address belongs to another app.
+    pub served: bool,
+    /// `auto`, `none` or `secret`.
+    pub tls: Option<String>,
+    pub secret: Option<String>,
+    pub certificate: Option<Certificate>,
+    /// The domain to which requests are redirected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<String>,
+    /// Whether `path` is removed from each request.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub strip_prefix: bool,
+}
+
+/// The state of a domain's certificate.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all(deserialize = "camelCase"))]
+pub struct Certificate {
+    pub from: Option<Moment>,
+    pub until: Option<Moment>,
+    pub renew_at: Option<Moment>,
+    /// Why the last order failed.
+    pub error: Option<String>,
+    pub next_attempt: Option<Moment>,
+}
+
+/// The scheduler's response to `GET /v2/domains`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Domains {
+    pub domains: Vec<Published>,
+}
+
+impl Published {
+    /// When the domain's certificate expires. `None` if it has none.
+    #[must_use]
+    pub fn valid_until(&self) -> Option<Moment> {
+        self.certificate.as_ref()?.until
+    }
+
+    /// What the load balancers change in requests, such as `redirects to shop.example`.
+    #[must_use]
+    pub fn rewrite(&self) -> Option<String> {
+        let path = self.path.as_deref().unwrap_or_default();
+        match (&self.redirect, self.strip_prefix) {
+            (Some(domain), true) => Some(format!("redirects to {domain}, without {path}")),
+            (Some(domain), false) => Some(format!("redirects to {domain}")),
+            (None, true) => Some(format!("strips {path}")),
+            (None, false) => None,
+        }
+    }
+
+    /// The URL for clients, with HTTPS once the domain has a certificate. For a TCP port, a text
+    /// such as `TCP port 5432`.
+    #[must_use]
+    pub fn url(&self) -> String {
+        match (self.tcp_port, self.valid_until()) {
+            (Some(port), _) => format!("TCP port {port}"),
+            (None, Some(_)) => format!("https://{}", self.address),
+            (None, None) => format!("http://{}", self.address),
+        }
+    }
+}
+
+/// Whether a definition puts its app on the cluster network.
+pub(crate) fn is_on_network(definition: &Value) -> bool {
+    let network = &definition["networks"][0];
+    network["mode"] == "container" && network["name"].is_null()
+}
+
+/// The app's full DNS name, if its definition puts it on the cluster network.
+pub(crate) fn network_name(id: &str, definition: &Value) -> Option<String> {
+    if !is_on_network(definition) {
+        return None;
+    }
+    let parts: Vec<&str> = id.rsplit('/').filter(|part| !part.is_empty()).collect();
+    Some(parts.join("."))
+}
+
+/// Fills in the URLs of an app that has `publish`.
+pub(crate) fn add_urls(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Stop> {
+    if view.definition["publish"].is_null() {
+        return Ok(());
+    }
+    let [reply] = to.ask([Call::get("/v2/domains".to_string())])?;
+    // The rest of the app's page is useful without its URLs.
+    let Ok(Domains { domains }) = reply.read() else {
+        return Ok(());
+    };
+    let own = domains
+        .iter()
+        .filter(|one| one.app == view.app.id && one.served);
+    view.urls = own.take(URLS_MAX).map(Published::url).collect();
+    Ok(())
+}
+
+/// The number of registered load balancers. `None` if the scheduler does not tell the caller.
+pub(crate) fn count_balancers(to: &mut Connection<'_>) -> Result<Option<usize>, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        balancers: Vec<IgnoredAny>,
+    }
+    let [reply] = to.ask([Call::get("/v2/balancers".to_string())])?;
+    let listed = reply.read::<Listed>().ok();
+    Ok(listed.map(|listed| listed.balancers.len()))
+}
+
+impl AppsWithAlerts {
+    /// Adds the problems and hints of this list to the overview. The list must be the scheduler's
+    /// response to [`super::TROUBLED_APPS`].
+    pub fn report(&self, view: &mut Overview, now: Moment) {
+        self.rows.report_data(&self.data_warnings, view);
+        self.rows.report_volumes(&self.volume_alerts, view);
+        self.rows.report(view, now);
+        view.faults
+            .extend(faults(&self.routing_alerts, &self.rows.scheduler.name));
+    }
+}
+
+/// Converts the alerts of the scheduler with this name to faults.
+pub(crate) fn faults(alerts: &[RoutingAlert], scheduler: &str) -> Vec<Fault> {
+    let mut faults = Vec::new();
+    for (kind, id, command) in [
+        (RoutingAlertKind::Network, NETWORK_PROBLEM, "network"),
+        (RoutingAlertKind::Route, ROUTE_NOT_SERVED, "balancer"),
+        (
+            RoutingAlertKind::Certificate,
+            CERTIFICATE_PROBLEM,
+            "domains",
+        ),
+    ] {
+        // The web UI has no page with the name of these commands.
+        let general = |text: &str| Fault {
+            page: link::to(&["apps"]).0,
+            ..Fault::warning(id, text, &[command])
+        };
+        let mut alerts = alerts.iter().filter(|alert| alert.kind == kind);
+        for alert in alerts.by_ref().take(LISTED) {
+            let mut fault = general("");
+            let mut text = alert.text.replace(['\n', '\r'], " ");
+            if let Some(app) = &alert.app {
+                text = format!("App {}: {text}", start(app, 100));
+                fault = fault.about(Api::Marathon, scheduler, app);
+                // Use a distinct URL, or `faults::merge` would treat this as a duplicate of the
+                // app's failures.
+                fault.page += ANCHOR;
+            }
+            fault.text = shortened(text.trim_end_matches('.'), TEXT_BYTES_MAX);
+            faults.push(fault);
+        }
+        let count = alerts.count();
+        if count > 0 {
+            let text = format!("{} of the kind {id}", counted(count, "more problem"));
+            faults.push(Fault {
+                count,
+                ..general(&text)
+            });
+        }
+    }
+    faults
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn alerts_become_faults_that_keep_their_fix_and_name_a_command() {
+        let long = format!(
+            "{}Run `tepui acme retry a.example`.",
+            "It fails. ".repeat(50)
+        );
+        let mut alerts = vec![
+            json!({ "kind": "certificate", "app": "/shop/web", "text": long }),
+            json!({ "kind": "route", "text": "Port 80\nis taken." }),
+            json!({ "kind": "later", "app": null, "text": "Unknown." }),
+        ];
+        alerts.extend(vec![json!({ "kind": "network", "text": "No UDP." }); 7]);
+        let alerts: Vec<RoutingAlert> = serde_json::from_value(json!(alerts)).unwrap();
+        let faults = faults(&alerts, "marathon");
+        let [.., more, route, certificate] = &faults[..] else {
+            panic!("{faults:?}");
+        };
+        assert_eq!(faults.len(), LISTED + 3);
+        assert_eq!((&*more.id, more.count), (NETWORK_PROBLEM, 2));
+        assert_eq!(route.text, "Port 80 is taken");
+        assert_eq!(route.command, ["balancer"]);
+        assert!(certificate.text.starts_with("App /shop/web: It fails."));
+        assert!(certificate.text.ends_with("retry a.example`"));
+        assert_eq!(certificate.command, ["apps", "/shop/web"]);
+    }
+
+    #[test]
+    fn only_an_app_on_the_cluster_network_has_a_name() {
+        let name = |network| network_name("/shop/eu/db", &json!({ "networks": [network] }));
+        assert_eq!(name(json!({ "mode": "container" })).unwrap(), "db.eu.shop");
+        assert_eq!(name(json!({ "mode": "container", "name": "cni" })), None);
+        assert_eq!(name(json!({ "mode": "host" })), None);
+    }
+}

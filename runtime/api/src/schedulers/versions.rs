@@ -1,0 +1,164 @@
+//! Names the versions of an app and summarizes what each one changed, so that an operator can
+//! choose one to roll back to.
+
+use super::definitions::definition;
+use super::{AppDetail, Connection, Stop, absolute, pods};
+use crate::answer::Refusal;
+use crate::change::differences::{below, different_keys};
+use crate::time::Moment;
+use serde::Deserialize;
+use serde_json::Value;
+
+/// The number of newest versions that are fetched. Each needs a separate request.
+const READ_MAX: usize = 8;
+
+/// The maximum number of changed settings listed for one version.
+const NAMED: usize = 5;
+
+/// The short name of an app's version, such as `v17a8fb` for `2026-12-17T14:05:33.123Z`.
+///
+/// The name is a hash, so it stays the same when older versions are deleted. Users keep these names
+/// in notes and scripts, so the hash must not change. A version that is not a time is returned as
+/// it is.
+#[must_use]
+pub fn short_version(version: &str) -> String {
+    let Some(Moment(millis)) = Moment::parse(version) else {
+        return version.to_owned();
+    };
+    // Fibonacci hashing gives clearly different names to times that are close together.
+    let hash = millis.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    format!("v{:06x}", hash >> 40)
+}
+
+/// Whether `text` has the form of a [`short_version`].
+#[must_use]
+pub fn is_short_version(text: &str) -> bool {
+    text.strip_prefix('v')
+        .is_some_and(|digits| digits.len() == 6 && digits.bytes().all(|b| b.is_ascii_hexdigit()))
+}
+
+/// Looks up the version of the app `id` that has the short name `short`.
+pub(crate) fn find_version(to: &mut Connection<'_>, id: &str, short: &str) -> Result<String, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        versions: Vec<String>,
+    }
+    let path = super::apps::path("apps", id);
+    let listed: Listed = to.get(format!("{path}/versions?embed=tepui"))?;
+    Ok(only_version(&absolute(id), short, listed.versions)?)
+}
+
+fn only_version(id: &str, short: &str, mut versions: Vec<String>) -> Result<String, Refusal> {
+    versions.retain(|version| {
+        !is_short_version(version) && short_version(version).eq_ignore_ascii_case(short)
+    });
+    match &versions[..] {
+        [only] => Ok(only.clone()),
+        [] => Err(Refusal::NotFound(
+            format!("{id} has no version {short}."),
+            String::from("The app's page and `tepui apps ID` list its versions."),
+        )),
+        [first, second, ..] => Err(Refusal::Invalid(format!(
+            "Several versions of {id} are named {short}. Use a full version, such as {first} or \
+             {second}."
+        ))),
+    }
+}
+
+/// Fetches the app's newest versions from the scheduler, and lists the settings that each version
+/// changed in [`AppDetail::changes`].
+pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Stop> {
+    if view.versions.len() < 2 {
+        return Ok(());
+    }
+    let calls = view
+        .versions
+        .iter()
+        .take(READ_MAX)
+        .map(|version| pods::version(&view.app.id, version, view.app.progress.pod));
+    let replies = to.ask_all(calls.collect())?;
+    // Stop at the first reply that cannot be read, instead of failing. The scheduler may have
+    // removed the oldest version since it listed the versions.
+    let read = replies.iter().map_while(|reply| reply.read().ok());
+    let read: Vec<Value> = read.map(definition).collect();
+    let changes = read.windows(2).map(|pair| changes(&pair[1], &pair[0]));
+    view.changes = changes.collect();
+    Ok(())
+}
+
+/// Summarizes the changes, as in `image shop:v2 to shop:v3, instances from 2 to 3, labels`. Other
+/// string values are not shown, because they can be long or secret.
+fn changes(old: &Value, new: &Value) -> String {
+    let keys = different_keys(old, new).into_iter();
+    let all: Vec<_> = keys.flat_map(|key| below(key, [old, new], true)).collect();
+    let each = all.iter().take(NAMED).map(|one| {
+        let numbers = one.old.as_f64().zip(one.new.as_f64());
+        match numbers {
+            Some((before, after)) if !one.may_be_secret() => {
+                format!("{} from {before} to {after}", one.path)
+            }
+            _ => one.of_image().unwrap_or_else(|| one.path.clone()),
+        }
+    });
+    let text = each.collect::<Vec<_>>().join(", ");
+    match all.len() {
+        0 => String::from("the same settings"),
+        1..=NAMED => text,
+        count => format!("{text}, and {} more", count - NAMED),
+    }
+}
+
+impl AppDetail {
+    /// Each version with a summary of its changes, if they were read, and whether it never became
+    /// ready.
+    pub fn history(&self) -> impl Iterator<Item = (&str, String)> {
+        self.versions.iter().enumerate().map(|(index, version)| {
+            let changes = self.changes.get(index).map_or("", String::as_str);
+            let text = match (self.never_served.contains(version), changes) {
+                (false, _) => changes.to_string(),
+                (true, "") => String::from("never ready"),
+                (true, _) => format!("{changes} (never ready)"),
+            };
+            (version.as_str(), text)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Refusal, is_short_version, only_version, short_version};
+    use serde_json::json;
+
+    #[test]
+    fn a_short_name_is_stable_and_selects_one_version() {
+        let versions = ["2026-12-17T14:05:33.123Z", "2026-12-17T14:05:33.124Z"];
+        let names = versions.map(short_version);
+        assert_eq!(names, ["v17a8fb", "vb5e075"]);
+        assert!(is_short_version(&names[0]) && !is_short_version(versions[0]));
+        let find = |name, all: &[&str]| {
+            only_version("/web", name, all.iter().map(|&one| one.into()).collect())
+        };
+        assert_eq!(find(&names[1], &versions).unwrap(), versions[1]);
+        let unknown = find(&names[1], &versions[..1]);
+        assert!(matches!(unknown, Err(Refusal::NotFound(..))));
+        let ambiguous = find(&names[0], &[versions[0]; 2]);
+        assert!(matches!(ambiguous, Err(Refusal::Invalid(_))));
+    }
+
+    #[test]
+    fn a_version_names_its_image_and_hides_its_secrets() {
+        let app = |tag: u32| {
+            let docker = json!({ "image": format!("shop:v{tag}") });
+            let ports = json!([{ "containerPort": 78 + tag }]);
+            json!({
+                "container": { "docker": docker, "portMappings": ports },
+                "env": { "KEY": tag, "SAME": "" },
+            })
+        };
+        assert_eq!(
+            super::changes(&app(2), &app(3)),
+            "image shop:v2 to shop:v3, container.portMappings[0].containerPort from 80 to 81, \
+             env.KEY"
+        );
+    }
+}
