@@ -10,6 +10,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`routes`] | every route, with its permission, its types and its handler |
+//! | [`error`] | error responses and their codes |
 //! | [`change`] | changes of apps and jobs, and their previews: `tepui run`, `scale` and others |
 //! | [`act`] | changes of the cluster, and their previews: `tepui drain`, `kill` and others |
 //! | [`model`] | the cluster, indexed, with counts and sums that are always up to date |
@@ -30,6 +31,7 @@
 pub mod act;
 mod answer;
 pub mod change;
+pub mod error;
 pub mod faults;
 pub mod link;
 pub mod log;
@@ -48,8 +50,8 @@ pub mod time;
 pub mod view;
 
 pub use answer::{
-    Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, SandboxSearch, ServerCall,
-    ServerKind, Text, answer,
+    Answer, Context, Entry, FileError, Given, Need, POLICY, Parameters, Part, Place, Refusal,
+    Request, Response, SandboxSearch, ServerCall, ServerKind, Stop, Text, answer, serve,
 };
 pub use percent::encoded;
 

@@ -1,7 +1,6 @@
 //! URLs of pages. Names are percent-encoded, so that they cannot change the path.
 
 use crate::query::start;
-use askama::filters::Safe;
 
 /// Longer names are truncated in URLs, which breaks the link. Mesos limits ids to 255 bytes.
 const BYTES_MAX: usize = 2000;
@@ -14,45 +13,45 @@ pub fn encoded(text: &str) -> String {
 
 /// The URL of the page with these path segments, under `/ui`.
 #[must_use]
-pub fn to(parts: &[&str]) -> Safe<String> {
+pub fn to(parts: &[&str]) -> String {
     let mut path = String::from("/ui");
     for part in parts {
         path.push('/');
         path.push_str(&encoded(part));
     }
-    Safe(path)
+    path
 }
 
 #[must_use]
-pub fn task(framework_id: &str, task_id: &str) -> Safe<String> {
+pub fn task(framework_id: &str, task_id: &str) -> String {
     to(&["tasks", framework_id, task_id])
 }
 
 #[must_use]
-pub fn agent(id: &str) -> Safe<String> {
+pub fn agent(id: &str) -> String {
     to(&["agents", id])
 }
 
 #[must_use]
-pub fn framework(id: &str) -> Safe<String> {
+pub fn framework(id: &str) -> String {
     to(&["frameworks", id])
 }
 
 #[must_use]
-pub fn role(name: &str) -> Safe<String> {
+pub fn role(name: &str) -> String {
     to(&["roles", name])
 }
 
 /// The URL of the list page `page`, with `filter` as its query unless the filter is empty.
 #[must_use]
-pub fn list(page: &str, filter: impl AsRef<str>) -> Safe<String> {
+pub fn list(page: &str, filter: impl AsRef<str>) -> String {
     let filter = filter.as_ref();
-    let Safe(mut path) = to(&[page]);
+    let mut path = to(&[page]);
     if !filter.is_empty() {
         path.push_str("?q=");
         path.push_str(&encoded(filter));
     }
-    Safe(path)
+    path
 }
 
 /// Builds a filter term that matches exactly this value.
@@ -79,30 +78,4 @@ pub fn pair(field: &str, key: &str, value: &str) -> String {
         key.replace('"', ""),
         value.replace('"', "")
     )
-}
-
-/// A link to a port on an agent's host. A host with an invalid name gets no link.
-#[must_use]
-pub fn port(hostname: &str, number: u16) -> Safe<String> {
-    // An agent without a host name is displayed as `IP:PORT`, so strip that port first.
-    let hostname = match hostname.rsplit_once(':') {
-        Some((host, own)) if own.parse::<u16>().is_ok() && !host.ends_with(':') => host,
-        _ => hostname,
-    };
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-.:[]".contains(c);
-    if hostname.is_empty() || hostname.len() > 253 || !hostname.chars().all(is_valid) {
-        return Safe("#".to_string());
-    }
-    Safe(format!("http://{hostname}:{number}/"))
-}
-
-/// Validates a URL that a framework chose. Returns `None` unless it is HTTP or HTTPS, because other
-/// schemes could run scripts.
-#[must_use]
-pub fn outside(address: &str) -> Option<Safe<String>> {
-    let lower = address.get(..8)?.to_ascii_lowercase();
-    let is_web = lower.starts_with("http://") || lower == "https://";
-    let is_valid = |c: char| c.is_ascii_graphic() && !"<>\"'`\\".contains(c);
-    let is_valid = is_web && address.len() <= 2000 && address.chars().all(is_valid);
-    is_valid.then(|| Safe(address.replace('&', "&amp;")))
 }

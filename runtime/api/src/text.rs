@@ -90,6 +90,18 @@ pub fn cpus(milli: i64) -> String {
     format!("{sign}{}{point}{decimals}", milli / 1000)
 }
 
+/// Formats thousandths of a CPU with the unit, as in `1 CPU`.
+#[must_use]
+pub fn of_cpus(milli: i64) -> String {
+    counted(cpus(milli), "CPU")
+}
+
+/// Prevents a line break between a number and its unit.
+#[must_use]
+pub fn unbroken(amount: &str) -> String {
+    amount.replace(' ', "\u{a0}")
+}
+
 /// Formats an amount given in thousandths of a MiB, in the unit that needs the fewest digits, as in
 /// `1.5 GiB`.
 #[must_use]

@@ -92,7 +92,7 @@ pub fn run(around: &mut Environment<'_>, flags: &Flags) -> u8 {
         };
         check(&mut session, flags)
     });
-    let (level, text) = checked.unwrap_or_else(|Failure { message, code }| {
+    let (level, text) = checked.unwrap_or_else(|Failure { message, code, .. }| {
         let is_down = code == code::NO_MASTER;
         (
             if is_down {

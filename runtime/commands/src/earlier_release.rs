@@ -1,34 +1,19 @@
 //! Explains the errors with which a server of an earlier release rejects a newer request.
-//!
-//! Released servers have no error type for that, so their messages are matched, which are fixed.
 
 use crate::text::{cut, plain};
-
-/// How the errors for an unknown path or body begin.
-const UNKNOWN_REQUESTS: [&str; 3] = [
-    "There is no such page.",
-    "URI not found",
-    "The body is not the JSON of this route",
-];
-
-/// What precedes the name of an action, a permission or a setting that a server cannot decode.
-const UNKNOWN_NAMES: [&str; 2] = ["unknown variant `", "unknown field `"];
+use tepui_api::error::{ErrorCode, unknown_name};
 
 /// The longest name that is shown, in columns.
 const NAME_MAX: usize = 60;
 
-/// The message to show instead of `error`, if that says that `server` does not know a request.
-pub fn explain(server: &str, error: &str) -> Option<String> {
-    let is_unknown = UNKNOWN_REQUESTS.iter().any(|it| error.starts_with(it));
-    let unsupported = if is_unknown {
-        String::from("this request")
-    } else {
-        let rest = error.trim_start_matches("The change is invalid: ");
-        let rest = UNKNOWN_NAMES
-            .iter()
-            .find_map(|prefix| rest.strip_prefix(prefix))?;
-        let (name, _) = rest.split_once('`')?;
-        format!("'{}'", plain(&cut(name, NAME_MAX)))
+/// The message to show instead of `error`, if `cause` says that `server` does not know a request.
+pub fn explain(server: &str, cause: ErrorCode, error: &str) -> Option<String> {
+    if !matches!(cause, ErrorCode::UnknownRoute | ErrorCode::Unsupported) {
+        return None;
+    }
+    let unsupported = match unknown_name(error) {
+        Some(name) => format!("'{}'", plain(&cut(name, NAME_MAX))),
+        None => String::from("this request"),
     };
     Some(format!(
         "{server} does not support {unsupported}, probably because it runs an earlier release. \
@@ -39,6 +24,11 @@ pub fn explain(server: &str, error: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Explains an error that has no code.
+    fn explained(error: &str) -> Option<String> {
+        explain("m1:5050", ErrorCode::of_message(404, error), error)
+    }
 
     #[test]
     fn the_errors_of_release_0_2_0_advise_an_upgrade() {
@@ -62,7 +52,7 @@ mod tests {
                 "'preemptible'",
             ),
         ] {
-            let message = explain("m1:5050", error).unwrap();
+            let message = explained(error).unwrap();
             let start = format!("m1:5050 does not support {unsupported}, ");
             assert!(message.starts_with(&start), "{message}");
             assert!(message.contains("Upgrade"), "{message}");
@@ -72,7 +62,7 @@ mod tests {
     #[test]
     fn other_errors_stay_as_they_are() {
         for error in ["There is no app /web.", "no app 'unknown field `x`'", ""] {
-            assert_eq!(explain("m1:5050", error), None);
+            assert_eq!(explained(error), None);
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::world::Unreachable;
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
+use tepui_api::error::ErrorCode;
 
 /// The exit codes of all commands, unless a command documents its own.
 pub mod code {
@@ -52,6 +53,8 @@ pub struct Failure {
     /// What failed, where, and what to do about it. If empty, nothing is printed.
     pub message: String,
     pub code: u8,
+    /// The code of the server's error response, if that caused the failure.
+    pub cause: Option<ErrorCode>,
 }
 
 impl Failure {
@@ -59,6 +62,7 @@ impl Failure {
         Failure {
             message: message.into(),
             code,
+            cause: None,
         }
     }
 
@@ -88,7 +92,7 @@ impl From<Unreachable> for Failure {
 }
 
 impl From<Failure> for tepui_process::cli::Failure {
-    fn from(Failure { message, code }: Failure) -> Self {
+    fn from(Failure { message, code, .. }: Failure) -> Self {
         tepui_process::cli::Failure { message, code }
     }
 }

@@ -15,6 +15,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use tepui_api::Entry;
+use tepui_api::error::ErrorCode;
 use tepui_api::model::Family;
 use tepui_api::view::TaskRow;
 
@@ -115,9 +116,9 @@ impl<'a> Place<'a> {
 /// why.
 pub fn explained(failure: &Failure, task: &TaskRow, file: &str) -> Failure {
     let id = short(&task.task_id);
-    // Detect a missing file by either the failure's code or its message, because some error
-    // responses have a message and others only a status.
-    let is_missing = failure.code == code::MISSING || failure.message.contains("no such file");
+    // A download of a missing file has the status 404, and the other routes have their own code.
+    let is_missing =
+        failure.code == code::MISSING || failure.cause == Some(ErrorCode::FileNotFound);
     if !is_missing {
         return Failure::new(failure.code, format!("{id}: {}", failure.message));
     }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt::Arguments;
 use std::io::Read;
 use std::time::Duration;
+use tepui_api::error::{ErrorBody, ErrorCode};
 use tepui_api::time::Moment;
 
 pub use tepui_api::encoded;
@@ -26,14 +27,6 @@ const SHOWN: usize = 600;
 
 /// The maximum length of untrusted text within a sentence on a terminal, in columns.
 const TEXT_MAX: usize = 400;
-
-/// The body of an API error response.
-#[derive(Debug, Deserialize)]
-struct Refusal {
-    error: String,
-    #[serde(default)]
-    next: String,
-}
 
 #[derive(Debug)]
 pub struct Session<'a, 'w> {
@@ -128,8 +121,7 @@ impl Session<'_, '_> {
     ) -> Result<T, Failure> {
         let json = body.map(|body| serde_json::to_string(body).expect("keys are strings"));
         let answer = match self.read(path, json.as_deref()) {
-            // A bare 404 means an unknown route. A known route would say which object is missing.
-            Err(failure) if failure.message.ends_with("404 Not Found.") => {
+            Err(failure) if failure.cause == Some(ErrorCode::UnknownRoute) => {
                 let why = format!("the leader has no route {path}: upgrade all masters first");
                 return Err(Failure::new(code::FAILED, why));
             }
@@ -157,22 +149,33 @@ fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
         503 => code::NO_MASTER,
         _ => code::FAILED,
     };
-    let message = match serde_json::from_slice::<Refusal>(body) {
-        Ok(Refusal { error, next }) => match earlier_release::explain(masters, &error) {
-            Some(message) => message,
-            // Omit advice about forms, which is meant for browser users.
-            None if status == 400 || next.is_empty() => plain(&error).into_owned(),
-            None => format!("{} {}", plain(&error), plain(&next)),
-        },
+    let (cause, message) = match serde_json::from_slice::<ErrorBody>(body) {
+        Ok(body) => {
+            let cause = body.code_at(status);
+            let next = body.next.unwrap_or_default();
+            let message = match earlier_release::explain(masters, cause, &body.error) {
+                Some(message) => message,
+                // Omit advice about forms, which is meant for browser users.
+                None if status == 400 || next.is_empty() => plain(&body.error).into_owned(),
+                None => format!("{} {}", plain(&body.error), plain(&next)),
+            };
+            (cause, message)
+        }
         Err(_) => {
-            if let Some(refused) = credentials::refusal(masters, status, body) {
-                return Failure::new(code, refused.message);
-            }
             let text = String::from_utf8_lossy(&body[..body.len().min(SHOWN)]);
             let text = plain(text.trim()).into_owned();
-            earlier_release::explain(masters, &text)
-                .unwrap_or_else(|| format!("{masters} returned {status}: {text}"))
+            let cause = ErrorCode::of_message(status, &text);
+            let explained = match cause {
+                ErrorCode::Unsupported => earlier_release::explain(masters, cause, &text),
+                _ => credentials::refusal(masters, status, body).map(|refused| refused.message),
+            };
+            let returned = || format!("{masters} returned {status}: {text}");
+            (cause, explained.unwrap_or_else(returned))
         }
     };
-    Failure { message, code }
+    Failure {
+        message,
+        code,
+        cause: Some(cause),
+    }
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use tepui_api::routes::{Method, ROUTES};
+use tepui_api::routes::Method;
 use tepui_check::skip;
 use tepui_testkit::node::Node;
 
@@ -133,7 +133,7 @@ fn operators_find_and_do_everything_in_a_browser() {
     }
     let mut cluster = crate::operators::start();
     let shop = launch(&cluster);
-    let routes = ROUTES.iter().filter(|route| route.method == Method::Get);
+    let routes = tepui_ui::routes::all().filter(|route| route.method == Method::Get);
     let about = json!({
         "masters": ([0, 1, 2].map(|master| cluster.address(master))),
         "framework": shop.id,

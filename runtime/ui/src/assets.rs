@@ -1,8 +1,8 @@
 //! The scripts, styles and icon embedded in the binary. Their directory name contains a hash of
 //! their contents, so browsers can cache them forever.
 
-use crate::answer::Response;
 use std::sync::LazyLock;
+use tepui_api::Response;
 
 /// The URL prefix of all assets.
 pub const DIRECTORY: &str = "/ui/assets/";

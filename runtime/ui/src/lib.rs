@@ -15,3 +15,22 @@ mod graphs;
 mod html;
 pub mod login;
 mod pages;
+pub mod routes;
+
+use tepui_api::model::Cluster;
+use tepui_api::routes::{PREFIX, ROUTES};
+use tepui_api::{Answer, Refusal, Request, serve};
+
+/// Handles a request for a path under `/ui` or `/tepui/v1`. Does no IO.
+#[must_use]
+pub fn answer(cluster: &Cluster, request: &Request<'_>) -> Answer {
+    if let Some(asset) = request.path.strip_prefix(assets::DIRECTORY) {
+        Answer::Done(assets::answer(asset))
+    } else if request.path.starts_with(PREFIX) {
+        tepui_api::answer(cluster, request)
+    } else if request.accept_json {
+        serve(cluster, request, &[ROUTES, routes::PAGES], Refusal::as_json)
+    } else {
+        serve(cluster, request, &[routes::PAGES, ROUTES], pages::refused)
+    }
+}

@@ -1,9 +1,10 @@
 //! The login form for unauthenticated users. It reveals nothing about the cluster.
 
-use crate::answer::{Response, html};
 use crate::assets;
 use crate::html as h;
+use crate::pages::html;
 use askama::Template;
+use tepui_api::Response;
 
 /// The path that the login form posts to.
 pub const LOGIN: &str = "/ui/login";

@@ -39,13 +39,13 @@ pub(crate) fn add_effects(
             asked += 1;
             match Volumes::read(&mut to) {
                 Ok(read) => volumes = Some(read),
-                Err(Stop::Needs(calls)) => {
+                Err(Stop::Calls(calls)) => {
                     return Err(Calls {
                         is_optional: true,
                         ..calls
                     });
                 }
-                Err(Stop::Refused(_)) => {}
+                Err(_) => {}
             }
         }
         match volumes {

@@ -3,7 +3,7 @@
 //! that the caller may not see. Unlike `tepui rehearse`, it does not simulate time.
 
 use super::Preview;
-use crate::answer::{Answer, Context, Need};
+use crate::answer::{Context, Need, Stop};
 use crate::text::counted;
 use serde_json::Value;
 use std::sync::Arc;
@@ -104,16 +104,23 @@ impl Preview {
     }
 
     /// Inserts the result of the capacity check into the preview. Call this before showing the
-    /// preview. If the check has not run yet, returns the answer that asks the server to run it.
-    pub(crate) fn add_room(&mut self, context: &Context<'_>) -> Option<Answer> {
-        let (place, question) = self.room.take()?;
+    /// preview. If the check has not run yet, asks the server to run it.
+    pub(crate) fn add_room(&mut self, context: &Context<'_>) -> Result<(), Stop> {
+        let Some((place, question)) = self.room.take() else {
+            return Ok(());
+        };
         let Some(answer) = context.request.room else {
-            return Some(Answer::Needs(Need::Room(question)));
+            return Err(Need::Room(question).into());
         };
         self.fits = answer.fits;
         let place = place.min(self.effects.len());
         self.effects.splice(place..place, answer.sentence.clone());
-        None
+        if let Some(count) = &mut self.task_effects
+            && answer.sentence.is_some()
+        {
+            *count += 1;
+        }
+        Ok(())
     }
 }
 

@@ -17,8 +17,8 @@ pub(super) fn preview(name: &str, preemptible: bool, cluster: &Cluster) -> Resul
     let role =
         Role::new(name).map_err(|error| format!("'{short}' is not a valid role: {error}."))?;
     let page = match cluster.roles().contains_key(name) || preemptible {
-        true => link::role(name).0,
-        false => link::to(&["roles"]).0,
+        true => link::role(name),
+        false => link::to(&["roles"]),
     };
     if preemptible {
         return Ok(Preview {

@@ -2,11 +2,12 @@
 
 use super::RoomQuestion;
 use super::{Act, MachineName, TaskName};
-use crate::html::{link, mib, of_cpus};
+use crate::error::Mismatch;
+use crate::link;
 use crate::model::{Agent, Amounts, Cluster, Framework, host_alone};
 use crate::query::start;
 use crate::schedulers::Api;
-use crate::text::counted;
+use crate::text::{counted, mib, of_cpus, unbroken};
 use crate::time::span;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -42,6 +43,9 @@ pub struct Preview {
     /// with the definition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rehearse: Vec<String>,
+    /// For a drain: how many of the first `effects` describe what happens to the running tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task_effects: Option<usize>,
     /// The pending capacity check, and the index in `effects` where its result goes.
     #[serde(skip)]
     pub room: Option<(usize, RoomQuestion)>,
@@ -51,8 +55,22 @@ impl Preview {
     /// Ends an effect of marking an agent gone. It does not hold if the host is also revoked.
     pub const MAY_JOIN_AGAIN: &str = "Its host can join again, but only as a new agent.";
 
-    pub(crate) fn rehearsal(&self) -> String {
+    /// The command that rehearses the change.
+    #[must_use]
+    pub fn rehearsal(&self) -> String {
         crate::text::command(&self.rehearse)
+    }
+
+    /// Checks a client's confirmation against this preview. `expect` is empty, and `typed` is
+    /// `None`, if the client has not sent it.
+    pub(crate) fn mismatch(&self, expect: &str, typed: Option<&str>) -> Option<Mismatch> {
+        if !expect.is_empty() && expect != self.expect {
+            return Some(Mismatch::Outdated);
+        }
+        match (typed, &self.typed) {
+            (Some(typed), Some(name)) if typed != name => Some(Mismatch::WrongName),
+            _ => None,
+        }
     }
 
     /// Whether the `tepui rehearse` command in `rehearse` has the placeholder `FILE` as its first
@@ -91,7 +109,7 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
                 effects: vec![
                     "The resources that it declined are offered to it again.".to_string(),
                 ],
-                page: link::framework(framework).0,
+                page: link::framework(framework),
                 ..Preview::default()
             }
         }
@@ -103,7 +121,7 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
                 "All other offers to the same frameworks are rescinded too.".to_string(),
                 "Other frameworks are offered these resources.".to_string(),
             ],
-            page: link::to(&["offers"]).0,
+            page: link::to(&["offers"]),
             ..Preview::default()
         },
         Act::Quota { role, .. } | Act::Weight { role, .. } => of_role(act, role, cluster),
@@ -162,7 +180,7 @@ fn kill(tasks: &[TaskName], cluster: &Cluster) -> Result<Preview, String> {
             ),
             "Their output stays readable until the agent needs the space.".to_string(),
         ],
-        page: link::to(&["tasks"]).0,
+        page: link::to(&["tasks"]),
         ends: tasks.len(),
         ..Preview::default()
     })
@@ -221,8 +239,8 @@ fn of_agents(
         button: verb.to_string(),
         effects: effects(&agents),
         page: match ids {
-            [id] => link::agent(id).0,
-            _ => link::to(&["agents"]).0,
+            [id] => link::agent(id),
+            _ => link::to(&["agents"]),
         },
         ..Preview::default()
     })
@@ -309,6 +327,7 @@ fn drain(
         });
         preview.rehearse = ["rehearse".into()].into_iter().chain(drains).collect();
     }
+    preview.task_effects = Some(preview.effects.len());
     preview
         .effects
         .push("No new tasks start there until you reactivate it.".to_string());
@@ -389,7 +408,7 @@ fn teardown(framework: &Framework, cluster: &Cluster) -> Preview {
         effects,
         ends: tasks,
         typed: typed(name, &framework.id),
-        page: link::to(&["frameworks"]).0,
+        page: link::to(&["frameworks"]),
         ..Preview::default()
     }
 }
@@ -411,7 +430,7 @@ fn forget_scheduler(name: &str, cluster: &Cluster) -> Result<Preview, String> {
             "This cannot be undone.".to_string(),
         ],
         typed: typed(name, "forget"),
-        page: link::to(&["frameworks"]).0,
+        page: link::to(&["frameworks"]),
         ..Preview::default()
     })
 }
@@ -429,8 +448,8 @@ fn of_role(act: &Act, role: &str, cluster: &Cluster) -> Preview {
             .unwrap_or_default();
         effects.push(format!(
             "It currently uses {} and {}.",
-            of_cpus(has.cpus).0,
-            mib(has.mem).0
+            of_cpus(has.cpus),
+            unbroken(&mib(has.mem))
         ));
         if !guarantee.is_zero() {
             effects.push(
@@ -458,7 +477,7 @@ fn of_role(act: &Act, role: &str, cluster: &Cluster) -> Preview {
         title: format!("Set the {what} of role {}?", short(role)),
         button: "Set".to_string(),
         effects,
-        page: link::role(role).0,
+        page: link::role(role),
         ..Preview::default()
     }
 }
@@ -501,7 +520,7 @@ fn maintenance(act: &Act, cluster: &Cluster) -> Preview {
             effects.push(format!("{}: {}", window.from, hosts(&window.machines)));
         }
     }
-    let page = link::to(&["maintenance"]).0;
+    let page = link::to(&["maintenance"]);
     let mut ends = 0;
     if let Act::Down { machines } = act {
         let (tasks, of, _) = load(&agents_on(machines, cluster), cluster);

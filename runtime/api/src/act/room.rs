@@ -1,7 +1,7 @@
 //! Compares the resources that tasks use on drained agents with the free resources on other agents.
 
-use crate::html::{mib, of_cpus};
 use crate::model::{Agent, AgentState, Amounts, Cluster};
+use crate::text::{mib, of_cpus, unbroken};
 use std::collections::{BTreeSet, HashMap};
 
 /// Compares `used`, the resources of the tasks on `drained`, with the free capacity of other
@@ -10,10 +10,10 @@ pub(super) fn elsewhere(drained: &[&Agent], used: Amounts, cluster: &Cluster) ->
     let room = room(drained, cluster);
     vec![format!(
         "They use {} and {}. Free on other agents: {} and {}.",
-        of_cpus(used.cpus).0,
-        mib(used.mem).0,
-        of_cpus(room.cpus).0,
-        mib(room.mem).0
+        of_cpus(used.cpus),
+        unbroken(&mib(used.mem)),
+        of_cpus(room.cpus),
+        unbroken(&mib(room.mem))
     )]
 }
 

@@ -3,17 +3,20 @@
 mod context;
 mod need;
 mod parameters;
+mod refusal;
 mod response;
 
-pub use context::{Context, Refusal, html, json};
-pub use need::{Entry, Given, Need, Part, Place, SandboxSearch, ServerCall, ServerKind, Text};
+pub use context::{Context, json};
+pub use need::{
+    Entry, FileError, Given, Need, Part, Place, SandboxSearch, ServerCall, ServerKind, Text,
+};
 pub use parameters::Parameters;
+pub use refusal::{Refusal, Stop};
 pub use response::{POLICY, Response};
 
-use crate::assets;
 use crate::model::Cluster;
 use crate::rights::{Caller, Policy};
-use crate::routes::{self, Method};
+use crate::routes::{self, Method, Route};
 use crate::time::Moment;
 
 /// A request for a path below `/ui` or `/tepui/v1`.
@@ -38,7 +41,15 @@ pub struct Request<'a> {
     pub room: Option<&'a crate::act::RoomAnswer>,
 }
 
-/// The result of handling a web UI request: either a finished response, or an operation that the
+impl Request<'_> {
+    /// Whether the client gets JSON instead of a page.
+    #[must_use]
+    pub fn wants_json(&self) -> bool {
+        self.accept_json || self.path.starts_with(routes::PREFIX)
+    }
+}
+
+/// The result of handling a request: either a finished response, or an operation that the
 /// server must perform first.
 #[derive(Clone, Debug)]
 pub enum Answer {
@@ -48,31 +59,55 @@ pub enum Answer {
     Needs(Need),
 }
 
-impl From<Response> for Answer {
-    fn from(response: Response) -> Answer {
-        Answer::Done(response)
+/// Handles a request for the API. Does no IO.
+#[must_use]
+pub fn answer(cluster: &Cluster, request: &Request<'_>) -> Answer {
+    serve(cluster, request, &[routes::ROUTES], Refusal::as_json)
+}
+
+/// Handles a request with the first route in `tables` that matches it, after checking that route's
+/// permission. `refused` builds the response for a refusal.
+#[must_use]
+pub fn serve(
+    cluster: &Cluster,
+    request: &Request<'_>,
+    tables: &[&'static [Route]],
+    refused: fn(&Refusal, &Context<'_>) -> Response,
+) -> Answer {
+    let mut context = Context::new(cluster, request);
+    let result = match routes::find(tables, request.method, request.path) {
+        Some((route, names)) => {
+            context = context.named(names);
+            handle(route, &context)
+        }
+        None => Err(unknown_path(routes::methods(tables, request.path)).into()),
+    };
+    match result {
+        Ok(response) => Answer::Done(response),
+        Err(Stop::Calls(calls)) => Answer::Needs(Need::Calls(calls)),
+        Err(Stop::Needs(need)) => Answer::Needs(*need),
+        Err(Stop::Refused(refusal)) => {
+            Answer::Done(refusal.with_headers(refused(&refusal, &context), request.method))
+        }
     }
 }
 
-/// Handles a request. Does no IO.
-#[must_use]
-pub fn answer(cluster: &Cluster, request: &Request<'_>) -> Answer {
-    if let Some(asset) = request.path.strip_prefix(assets::DIRECTORY) {
-        return Answer::Done(assets::answer(asset));
-    }
-    let context = Context::new(cluster, request);
-    let Some((route, names)) = routes::find(request.method, request.path) else {
-        let known = routes::methods(request.path);
-        return context.unknown_path(&known).into();
-    };
-    let context = context.named(names);
-    let object = (route.object)(&context);
+fn handle(route: &Route, context: &Context<'_>) -> Result<Response, Stop> {
+    let object = route.scope.object(context);
     if !context.may(route.verb, &object) {
-        return context.denied(route.verb, &object).into();
+        return Err(Refusal::Denied(route.verb, object).into());
     }
     // Without a leader, an empty list would wrongly suggest that nothing is running.
-    if cluster.about.leader.is_none() && !route.is_known_without_leader() {
-        return context.without_leader().into();
+    if context.cluster.about.leader.is_none() && !route.is_known_without_leader() {
+        return Err(Refusal::NoLeader.into());
     }
-    (route.answer)(&context).unwrap_or_else(|refusal| context.refused(&refusal).into())
+    (route.handler)(context)
+}
+
+fn unknown_path(methods: Vec<Method>) -> Refusal {
+    if !methods.is_empty() {
+        return Refusal::WrongMethod(methods);
+    }
+    let next = "Go to the overview, or use the search.";
+    Refusal::UnknownRoute("There is no such page.".to_string(), next.to_string())
 }

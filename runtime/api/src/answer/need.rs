@@ -1,7 +1,9 @@
 use crate::act::{Act, RoomQuestion};
+use crate::model::{Task, app_of};
 use crate::schedulers::{Call, Calls, Reply};
 use crate::view::{Fit, Shape, Why, WhyQuestion};
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// An operation that needs IO, which the server must perform for a handler.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,8 +63,8 @@ pub enum ServerKind {
 /// The result of a [`Need`].
 #[derive(Clone, Debug)]
 pub enum Given {
-    Directory(Result<Vec<Entry>, String>),
-    Part(Result<Text, String>),
+    Directory(Result<Vec<Entry>, FileError>),
+    Part(Result<Text, FileError>),
     Outputs(Vec<crate::log::Output>),
     /// The number of tasks that the sandbox search added to the cluster.
     Recalled(usize),
@@ -96,6 +98,44 @@ pub struct Place {
     pub member: Option<String>,
     /// The path relative to the sandbox, without `..`. Empty for the sandbox itself.
     pub path: String,
+}
+
+impl Place {
+    /// The file or directory `path` in the sandbox of `task`.
+    pub(crate) fn of(task: &Task, path: String) -> Place {
+        let container = task.id.strip_prefix(task.executor());
+        let is_member = container.is_some_and(|name| name.starts_with('_'));
+        Place {
+            former_agent_id: task.former_agent_id.as_deref().map(String::from),
+            agent_id: task.agent_id.to_string(),
+            framework_id: task.framework_id.to_string(),
+            executor_id: task.executor().to_string(),
+            member: (is_member && app_of(&task.id).is_some()).then(|| task.id.to_string()),
+            path,
+        }
+    }
+}
+
+/// Why a file or directory of a sandbox could not be read.
+#[derive(Clone, Debug)]
+pub enum FileError {
+    NotFound,
+    Failed(String),
+}
+
+impl From<String> for FileError {
+    fn from(why: String) -> FileError {
+        FileError::Failed(why)
+    }
+}
+
+impl fmt::Display for FileError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            FileError::NotFound => f.write_str("There is no such file."),
+            FileError::Failed(why) => f.write_str(why),
+        }
+    }
 }
 
 /// Which byte range of a file to read.

@@ -3,7 +3,6 @@
 
 use super::{Change, NAMED, Plan, REPLACES, rollout, routing, volumes};
 use crate::answer::Refusal;
-use crate::html as h;
 use crate::schedulers::apps::{absolute, definition_at, found, path, unknown};
 use crate::schedulers::definitions::{definition, lift_labels};
 use crate::schedulers::deployments::{Action, Actions, DEPLOYMENTS};
@@ -11,7 +10,7 @@ use crate::schedulers::pods::{as_app, is_pod};
 use crate::schedulers::versions::{find_version, is_short_version, short_version};
 use crate::schedulers::volumes::persistent;
 use crate::schedulers::{Call, Connection, Deployment, Reply, Stop, counted, with_query};
-use crate::text::command;
+use crate::text::{command, mib, of_cpus};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -91,7 +90,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     let is_locked = !locks.is_empty();
     if is_locked && !force && !may_take_over(change, current.as_ref(), &locks) {
         let text = format!("A deployment of {id} is in progress. Wait for it, or use --force.");
-        return Err(Refusal::Invalid(text).into());
+        return Err(Refusal::DeploymentInProgress(text).into());
     }
     let call = with(if is_locked { "true" } else { "false" }, "");
     let additions = forced.parse::<Value>()?["tepui"].take();
@@ -495,9 +494,8 @@ fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
         let [old, new] = [old, new].map(|app| app[key].as_f64().unwrap_or(0.0));
         ((old.max(new) * most as f64).clamp(0.0, 1e12) * 1e3).round() as i64
     };
-    let cpus = h::of_cpus(peak("cpus")).0;
-    let mem = h::mib(peak("mem")).0;
-    let mem = mem.replace('\u{a0}', " ");
+    let cpus = of_cpus(peak("cpus"));
+    let mem = mib(peak("mem"));
     Some(format!(
         " During the update, at least {least} will be ready and up to {most} will run at once, \
          using up to {cpus} and {mem}."

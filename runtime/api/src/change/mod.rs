@@ -1,4 +1,5 @@
-//! The changes that operators can make to apps and jobs, and their previews.
+//! The changes that operators can make to apps and jobs, and their previews. `tepui run`, `scale`,
+//! `restart`, `delete` and the web UI's forms all send a [`Change`] to `POST /tepui/v1/change`.
 
 mod apps;
 pub(crate) mod differences;
@@ -13,7 +14,7 @@ use crate::act::Preview;
 use crate::answer::{Context, Refusal};
 use crate::query::start;
 use crate::rights::{Object, Verb};
-use crate::schedulers::{Api, Call, Connection, Stop, absolute};
+use crate::schedulers::{Api, Call, Connection, Scheduler, Stop, absolute};
 use differences::{COMPLETE, Difference, below, different_keys, is_within};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -333,6 +334,28 @@ impl Change {
             | Change::Enable { job }
             | Change::Abort { job }
             | Change::DeleteJob { job } => job,
+        }
+    }
+
+    /// The web UI's page of the changed app or job. If that may not exist (`may_be_absent`), the
+    /// page that lists the apps or jobs.
+    #[must_use]
+    pub fn page(&self, of: &Scheduler, may_be_absent: bool) -> String {
+        let list = self.api().things();
+        let name = self.name();
+        match (self, self.api()) {
+            (Change::Rollback { .. } | Change::Cancel { .. }, _) => of.link(&["deployments"], &[]),
+            // Link to the list, because volumes can belong to an app that was already destroyed.
+            (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => of.link(&[list], &[]),
+            (Change::Submit { .. }, _) => of.link(&["queue"], &[]),
+            (Change::CancelSubmission { .. } | Change::RetrySubmission { .. }, _) => {
+                of.link(&["queue", name], &[])
+            }
+            (Change::PutGroup { .. }, _) => of.link(&[list], &[("q", name)]),
+            (Change::RunJob { .. }, _) => of.link(&[list, name], &[]),
+            _ if may_be_absent => of.link(&[list], &[]),
+            (_, Api::Marathon) => of.link(&[list, name.trim_start_matches('/')], &[]),
+            (_, Api::Chronos) => of.link(&[list, name], &[]),
         }
     }
 

@@ -20,7 +20,7 @@ pub(super) fn expires(cluster: &Cluster, now: Moment, found: &mut Finder) {
              its APIs. {FIX}",
             span(end.since(now))
         );
-        found.add(1, None, text, (link::to(&["masters"]).0, &["security"]));
+        found.add(1, None, text, (link::to(&["masters"]), &["security"]));
     }
 }
 
@@ -31,7 +31,7 @@ pub(super) fn expired(cluster: &Cluster, now: Moment, found: &mut Finder) {
         let text = format!(
             "The cluster's CA has expired: curl, browsers and other clients reject its APIs. {FIX}"
         );
-        let at = (link::to(&["masters"]).0, &["security"][..]);
+        let at = (link::to(&["masters"]), &["security"][..]);
         found.add(1, Some(end), text, at);
     }
 }

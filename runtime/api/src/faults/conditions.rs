@@ -1,15 +1,14 @@
 //! The conditions that need an operator, each with a function that detects it.
 
 use super::{Condition, Finder, Severity, authority, duplicates, sharing};
-use crate::html::{self as h, link};
+use crate::link;
 use crate::model::{
     Agent, AgentState, Amounts, Cluster, FrameworkState, WaitReason, app_of, job_of, submission_of,
 };
 use crate::query::start;
 use crate::schedulers::Api;
-use crate::text::{counted, shortened};
+use crate::text::{counted, separated, shortened};
 use crate::time::{MINUTE, Moment, span};
-use askama::filters::Safe;
 
 /// The replica lag, in log positions, at which a master would be slow to take over.
 const POSITIONS_MAX: u64 = 10_000;
@@ -121,10 +120,6 @@ pub(super) const ALL: &[Condition] = &[
     },
 ];
 
-fn path(path: Safe<String>) -> String {
-    path.0
-}
-
 /// Lists the host names of the first few agents. `count` is the total number of agents.
 fn hosts<'a>(
     cluster: &'a Cluster,
@@ -148,7 +143,7 @@ fn no_leader(cluster: &Cluster, _: Moment, found: &mut Finder) {
             "There is no leader: {}",
             crate::view::masters(cluster).absence()
         );
-        found.add(1, None, text, (path(link::to(&["masters"])), &["masters"]));
+        found.add(1, None, text, (link::to(&["masters"]), &["masters"]));
     }
 }
 
@@ -169,12 +164,7 @@ fn no_spare_master(cluster: &Cluster, _: Moment, found: &mut Finder) {
         if !names.is_empty() {
             text += &format!(" ({})", names.join(", "));
         }
-        found.add(
-            silent,
-            None,
-            text,
-            (path(link::to(&["masters"])), &["masters"]),
-        );
+        found.add(silent, None, text, (link::to(&["masters"]), &["masters"]));
     }
 }
 
@@ -189,7 +179,7 @@ fn replica_behind(cluster: &Cluster, _: Moment, found: &mut Finder) {
         let behind = newest - master.position;
         if behind > POSITIONS_MAX {
             let text = format!("Master {} is {behind} positions behind", master.id);
-            found.add(1, None, text, (path(link::to(&["masters"])), &["masters"]));
+            found.add(1, None, text, (link::to(&["masters"]), &["masters"]));
         }
     }
 }
@@ -227,7 +217,7 @@ fn agents_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
             count,
             since,
             text,
-            (path(link::list("agents", &filter)), &command),
+            (link::list("agents", &filter), &command),
         );
     }
     if let Some(wait) = cluster.agent_wait
@@ -245,7 +235,7 @@ fn agents_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
             wait.until.near(now),
             span(wait.until.since(now))
         );
-        let page = path(link::list("agents", "state:away"));
+        let page = link::list("agents", "state:away");
         // The count is 0 because these agents were already counted above.
         found.add(0, None, text, (page, &["agents", "--state", "away"]));
     }
@@ -268,7 +258,7 @@ fn no_agent_in_use(cluster: &Cluster, _: Moment, found: &mut Finder) {
                 text += &format!("{} {why}, ", counted(count as usize, "agent"));
             }
         }
-        let at = (path(link::to(&["agents"])), &["agents"] as &[&str]);
+        let at = (link::to(&["agents"]), &["agents"] as &[&str]);
         found.add((aside + unlisted) as usize, None, text + "none in use", at);
     }
 }
@@ -291,7 +281,7 @@ fn framework_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
             text += &format!("; unless it reconnects, {} in {left}", ends(tasks));
         }
         let at = (
-            path(link::framework(&framework.id)),
+            link::framework(&framework.id),
             &["frameworks", &*framework.id] as &[&str],
         );
         found.add(1, Some(framework.since), text, at);
@@ -302,7 +292,7 @@ fn ends(tasks: usize) -> String {
     if tasks == 1 {
         "its task is killed".to_string()
     } else {
-        format!("its {} tasks are killed", h::count(tasks).0)
+        format!("its {} tasks are killed", separated(&tasks.to_string()))
     }
 }
 
@@ -331,7 +321,7 @@ fn app_fails(cluster: &Cluster, now: Moment, found: &mut Finder) {
             .map(|(.., thing, name)| format!("{thing} {name}"));
         let filter = format!("state:bad since:10m {}", link::term("app", app.app));
         let command = crate::view::arguments("tasks", app.app, &["--state", "failed"]);
-        let at = (path(link::list("tasks", &filter)), &command[..]);
+        let at = (link::list("tasks", &filter), &command[..]);
         found.add(
             app.count,
             Some(app.first),
@@ -361,7 +351,7 @@ fn below_guarantee(cluster: &Cluster, _: Moment, found: &mut Finder) {
         if lacks != Amounts::ZERO && asks {
             let text = format!("Role {} has less than its quota guarantees", role.name);
             let command = ["why", "--role", &*role.name];
-            found.add(1, None, text, (path(link::role(&role.name)), &command));
+            found.add(1, None, text, (link::role(&role.name), &command));
         }
     }
 }
@@ -387,7 +377,7 @@ fn drain_late(cluster: &Cluster, now: Moment, found: &mut Finder) {
             1,
             agent.drain_ends_at,
             text,
-            (path(link::agent(&agent.id)), &command),
+            (link::agent(&agent.id), &command),
         );
     }
 }
@@ -401,7 +391,7 @@ fn updates_unacknowledged(cluster: &Cluster, now: Moment, found: &mut Finder) {
             counted(count, "status update")
         );
         let at = (
-            path(link::list("tasks", "acknowledged:no")),
+            link::list("tasks", "acknowledged:no"),
             &["tasks"] as &[&str],
         );
         found.add(count, oldest, text, at);
@@ -420,7 +410,7 @@ fn disk(cluster: &Cluster, _: Moment, found: &mut Finder) {
             counted(full, "agent"),
             hosts(cluster, agents, full)
         );
-        let page = path(link::list("agents", "state:disk-full"));
+        let page = link::list("agents", "state:disk-full");
         found.add(
             full,
             None,
@@ -429,7 +419,7 @@ fn disk(cluster: &Cluster, _: Moment, found: &mut Finder) {
         );
     }
     for master in &cluster.masters {
-        let at = || (path(link::to(&["masters"])), &["masters"] as &[&str]);
+        let at = || (link::to(&["masters"]), &["masters"] as &[&str]);
         if let Some(millis) = master.fsync_p99_ms.filter(|millis| *millis > FSYNC_MAX_MS) {
             let text = format!(
                 "The disk of master {} is slow: writes take {millis:.0} ms",

@@ -14,7 +14,7 @@ pub(super) fn find(cluster: &Cluster, _: Moment, found: &mut Finder) {
     let refused = all.filter(|copy| copy.accepted_with_data_of.is_none());
     for copy in refused.take(LISTED) {
         let command = ["agents", &*copy.agent_id];
-        let page = link::agent(&copy.agent_id).0;
+        let page = link::agent(&copy.agent_id);
         found.add(1, Some(copy.since), &copy.text, (page, &command));
     }
     for [one, other] in shared_keys(cluster).into_iter().take(LISTED) {
@@ -23,7 +23,7 @@ pub(super) fn find(cluster: &Cluster, _: Moment, found: &mut Finder) {
              security directory away, and join it again",
             one.address, other.address
         );
-        found.add(1, None, text, (link::agent(&other.id).0, &["hosts"]));
+        found.add(1, None, text, (link::agent(&other.id), &["hosts"]));
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn unverified(cluster: &Cluster) -> impl Iterator<Item = Fault> {
         );
         Some(Fault {
             since: Some(copy.since),
-            page: link::agent(&copy.agent_id).0,
+            page: link::agent(&copy.agent_id),
             ..Fault::warning(UNVERIFIED_VOLUMES, &text, &["agents", &copy.agent_id])
         })
     });

@@ -152,7 +152,7 @@ impl Fault {
             since: None,
             // Replace newlines first, so that a name containing one cannot truncate the sentence.
             text: shortened(&text.replace(['\n', '\r'], " "), TEXT_BYTES_MAX),
-            page: link::to(&command[..1]).0,
+            page: link::to(&command[..1]),
             command: command.iter().map(ToString::to_string).collect(),
         }
     }
@@ -167,7 +167,7 @@ impl Fault {
         };
         let flag = format!("--framework={other}");
         let flags = Vec::from_iter((!other.is_empty()).then_some(flag.as_str()));
-        let page = link::to(&[api.things(), name.trim_start_matches('/')]).0;
+        let page = link::to(&[api.things(), name.trim_start_matches('/')]);
         let command = arguments(api.things(), name, &flags);
         Fault {
             page: with_query(&page, &[("framework", other)]),

@@ -86,7 +86,7 @@ const NAMED: usize = 3;
 #[must_use]
 pub fn find(cluster: &Cluster) -> Vec<Fault> {
     let refused = cluster.refused_drivers.iter().map(|text| Fault {
-        page: link::to(&["timeline"]).0,
+        page: link::to(&["timeline"]),
         ..Fault::warning(LIBPROCESS_REFUSED, text, &["events"])
     });
     unauthenticated(cluster)
@@ -117,7 +117,7 @@ fn single_master(cluster: &Cluster) -> Option<Fault> {
         &["masters", "add", "--help"]
     };
     Some(Fault {
-        page: link::to(&["masters"]).0,
+        page: link::to(&["masters"]),
         ..Fault::warning(SINGLE_MASTER, &text, command)
     })
 }

@@ -34,7 +34,7 @@ pub fn notes(cluster: &Cluster, now: Moment) -> Vec<Fault> {
         claims.sort_by_key(|claim| claim.since);
         notes.extend(claims.into_iter().take(LISTED).map(|claim| Fault {
             since: Some(claim.since),
-            page: link::list("claims", link::term("name", &claim.name)).0,
+            page: link::list("claims", link::term("name", &claim.name)),
             ..Fault::warning(id, &describer.summary(claim), &["offers", "--claims"])
         }));
     }
@@ -105,7 +105,7 @@ pub fn hoarders(cluster: &Cluster, now: Moment) -> Vec<Fault> {
             );
             notes.push(Fault {
                 count: count.max(1),
-                page: link::framework(&framework.id).0,
+                page: link::framework(&framework.id),
                 ..Fault::warning(OFFERS_HOARDED, &text, &["frameworks", &framework.id])
             });
         } else if let Some(own) = own
@@ -120,7 +120,7 @@ pub fn hoarders(cluster: &Cluster, now: Moment) -> Vec<Fault> {
             notes.push(Fault {
                 count,
                 since: Some(own.oldest.since),
-                page: link::to(&["offers"]).0,
+                page: link::to(&["offers"]),
                 ..Fault::warning(OFFERS_HOARDED, &text, &["rescind", &own.oldest.id])
             });
         }
@@ -143,6 +143,6 @@ pub(super) fn offers_held(cluster: &Cluster, now: Moment, found: &mut Finder) {
         counted(count, "offer"),
         command(["rescind", &oldest.id])
     );
-    let at = (link::to(&["offers"]).0, &["offers"] as &[&str]);
+    let at = (link::to(&["offers"]), &["offers"] as &[&str]);
     found.add(count, Some(oldest.since), text, at);
 }

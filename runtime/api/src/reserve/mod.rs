@@ -150,7 +150,7 @@ fn of_losses(id: &str, thing: &str, losses: &[Loss]) -> Option<Fault> {
     );
     Some(Fault {
         count: losses.len(),
-        page: link::list("agents", filter).0,
+        page: link::list("agents", filter),
         command: rehearsal(format!("--lose={}", worst.name), app),
         ..Fault::warning(id, &text, &["agents"])
     })

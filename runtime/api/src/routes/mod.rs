@@ -1,305 +1,254 @@
-//! Every route, with the permission that it requires. Pages are under `/ui`, and their JSON
-//! equivalents under `/tepui/v1`.
+//! The routes under `/tepui/v1`, and their handlers.
+//!
+//! To add a route, write a handler that returns a named type, add a line to [`ROUTES`], and list
+//! the route in `runtime/docs/reference/api.md`. The line's permission is checked before the
+//! handler runs. A handler that needs IO returns a [`crate::Stop`], and runs again with the result.
 
-use crate::answer::{Answer, Context, Refusal};
-use crate::pages::access::{audit, principals, secrets, tokens};
-use crate::pages::schedulers::{apps, change, define, jobs, log, queue};
-use crate::pages::{
-    act, agents, files, frameworks, map, others, overview, roles, sandboxes, tasks, terminal, why,
+pub mod access;
+pub mod act;
+pub mod apps;
+pub mod change;
+pub mod cluster;
+pub mod define;
+pub mod jobs;
+mod map;
+mod route;
+pub mod sandboxes;
+pub mod tasks;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use route::find;
+pub use route::{Handler, Method, Route, Scope, Streamed, methods};
+
+use crate::act::Preview;
+use crate::answer::{Entry, Text, json};
+use crate::faults::Fault;
+use crate::log::Log;
+use crate::model::{Event, Window};
+use crate::rights::Verb;
+use crate::schedulers::queue::{Queue, SubmissionDetail};
+use crate::schedulers::{Calendar, Deployment, Graph, JobDetail, Rows};
+use crate::terminal::Size;
+use crate::view::{
+    AgentDetail, AgentRow, ClaimRow, FrameworkDetail, FrameworkRow, List, Map, Masters, OfferRow,
+    Overview, RoleDetail, RoleRow, Search, TaskDetail, TaskRow, Why,
 };
-use crate::rights::{Object, Verb};
-use percent_encoding::percent_decode_str;
+use access::Filtered;
+use access::audit::AuditLog;
+use access::secrets::Secrets;
+use act::{ActRequest, Acted};
+use apps::{AppList, OneApp};
+use change::{ChangeRequest, Changed};
+use cluster::{Capacity, Meanings};
+use define::Edited;
+use jobs::JobList;
+use route::Body;
+use sandboxes::Recalled;
+use tepui_security::api::{ListedPrincipal, ListedToken};
+use tepui_usage_history::AppUsage;
 
+/// What the paths of all routes begin with.
+pub const PREFIX: &str = "/tepui/v1";
+
+/// Declares routes, each as `METHOD "PATH" [QUERY]: VERB on SCOPE => HANDLER(BODY) -> RESPONSE`.
+/// The query parameters and the body are optional. The compiler checks both types against the
+/// handler.
+macro_rules! routes {
+    (@name) => { None };
+    (@name $request:ty) => { Some(stringify!($request)) };
+    ($(
+        $(#[doc = $description:literal])+
+        $method:ident $path:literal $([$($query:ident),+])?: $verb:ident on $scope:ident
+            => $($handler:ident)::+ $(($request:ty))? -> $response:ty;
+    )+) => {
+        &[$(Route {
+            method: Method::$method,
+            path: $path,
+            verb: Verb::$verb,
+            scope: Scope::$scope,
+            handler: |context| {
+                let response: $response =
+                    $($handler)::+(context $(, &<$request>::read(context.request.body)?)?)?;
+                Ok(json(200, &response))
+            },
+            description: concat!($($description),+),
+            query: &[$($(stringify!($query)),+)?],
+            request: routes!(@name $($request)?),
+            response: stringify!($response),
+        }),+]
+    };
+}
+
+/// The routes that the leader serves. Other masters forward them.
+pub static ROUTES: &[Route] = routes! {
+    /// The same as `overview`.
+    Get "": ViewCluster on All => cluster::overview -> Overview;
+    /// The cluster's masters, resources, counts and problems.
+    Get "overview": ViewCluster on All => cluster::overview -> Overview;
+    /// The problems that need an operator.
+    Get "faults" [also]: ViewCluster on All => cluster::faults -> Vec<Fault>;
+    /// Server-sent events that say when the cluster has changed.
+    Get "events" [after]: ViewCluster on All => cluster::events -> Streamed;
+    /// Searches tasks, agents, frameworks, roles, apps and jobs.
+    Get "search" [q]: ViewCluster on All => cluster::search -> Search;
+    /// The meaning of each kind of problem and note.
+    Get "help": ViewCluster on All => cluster::help -> Meanings;
+    /// Why a framework, role, app or task shape gets no resources.
+    Get "why" [framework, role, app, shape]: ViewCluster on All => cluster::why -> Why;
+    /// The free resources, or how many tasks of a shape fit.
+    Get "capacity" [shape, count]: ViewCluster on All => cluster::capacity -> Capacity;
+    /// Lists tasks.
+    Get "tasks" [q, sort, limit, after]: ViewTasks on All => tasks::list -> List<TaskRow>;
+    /// One task.
+    Get "tasks/*/*": ViewTasks on Task => tasks::one -> TaskDetail;
+    /// A part of a file in the task's sandbox. The default is the end of `stdout`.
+    Get "tasks/*/*/log" [path, offset, length]: AccessSandboxes on Task => tasks::log -> Text;
+    /// Lists a directory of the task's sandbox.
+    Get "tasks/*/*/files" [path]: AccessSandboxes on Task => tasks::directory -> Vec<Entry>;
+    /// The bytes of a file in the task's sandbox.
+    Get "tasks/*/*/download" [path, from]: AccessSandboxes on Task => tasks::download -> Streamed;
+    /// The task in which a terminal would open.
+    Get "tasks/*/*/terminal": OpenTerminals on Task => tasks::known -> TaskDetail;
+    /// Starts a shell in the task's container, and streams its output.
+    Post "tasks/*/*/terminal": OpenTerminals on Task => tasks::open_terminal(Size) -> Streamed;
+    /// Searches the agents for finished tasks, and adds them to the list of tasks.
+    Get "sandboxes" [name]: AccessSandboxes on All => sandboxes::search -> Recalled;
+    /// Lists agents.
+    Get "agents" [q, sort, limit, after]: ViewAgents on All => cluster::agents -> List<AgentRow>;
+    /// One agent.
+    Get "agents/*": ViewAgents on Agent => cluster::agent -> AgentDetail;
+    /// The state and load of all agents, in groups.
+    Get "map" [group]: ViewAgents on All => map::data -> Map;
+    /// The agent at a position in the map.
+    Get "map/agent" [by, group, index]: ViewAgents on All => map::agent -> AgentRow;
+    /// Lists frameworks.
+    Get "frameworks" [q, sort, limit, after]:
+        ViewFrameworks on All => cluster::frameworks -> List<FrameworkRow>;
+    /// One framework.
+    Get "frameworks/*": ViewFrameworks on Framework => cluster::framework -> FrameworkDetail;
+    /// Lists roles.
+    Get "roles": ViewRoles on All => cluster::roles -> List<RoleRow>;
+    /// One role.
+    Get "roles/*": ViewRoles on Role => cluster::role -> RoleDetail;
+    /// Lists outstanding offers.
+    Get "offers" [q, sort, limit, after]: ViewOffers on All => cluster::offers -> List<OfferRow>;
+    /// Lists the claims of waiting work.
+    Get "claims" [q, sort, limit, after]: ViewOffers on All => cluster::claims -> List<ClaimRow>;
+    /// Lists maintenance windows.
+    Get "maintenance": GetMaintenanceSchedules on All => cluster::maintenance -> List<Window>;
+    /// Lists the masters.
+    Get "masters": ViewMasters on All => cluster::masters -> Masters;
+    /// Lists past events.
+    Get "timeline" [q, sort, limit, after]:
+        ViewTimeline on All => cluster::timeline -> List<Event>;
+    /// Lists apps and pods, or their definitions.
+    Get "apps" [framework, q, status, offset, limit, label, definitions, balancers]:
+        ViewApps on All => apps::list -> AppList;
+    /// One app or pod, or its notices.
+    Get "apps/*" [framework, changes, notices]: ViewApps on App => apps::one -> OneApp;
+    /// What an app has used during the last hour or day.
+    Get "usage/*" [framework, range]: ViewApps on App => apps::usage -> AppUsage;
+    /// The output of an app's tasks. Also requires `access_sandboxes` on each task.
+    Get "log" [app, framework, task, q, after]: ViewApps on App => apps::log -> Log;
+    /// Lists the deployments in progress.
+    Get "deployments" [framework, id]: ViewApps on All => apps::deployments -> Rows<Deployment>;
+    /// Lists jobs, or their definitions.
+    Get "jobs" [framework, q, status, offset, limit, definitions]:
+        ViewJobs on All => jobs::list -> JobList;
+    /// One job, with its runs.
+    Get "jobs/*" [framework]: ViewJobs on Job => jobs::one -> JobDetail;
+    /// Past and scheduled runs during an hour, a day or a week.
+    Get "calendar" [framework, span, from]: ViewJobs on All => jobs::calendar -> Calendar;
+    /// The dependencies between jobs.
+    Get "graph" [framework, job]: ViewJobs on All => jobs::graph -> Graph;
+    /// Lists submissions. Also requires `view_jobs` or `update_apps`.
+    Get "queue" [framework, q, status, offset, limit, submitter]:
+        ViewCluster on All => jobs::queue -> Queue;
+    /// One submission. Also requires `view_jobs` or `update_apps`.
+    Get "queue/*" [framework, brief]:
+        ViewCluster on Submission => jobs::submission -> SubmissionDetail;
+    /// Lists the names and users of secrets.
+    Get "secrets" [q]: ViewSecrets on All => access::secrets::list -> Secrets;
+    /// Lists principals.
+    Get "principals" [q]:
+        Administer on All => access::principals::list -> Filtered<ListedPrincipal>;
+    /// Lists tokens, without their secrets.
+    Get "tokens" [q]: Administer on All => access::tokens::list -> Filtered<ListedToken>;
+    /// The newest lines of the audit log.
+    Get "audit" [q, principal, since, agent, refused, limit]:
+        Administer on All => access::audit::list -> AuditLog;
+    /// The state of the web UI's editor for an app.
+    Get "define/app" [app, framework, version]: ViewApps on App => define::app -> Edited;
+    /// Checks the editor's form, which is the body. Also requires `update_apps`.
+    Post "define/app" [app, framework]: ViewApps on App => define::app -> Edited;
+    /// The state of the web UI's editor for a job.
+    Get "define/job" [job, framework]: ViewJobs on Job => define::job -> Edited;
+    /// Checks the editor's form, which is the body. Also requires `update_jobs`.
+    Post "define/job" [job, framework]: ViewJobs on Job => define::job -> Edited;
+    /// Previews a change of an app or job. Also requires the change's permission.
+    Get "change" [
+        do, framework, app, job, version, deployment, volumes, submission, wipe,
+        early, instances, definition
+    ]:
+        ViewCluster on All => change::preview -> Changed;
+    /// Applies or previews a change of an app or job. Also requires its permission.
+    Post "change": ViewCluster on All => change::apply(ChangeRequest) -> Changed;
+    /// Previews the change in a form of the web UI. Also requires the change's permission.
+    Get "act" [do]: ViewCluster on All => act::preview -> Preview;
+    /// Applies or previews a change of the cluster. Also requires its permission.
+    Post "act": ViewCluster on All => act::apply(ActRequest) -> Acted;
+};
+
+/// Who may call one of the [`LOCAL_ROUTES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Method {
-    Get,
-    Post,
+pub enum Access {
+    /// Every client, even without TLS.
+    Public,
+    /// Every client with TLS.
+    Anybody,
+    /// Callers with the permission `view_cluster`.
+    Viewers,
+    /// Administrators and other masters.
+    Administrators,
 }
 
-impl Method {
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Method::Get => "GET",
-            Method::Post => "POST",
-        }
-    }
-}
-
-/// A route of the web UI and its JSON API: an HTTP method and a path, with the required permission
-/// and the handler.
-#[derive(Clone, Copy)]
-pub struct Route {
-    pub method: Method,
-    /// The path relative to `/ui` and `/tepui/v1`. A `*` segment matches any name.
+/// A `GET` route that each master answers from its own state, without the leader.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalRoute {
+    /// The path relative to `/tepui/v1`.
     pub path: &'static str,
-    pub verb: Verb,
-    pub(crate) object: fn(&Context<'_>) -> Object,
-    pub(crate) answer: fn(&Context<'_>) -> Result<Answer, Refusal>,
+    pub access: Access,
+    pub description: &'static str,
 }
 
-const fn get(
-    path: &'static str,
-    verb: Verb,
-    object: fn(&Context<'_>) -> Object,
-    answer: fn(&Context<'_>) -> Result<Answer, Refusal>,
-) -> Route {
-    Route {
-        method: Method::Get,
-        path,
-        verb,
-        object,
-        answer,
-    }
-}
-
-impl Route {
-    const fn posted(self) -> Route {
-        Route {
-            method: Method::Post,
-            ..self
-        }
-    }
-
-    /// Whether any master can serve the route, even when there is no leader.
-    #[must_use]
-    pub fn is_known_without_leader(&self) -> bool {
-        ["", "overview", "faults", "masters", "help"].contains(&self.path)
-    }
-}
-
-/// All routes.
-pub const ROUTES: &[Route] = &[
-    get("", Verb::ViewCluster, all, overview::page),
-    get("overview", Verb::ViewCluster, all, overview::page),
-    get("faults", Verb::ViewCluster, all, others::faults),
-    get("events", Verb::ViewCluster, all, others::events),
-    get("search", Verb::ViewCluster, all, others::search),
-    get("help", Verb::ViewCluster, all, others::help),
-    get("why", Verb::ViewCluster, all, why::why),
-    get("capacity", Verb::ViewCluster, all, why::capacity),
-    get("tasks", Verb::ViewTasks, all, tasks::list),
-    get("tasks/*/*", Verb::ViewTasks, task, tasks::one),
-    get("tasks/*/*/log", Verb::AccessSandboxes, task, files::log),
-    get(
-        "tasks/*/*/files",
-        Verb::AccessSandboxes,
-        task,
-        files::directory,
-    ),
-    get(
-        "tasks/*/*/download",
-        Verb::AccessSandboxes,
-        task,
-        files::download,
-    ),
-    get(
-        "tasks/*/*/terminal",
-        Verb::OpenTerminals,
-        task,
-        terminal::page,
-    ),
-    get(
-        "tasks/*/*/terminal",
-        Verb::OpenTerminals,
-        task,
-        terminal::open,
-    )
-    .posted(),
-    get("sandboxes", Verb::AccessSandboxes, all, sandboxes::search),
-    get("agents", Verb::ViewAgents, all, agents::list),
-    get("agents/*", Verb::ViewAgents, agent, agents::one),
-    get("map", Verb::ViewAgents, all, map::data),
-    get("map/agent", Verb::ViewAgents, all, map::agent),
-    get("frameworks", Verb::ViewFrameworks, all, frameworks::list),
-    get(
-        "frameworks/*",
-        Verb::ViewFrameworks,
-        framework,
-        frameworks::one,
-    ),
-    get("roles", Verb::ViewRoles, all, roles::list),
-    get("roles/*", Verb::ViewRoles, role, roles::one),
-    get("offers", Verb::ViewOffers, all, others::offers),
-    get("claims", Verb::ViewOffers, all, others::claims),
-    get(
-        "maintenance",
-        Verb::GetMaintenanceSchedules,
-        all,
-        others::maintenance,
-    ),
-    get("masters", Verb::ViewMasters, all, others::masters),
-    get("timeline", Verb::ViewTimeline, all, others::timeline),
-    get("apps", Verb::ViewApps, all, apps::list),
-    get("apps/*", Verb::ViewApps, app, apps::one),
-    get(
-        "usage/*",
-        Verb::ViewApps,
-        app,
-        crate::schedulers::usage::answer,
-    ),
-    // The handler also checks the permission for each task's sandbox.
-    get("log", Verb::ViewApps, app, log::log),
-    get("deployments", Verb::ViewApps, all, apps::deployments),
-    get("jobs", Verb::ViewJobs, all, jobs::list),
-    get("jobs/*", Verb::ViewJobs, job, jobs::one),
-    get("calendar", Verb::ViewJobs, all, jobs::calendar),
-    get("graph", Verb::ViewJobs, all, jobs::graph),
-    // The handlers also require a permission on jobs or apps.
-    get("queue", Verb::ViewCluster, all, queue::list),
-    get("queue/*", Verb::ViewCluster, all, queue::one),
-    get("secrets", Verb::ViewSecrets, all, secrets::list),
-    get("secrets/set", Verb::UpdateSecrets, secret, secrets::set),
-    get("secrets/set", Verb::UpdateSecrets, secret, secrets::set).posted(),
-    get(
-        "secrets/delete",
-        Verb::UpdateSecrets,
-        secret,
-        secrets::delete,
-    ),
-    get(
-        "secrets/delete",
-        Verb::UpdateSecrets,
-        secret,
-        secrets::delete,
-    )
-    .posted(),
-    get("principals", Verb::Administer, all, principals::list),
-    get("principals/add", Verb::Administer, all, principals::add),
-    get("principals/add", Verb::Administer, all, principals::add).posted(),
-    get(
-        "principals/delete",
-        Verb::Administer,
-        all,
-        principals::delete,
-    ),
-    get(
-        "principals/delete",
-        Verb::Administer,
-        all,
-        principals::delete,
-    )
-    .posted(),
-    get("tokens", Verb::Administer, all, tokens::list),
-    get("tokens/add", Verb::Administer, all, tokens::add),
-    get("tokens/add", Verb::Administer, all, tokens::add).posted(),
-    get("tokens/delete", Verb::Administer, all, tokens::delete),
-    get("tokens/delete", Verb::Administer, all, tokens::delete).posted(),
-    get("audit", Verb::Administer, all, audit::list),
-    // These routes also check the permission for the change that they preview or apply.
-    get("define/app", Verb::ViewApps, app, define::app),
-    get("define/app", Verb::ViewApps, app, define::app).posted(),
-    get("define/job", Verb::ViewJobs, job, define::job),
-    get("define/job", Verb::ViewJobs, job, define::job).posted(),
-    get("change", Verb::ViewCluster, all, change::change),
-    get("change", Verb::ViewCluster, all, change::change).posted(),
-    // Both routes also check the permission for the change itself, on every object that it affects.
-    get("act", Verb::ViewCluster, all, act::form),
-    Route {
-        method: Method::Post,
-        ..get("act", Verb::ViewCluster, all, act::act)
+/// The routes whose handlers are in the master's package.
+pub static LOCAL_ROUTES: &[LocalRoute] = &[
+    // Commands probe this without TLS, before they have chosen a master.
+    LocalRoute {
+        path: "ready",
+        access: Access::Public,
+        description: "Has the status 200 if this master can handle requests, and otherwise 503.",
+    },
+    // This is for load balancers, and reveals no more than `/redirect` does.
+    LocalRoute {
+        path: "leads",
+        access: Access::Anybody,
+        description: "Has the status 200 if this master leads, and otherwise 503.",
+    },
+    LocalRoute {
+        path: "next-change",
+        access: Access::Viewers,
+        description: "Waits up to `millis` for a version of the registry that follows `after`.",
+    },
+    LocalRoute {
+        path: "history",
+        access: Access::Administrators,
+        description: "This master's timeline, for the other masters.",
+    },
+    LocalRoute {
+        path: "disk",
+        access: Access::Administrators,
+        description: "The state of this master's disk, for the leader.",
     },
 ];
-
-fn all(_: &Context<'_>) -> Object {
-    Object::All
-}
-
-fn task(context: &Context<'_>) -> Object {
-    let [framework_id, task_id] = [0, 1].map(|part| context.name(part).to_string());
-    Object::Task {
-        framework_id,
-        task_id,
-    }
-}
-
-fn agent(context: &Context<'_>) -> Object {
-    Object::Agent(context.name(0).to_string())
-}
-
-fn framework(context: &Context<'_>) -> Object {
-    Object::Framework(context.name(0).to_string())
-}
-
-/// The app that a request names in its URL path or, failing that, in its `app` parameter.
-/// `Object::All` if it names no app.
-fn app(context: &Context<'_>) -> Object {
-    match (context.name(0), context.parameters.get("app")) {
-        ("", "") => Object::All,
-        ("", id) | (id, _) => Object::App(crate::schedulers::absolute(id)),
-    }
-}
-
-/// The job in the path, or else in the query.
-fn job(context: &Context<'_>) -> Object {
-    match (context.name(0), context.parameters.get("job")) {
-        ("", "") => Object::All,
-        ("", name) | (name, _) => Object::Job(name.to_string()),
-    }
-}
-
-fn secret(context: &Context<'_>) -> Object {
-    match secrets::name(context) {
-        "" => Object::All,
-        name => Object::Secret(name.to_string()),
-    }
-}
-
-fn role(context: &Context<'_>) -> Object {
-    Object::Role(context.name(0).to_string())
-}
-
-/// Splits a path under `/ui` or `/tepui/v1` into the segments after that prefix.
-fn parts(path: &str) -> Option<Vec<&str>> {
-    let below = path
-        .strip_prefix("/ui")
-        .or_else(|| path.strip_prefix("/tepui/v1"))?;
-    match below.trim_end_matches('/') {
-        "" => Some(vec![""]),
-        below => Some(below.strip_prefix('/')?.split('/').collect()),
-    }
-}
-
-/// The decoded path segments that match the route's `*`. `None` if the path does not match the
-/// route.
-fn names(route: &Route, parts: &[&str]) -> Option<Vec<String>> {
-    // App ids and role names can contain slashes, which users do not percent-encode. So join the
-    // remaining segments into one name.
-    if let ("apps/*" | "usage/*" | "roles/*", [list, name @ ..]) = (route.path, parts)
-        && name.len() > 1
-    {
-        return names(route, &[*list, name.join("/").as_str()]);
-    }
-    let wanted = route.path.split('/');
-    if wanted.clone().count() != parts.len() {
-        return None;
-    }
-    let mut names = Vec::new();
-    for (wanted, part) in wanted.zip(parts) {
-        match wanted {
-            "*" if !part.is_empty() => {
-                names.push(percent_decode_str(part).decode_utf8_lossy().into_owned());
-            }
-            wanted if wanted == *part => {}
-            _ => return None,
-        }
-    }
-    Some(names)
-}
-
-/// Finds the route for a path, and returns it with the path parameters.
-#[must_use]
-pub fn find(method: Method, path: &str) -> Option<(&'static Route, Vec<String>)> {
-    let parts = parts(path)?;
-    let mut routes = ROUTES.iter().filter(|route| route.method == method);
-    routes.find_map(|route| Some((route, names(route, &parts)?)))
-}
-
-/// The methods that a path supports.
-#[must_use]
-pub fn methods(path: &str) -> Vec<Method> {
-    let methods = [Method::Get, Method::Post].into_iter();
-    methods
-        .filter(|method| find(*method, path).is_some())
-        .collect()
-}

@@ -414,7 +414,7 @@ struct Own {
     last_failure: Option<Failure>,
 }
 
-pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
+pub fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
     let path = path("apps", id);
     let silent = silent_agents(to);
     let query = [("embed", "tepui"), ("silentAgents", &silent)];

@@ -10,7 +10,7 @@ const JOBS_MAX: usize = 100;
 
 /// The number of time slots into which the calendar is divided for drawing. Runs in the same slot
 /// share one mark.
-pub(crate) const SLOTS: u64 = 336;
+pub const SLOTS: u64 = 336;
 
 /// The jobs that have runs in a given period.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -68,13 +68,13 @@ impl CalendarRow {
 
 impl Calendar {
     /// The position of a moment, from 0 to [`SLOTS`].
-    pub(crate) fn slot(&self, at: Moment) -> u64 {
+    pub fn slot(&self, at: Moment) -> u64 {
         (at.since(self.from).saturating_mul(SLOTS) / self.to.since(self.from).max(1)).min(SLOTS)
     }
 
     /// The data of an SVG path with a stroke for each time of one kind. Kinds differ in height as
     /// well as in colour.
-    pub(crate) fn marks(&self, row: &CalendarRow, kind: &str) -> String {
+    pub fn marks(&self, row: &CalendarRow, kind: &str) -> String {
         let (top, height) = match kind {
             "failed" => (0, 20),
             "missed" | "skipped" => (0, 8),

@@ -4,7 +4,8 @@
 //! far, and [`Connection::ask`] returns them in order. A handler must therefore make the same calls
 //! given the same replies.
 
-use crate::answer::{Context, Given, Refusal};
+use crate::answer::{Context, Given, Refusal, Stop};
+use crate::error::ErrorCode;
 use crate::model::{Cluster, Framework, FrameworkState};
 use crate::query::start;
 use crate::text::ended;
@@ -134,13 +135,19 @@ impl Reply {
 
     /// Fails with the scheduler's own message unless the request succeeded.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
+        if self.is_success() {
+            return Ok(());
+        }
+        let text = self.message();
         Err(match self.status {
-            200..300 => return Ok(()),
-            400 | 409 | 422 => Refusal::Invalid(self.message()),
-            403 => Refusal::Forbidden(self.message()),
+            400 | 409 | 422 => Refusal::Invalid(text),
+            403 => Refusal::Forbidden(text),
             401 => Refusal::Unauthenticated,
-            404 => Refusal::NotFound(self.message(), String::new()),
-            _ => Refusal::Failed(self.message()),
+            404 if ErrorCode::of_message(404, &text) == ErrorCode::UnknownRoute => {
+                Refusal::UnknownRoute(text, String::new())
+            }
+            404 => Refusal::NotFound(text, String::new()),
+            _ => Refusal::Failed(text),
         })
     }
 
@@ -150,7 +157,7 @@ impl Reply {
         self.parse()
     }
 
-    pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
         let values = self.body.iter().filter(|byte| b",[{".contains(byte));
         if values.count() > VALUES_MAX {
             let text = "The scheduler's response is too large to show. Use its own API.";
@@ -203,21 +210,17 @@ pub struct Scheduler {
     pub others: Vec<(String, String)>,
 }
 
-/// Why a handler returned early.
-#[derive(Debug)]
-pub(crate) enum Stop {
-    Needs(Calls),
-    Refused(Refusal),
-}
-
-impl From<Refusal> for Stop {
-    fn from(refusal: Refusal) -> Stop {
-        Stop::Refused(refusal)
+impl Scheduler {
+    /// The URL of a page of the web UI that keeps this scheduler selected.
+    #[must_use]
+    pub fn link(&self, parts: &[&str], parameters: &[(&str, &str)]) -> String {
+        let address = super::with_query(&crate::link::to(parts), parameters);
+        super::with_query(&address, &[("framework", &self.selector)])
     }
 }
 
 /// The calls to one scheduler, and their replies, during one request.
-pub(crate) struct Connection<'a> {
+pub struct Connection<'a> {
     scheduler: Scheduler,
     framework: &'a Framework,
     cluster: &'a Cluster,
@@ -258,6 +261,17 @@ impl<'a> Connection<'a> {
                 _ => &[],
             },
         })
+    }
+
+    /// Like [`Self::open`], but fails if there is no such scheduler.
+    pub fn to(context: &Context<'a>, api: Api, selector: &str) -> Result<Connection<'a>, Refusal> {
+        let absent = || Refusal::NoScheduler(api, selector.to_string());
+        Connection::open(context, api, selector).ok_or_else(absent)
+    }
+
+    /// Selects the scheduler that the request's parameter `framework` names, or the default one.
+    pub fn selected(context: &Context<'a>, api: Api) -> Result<Connection<'a>, Refusal> {
+        Connection::to(context, api, context.parameters.get("framework"))
     }
 
     pub const fn scheduler(&self) -> &Scheduler {
@@ -308,7 +322,7 @@ impl<'a> Connection<'a> {
             let next = "Check that one of its instances is running.";
             let unusable = || Refusal::Failed(format!("{name} has no valid address. {next}"));
             let address = address(&self.framework.webui_url).ok_or_else(unusable)?;
-            return Err(Stop::Needs(Calls {
+            return Err(Stop::Calls(Calls {
                 address: address.to_string(),
                 calls,
                 is_optional: false,
@@ -320,7 +334,9 @@ impl<'a> Connection<'a> {
                 Some(_) => "The change may have been applied: check before you try again.",
                 None => "Its tasks keep running. Check that one of its instances is running.",
             };
-            let failed = |why| Refusal::Failed(format!("{name} does not answer: {why}. {next}"));
+            let failed = |why| {
+                Refusal::SchedulerUnreachable(format!("{name} does not answer: {why}. {next}"))
+            };
             reply.as_ref().map_err(failed)
         });
         Ok(replies.collect::<Result<_, Refusal>>()?)

@@ -1,7 +1,8 @@
 //! Converts the schedulers' responses back to definitions, in the form that users write.
 
 use super::{Api, Call, Connection, Rows, Stop, Wanted, pods};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use tepui_documents::REDUNDANT_APP_KEYS;
 use tepui_formats::options;
 
@@ -17,13 +18,21 @@ const IN_LABELS: [(&str, &str); 8] = [
     ("aliases", "TEPUI_ALIASES"),
 ];
 
-/// Returns the definitions of many apps or jobs in one response, for `tepui rehearse`. Each item
-/// has a `definition`, and items for apps also have a `progress`.
+/// An item of a list of apps or jobs that was requested with `definitions=true`.
+#[derive(Debug, Serialize)]
+pub struct ListedDefinition {
+    pub definition: Value,
+    /// The scheduler's key `tepui`. Only apps have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Value>,
+}
+
+/// Returns the definitions of many apps or jobs in one response, for `tepui rehearse`.
 pub(crate) fn definitions(
     to: &mut Connection<'_>,
     api: Api,
     wanted: &Wanted<'_>,
-) -> Result<Rows<Value>, Stop> {
+) -> Result<Rows<ListedDefinition>, Stop> {
     let list = match api {
         Api::Marathon => "/v2/apps?embed=tepui&",
         Api::Chronos => "/scheduler/jobs/search?",
@@ -45,9 +54,15 @@ pub(crate) fn definitions(
             // Include the progress, because a rehearsal starts from the current instance count of
             // an autoscaled app.
             let progress = one.get_mut("tepui").map(Value::take);
-            json!({ "progress": progress, "definition": definition(one) })
+            ListedDefinition {
+                definition: definition(one),
+                progress: Some(progress.unwrap_or_default()),
+            }
         }
-        Api::Chronos => json!({ "definition": one }),
+        Api::Chronos => ListedDefinition {
+            definition: one,
+            progress: None,
+        },
     });
     Ok(wanted.rows(to.scheduler(), items.collect(), total))
 }

@@ -10,7 +10,7 @@ mod calendar;
 mod connection;
 pub(crate) mod definitions;
 pub(crate) mod deployments;
-pub(crate) mod editor;
+pub mod editor;
 mod graph;
 pub(crate) mod jobs;
 mod notices;
@@ -20,13 +20,14 @@ pub(crate) mod rollout;
 pub(crate) mod routing;
 mod settings;
 mod survey;
-pub(crate) mod usage;
+pub mod usage;
 pub(crate) mod versions;
-pub(crate) mod volumes;
+pub mod volumes;
 
-pub use apps::{App, AppDetail, Failure, Hint, Instance, Progress};
-pub use calendar::{Calendar, CalendarRow};
-pub use connection::{Api, Call, Calls, Reply, Scheduler};
+pub use apps::{App, AppDetail, Failure, Hint, Instance, Progress, app};
+pub use calendar::{Calendar, CalendarRow, SLOTS};
+pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
+pub use definitions::ListedDefinition;
 pub use deployments::{Deployment, StepApp};
 pub use graph::Graph;
 pub use jobs::{Attempt, Job, JobDetail, Run, instant};
@@ -38,7 +39,7 @@ pub use routing::{
     RoutingAlert, RoutingAlertKind,
 };
 pub use settings::Setting;
-pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
+pub use survey::{Survey, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 pub use tepui_documents::{DEFINITION_KINDS, definition_schema, read_yaml};
 pub use versions::{is_short_version, short_version};
 pub use volumes::{
@@ -46,16 +47,15 @@ pub use volumes::{
     Volume, VolumeAlert, VolumePath,
 };
 
+pub(crate) use crate::answer::Stop;
 pub(crate) use crate::text::counted;
-pub(crate) use apps::{absolute, app, apps, definition_at};
-pub(crate) use calendar::{SLOTS, calendar};
-pub(crate) use connection::{Connection, Stop};
+pub(crate) use apps::{absolute, apps, definition_at};
+pub(crate) use calendar::calendar;
 pub(crate) use definitions::definitions;
 pub(crate) use deployments::deployments;
 pub(crate) use graph::graph;
 pub(crate) use jobs::{job, jobs};
 pub(crate) use notices::notices;
-pub(crate) use survey::Survey;
 pub(crate) use versions::describe_versions;
 
 use serde::{Deserialize, Serialize};
@@ -102,7 +102,7 @@ impl<T> Rows<T> {
 
 /// Which rows of a list the caller asks for.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Wanted<'a> {
+pub struct Wanted<'a> {
     /// Only rows whose name contains this text are listed.
     pub name: &'a str,
     /// The statuses to list, separated by commas.
@@ -150,7 +150,7 @@ impl<'a> Wanted<'a> {
 
 /// Appends `parameters` to `path` as a query string, as in `path?a=1&b=2`. Parameters with an empty
 /// value are left out.
-pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
+pub fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
     let mut address = path.to_string();
     for (name, value) in parameters.iter().filter(|(_, value)| !value.is_empty()) {
         address.push(if address.contains('?') { '&' } else { '?' });

@@ -193,7 +193,7 @@ pub(crate) fn faults(alerts: &[RoutingAlert], scheduler: &str) -> Vec<Fault> {
     ] {
         // The web UI has no page with the name of these commands.
         let general = |text: &str| Fault {
-            page: link::to(&["apps"]).0,
+            page: link::to(&["apps"]),
             ..Fault::warning(id, text, &[command])
         };
         let mut alerts = alerts.iter().filter(|alert| alert.kind == kind);

@@ -45,7 +45,7 @@ const DEPLOYING_MAX: u64 = 2 * MINUTE;
 /// The apps and jobs of the default schedulers. A list is `None` if it is unavailable or the caller
 /// may not see it.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub struct Survey {
     pub apps: Option<Rows<App>>,
     pub volume_alerts: Vec<VolumeAlert>,
     pub data_warnings: Vec<DataWarning>,
@@ -111,14 +111,14 @@ impl Survey {
     fn keep<T>(&mut self, api: Api, read: Result<T, Stop>) -> Result<Option<T>, Calls> {
         let why = match read {
             Ok(rows) => return Ok(Some(rows)),
-            Err(Stop::Needs(calls)) => {
+            Err(Stop::Calls(calls)) => {
                 return Err(Calls {
                     is_optional: true,
                     ..calls
                 });
             }
             Err(Stop::Refused(Refusal::Unauthenticated)) => "requires a password",
-            Err(Stop::Refused(_)) => "has not responded",
+            Err(_) => "has not responded",
         };
         let things = api.things();
         let text = format!("The {things} are left out: their scheduler {why}.");

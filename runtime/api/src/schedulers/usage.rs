@@ -1,8 +1,7 @@
 //! What an app uses, now and during the last day.
 
-use super::apps::{path, unknown};
-use super::{Api, Call, Connection, Stop, with_query};
-use crate::answer::{Answer, Context, Need, Refusal, json};
+use super::apps::path;
+use super::{Call, Connection, Stop, with_query};
 use crate::query::start;
 use tepui_usage_history::{
     APP_INSTANCES_MAX, AppSeries, AppUsage, MARKS_MAX, Range, VOLUMES_MAX, Values,
@@ -19,7 +18,7 @@ const TIME_MAX: u64 = 253_402_300_799;
 
 /// Returns `None` if the app is unknown, or if its scheduler is of an earlier release. Without a
 /// `range`, the scheduler chooses the shortest one that covers the app's history.
-pub(crate) fn usage(
+pub fn usage(
     to: &mut Connection<'_>,
     id: &str,
     range: Option<Range>,
@@ -32,31 +31,6 @@ pub(crate) fn usage(
     let mut usage = reply.read()?;
     bound(&mut usage);
     Ok(Some(usage))
-}
-
-/// Handles `/tepui/v1/usage/APP`.
-pub(crate) fn answer(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let id = context.name(0);
-    let range = match context.parameters.get("range") {
-        "" => None,
-        name => Some(Range::named(name).ok_or_else(|| {
-            let name = start(name, 100);
-            Refusal::Invalid(format!("The range must be hour or day, not '{name}'."))
-        })?),
-    };
-    let selector = context.parameters.get("framework");
-    let Some(mut to) = Connection::open(context, Api::Marathon, selector) else {
-        return Err(unknown(id));
-    };
-    match usage(&mut to, id, range) {
-        Ok(Some(usage)) => Ok(json(200, &usage).into()),
-        Ok(None) => Err(Refusal::NotFound(
-            format!("There is no usage of the app {}.", super::absolute(id)),
-            String::from("Check that the app exists, and that its scheduler is upgraded."),
-        )),
-        Err(Stop::Needs(calls)) => Ok(Answer::Needs(Need::Calls(calls))),
-        Err(Stop::Refused(refusal)) => Err(refusal),
-    }
 }
 
 /// Limits every list, string and number, because a scheduler's response is untrusted.

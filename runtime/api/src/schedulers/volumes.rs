@@ -21,7 +21,7 @@ pub const BACKUP_PROBLEM: &str = "backup_problem";
 /// The volumes of a scheduler.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Volumes {
+pub struct Volumes {
     /// How long the volumes of a destroyed app are kept.
     pub keep_seconds: f64,
     /// Whether the retained volumes of destroyed apps are deleted early when an app needs their
@@ -177,7 +177,8 @@ impl Volume {
 }
 
 /// The volumes left behind when one app was destroyed.
-pub(crate) struct Removal(pub Vec<Volume>);
+#[derive(Debug)]
+pub struct Removal(pub Vec<Volume>);
 
 impl Removal {
     pub fn ids(&self) -> String {

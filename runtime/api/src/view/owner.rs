@@ -4,7 +4,6 @@ use super::TaskRow;
 use crate::link;
 use crate::model::{Cluster, Task, app_of, job_of, submission_of};
 use crate::schedulers::Api;
-use askama::filters::Safe;
 use std::sync::Arc;
 
 /// Any framework can imitate the task IDs of an app or a job, so check the framework too.
@@ -64,9 +63,9 @@ impl TaskRow {
 
     /// The URL of the page of [`TaskRow::owner_name`].
     #[must_use]
-    pub fn owner_link(&self) -> Safe<String> {
+    pub fn owner_link(&self) -> String {
         let page = |api: Api, name: &str| (api, link::to(&[api.things(), name]));
-        let (api, Safe(mut address)) = match (&self.app_id, &self.job, self.submission) {
+        let (api, mut address) = match (&self.app_id, &self.job, self.submission) {
             (Some(id), ..) => page(Api::Marathon, id.trim_start_matches('/')),
             (None, Some(job), _) => page(Api::Chronos, job),
             (None, None, Some(id)) => (Api::Chronos, link::to(&["queue", &id.to_string()])),
@@ -76,6 +75,6 @@ impl TaskRow {
             address.push_str("?framework=");
             address.push_str(&link::encoded(&self.framework_id));
         }
-        Safe(address)
+        address
     }
 }

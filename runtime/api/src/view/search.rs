@@ -82,7 +82,7 @@ impl Search {
         self.tasks.total + self.agents.total + self.frameworks.total + others
     }
 
-    pub(crate) fn add(&mut self, survey: &Survey) {
+    pub fn add(&mut self, survey: &Survey) {
         let apps = survey
             .apps
             .iter()
@@ -97,7 +97,7 @@ impl Search {
             kind: kind.to_string(),
             name: name.clone(),
             status: status.to_string(),
-            path: link::to(&[&format!("{kind}s"), name.trim_start_matches('/')]).0,
+            path: link::to(&[&format!("{kind}s"), name.trim_start_matches('/')]),
         });
         self.scheduled.extend(all);
     }

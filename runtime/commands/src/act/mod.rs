@@ -20,6 +20,7 @@ use crate::text::{command, json_line, plain};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use tepui_api::act::{Act, Preview};
+use tepui_api::routes::act::{ActDone, ActRequest};
 
 /// Flags shared by all commands that change the cluster.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -36,31 +37,17 @@ pub struct Consent {
     json: bool,
 }
 
-/// The request body for a change.
-#[derive(Debug, Serialize)]
-struct ChangeRequest<'a> {
-    #[serde(flatten)]
-    act: &'a Act,
-    dry_run: bool,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    expect: &'a str,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Done {
-    done: String,
-}
-
 fn send<T: serde::de::DeserializeOwned>(
     session: &mut Session<'_, '_>,
     act: &Act,
     expect: &str,
     dry_run: bool,
 ) -> Result<T, Failure> {
-    let asked = ChangeRequest {
-        act,
+    let asked = ActRequest {
+        act: act.clone(),
         dry_run,
-        expect,
+        expect: expect.to_owned(),
+        typed: None,
     };
     let json = serde_json::to_string(&asked).map_err(|error| Failure::usage(error.to_string()))?;
     session
@@ -81,7 +68,7 @@ pub fn change(session: &mut Session<'_, '_>, act: &Act, consent: Consent) -> Res
     if !approve(session, &preview, consent)? {
         return Ok(false);
     }
-    let done: Done = send(session, act, &preview.expect, false)?;
+    let done: ActDone = send(session, act, &preview.expect, false)?;
     if consent.json {
         let json = serde_json::to_string(&done).unwrap_or_default();
         session.say(format_args!("{}", json_line(&json)))?;

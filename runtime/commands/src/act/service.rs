@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use std::ops::ControlFlow;
 use std::time::Duration;
 use tepui_api::act::Preview;
+use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::{Rows, Scheduler};
 use tepui_api::time::{Moment, SECOND};
 use tepui_api::view::FrameworkDetail;
@@ -200,9 +201,13 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Failure {
         404 => code::MISSING,
         _ => code::FAILED,
     };
-    let message = earlier_release::explain(address, &text)
+    let cause = ErrorCode::of_message(status, &text);
+    let message = earlier_release::explain(address, cause, &text)
         .unwrap_or_else(|| format!("{address} returned {status}: {text}"));
-    Failure::new(code, plain(&message))
+    Failure {
+        cause: Some(cause),
+        ..Failure::new(code, plain(&message))
+    }
 }
 
 /// Polls `look` until it returns `Break`. `Continue` carries the reason for the wait. Errors are

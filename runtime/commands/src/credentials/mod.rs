@@ -18,6 +18,7 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_api::error::ErrorCode;
 use tepui_core::access::Mode;
 use tepui_http::secure::{self, Context, Setup};
 use tepui_process::access::AUTHORITY;
@@ -223,7 +224,7 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Option<cli::Failure> 
              {login}"
         ),
         // Replace the server's advice, which is meant for other clients.
-        401 if text.contains("is secure") => {
+        401 if ErrorCode::of_message(status, &text) == ErrorCode::TokenRequired => {
             let advice = crate::this_host::login_at(address).unwrap_or_else(|| {
                 format!(
                     "Get one from an administrator (`tepui token create`). Then set {VARIABLE}, \

@@ -10,7 +10,7 @@ use tepui_api::rights::{AllowAll, Caller, DenyAll, Policy};
 use tepui_api::routes::Method;
 use tepui_api::time::Moment;
 use tepui_api::view::{Cause, Remedy, Stops, Why, WhyQuestion};
-use tepui_api::{Answer, Entry, Given, Need, Part, Text, answer};
+use tepui_api::{Answer, Entry, FileError, Given, Need, Part, Text, answer};
 use tepui_api::{sample, schedulers};
 use tepui_commands::{
     Command, EXIT_CODES, Environment, MastersFlags, Reply, Request, Screen, Unreachable, World, run,
@@ -173,13 +173,10 @@ impl Fake {
                 panic!("no command needs {need:?}")
             }
             Need::Fit(_) => Given::Fit(Err("not in this test".to_string())),
-            Need::Directory(_) | Need::Part { .. } if !self.has_files => {
-                let text = || "There is no such file.".to_string();
-                match need {
-                    Need::Directory(_) => Given::Directory(Err(text())),
-                    _ => Given::Part(Err(text())),
-                }
-            }
+            Need::Directory(_) | Need::Part { .. } if !self.has_files => match need {
+                Need::Directory(_) => Given::Directory(Err(FileError::NotFound)),
+                _ => Given::Part(Err(FileError::NotFound)),
+            },
             Need::Directory(_) => Given::Directory(Ok(entries())),
             Need::Part { file, part } => Given::Part(Ok(self.part(&file, part))),
             Need::Download(_) => return Err(reply(200, self.output.clone().into_bytes())),

@@ -287,7 +287,8 @@ fn served(
     let gate = pages.security.gate().with_login(tepui_ui::login::LOGIN);
     let router = gate
         .with_routes(http::needs::pages())
-        .guard(router, http::needs::need);
+        .guard(router, http::needs::need)
+        .layer(axum::middleware::from_fn(http::ui::errors::as_json));
     Ok((flags.limits.serve(router, flags.guard()?), translator))
 }
 

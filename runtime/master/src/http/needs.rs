@@ -4,7 +4,7 @@
 use super::classic::metrics::METRICS;
 use axum::http::Method;
 use axum::http::request::Parts;
-use tepui_api::routes;
+use tepui_api::routes::{Access, LOCAL_ROUTES, PREFIX, ROUTES, methods};
 use tepui_core::access::Action;
 use tepui_process::access::Need;
 use tepui_ui::{assets, login};
@@ -23,27 +23,34 @@ pub fn need(head: &Parts) -> Option<Need> {
     web_ui_need(path).or_else(|| mesos_need(&head.method, path))
 }
 
-/// The paths that the web UI serves from a single handler. The router cannot enumerate them, so
-/// they are added to the gate's list of routes from here.
+/// The paths that the web UI and the API serve from a single handler. The router cannot enumerate
+/// them, so they are added to the gate's list of routes from here.
 pub fn pages() -> impl Iterator<Item = String> {
-    let paths = routes::ROUTES
+    let pages = tepui_ui::routes::all().map(|route| format!("/ui/{}", route.path));
+    let api = ROUTES
         .iter()
-        .map(|route| route.path.replace('*', "{name}"));
-    paths.flat_map(|path| ["/ui", "/tepui/v1"].map(|prefix| format!("{prefix}/{path}")))
+        .map(|route| format!("{PREFIX}/{}", route.path));
+    pages.chain(api).map(|path| path.replace('*', "{name}"))
 }
 
 fn web_ui_need(path: &str) -> Option<Need> {
+    let below = path
+        .strip_prefix(PREFIX)
+        .and_then(|rest| rest.strip_prefix('/'));
+    if let Some(route) = LOCAL_ROUTES.iter().find(|route| Some(route.path) == below) {
+        return match route.access {
+            Access::Public => Some(Need::Public),
+            Access::Anybody => Some(Need::Anybody),
+            Access::Viewers => Some(Need::Partly(Action::ViewCluster)),
+            Access::Administrators => None,
+        };
+    }
     Some(match path {
         login::LOGIN | login::LOGOUT => Need::Anybody,
         _ if path.starts_with(assets::DIRECTORY) => Need::Anybody,
-        // This is for load balancers, and reveals no more than `/redirect` does.
-        "/tepui/v1/leads" => Need::Anybody,
-        // Commands probe this without TLS, before they have chosen a master.
-        "/tepui/v1/ready" => Need::Public,
-        super::ui::next_change::PATH => Need::Partly(Action::ViewCluster),
         // Each page checks its own permission, so that its refusal can offer a logout button.
         "/" | "/master/" => Need::Named,
-        _ if path.starts_with("/ui/") || !routes::methods(path).is_empty() => Need::Named,
+        _ if path.starts_with("/ui/") || !methods(&[ROUTES], path).is_empty() => Need::Named,
         _ => return None,
     })
 }

@@ -41,7 +41,10 @@ impl Needs {
             below.is_ok_and(|below| names.iter().any(|name| below.starts_with(name)))
         };
         if !directory.starts_with("runtime")
-            || is_in("runtime", &["commands", "mesos", "testkit/tidy", "ui"])
+            || is_in(
+                "runtime",
+                &["api", "commands", "mesos", "testkit/tidy", "ui"],
+            )
         {
             Needs::Nothing
         } else if is_in("runtime/agent", &["docker", "images", "isolation"])

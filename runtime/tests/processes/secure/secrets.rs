@@ -227,7 +227,7 @@ fn save_all_answers(cluster: &SecureCluster, task: &Value) {
         framework_id(cluster),
         task["id"].as_str().unwrap()
     );
-    let pages = tepui_ui::routes::ROUTES.iter().map(|route| route.path);
+    let pages = tepui_ui::routes::all().map(|route| route.path);
     for page in pages.chain(["apps/web", "jobs/once"]) {
         let page = page.replace("tasks/*/*", &of_task);
         urls.extend(["ui", "tepui/v1"].map(|root| format!("https://{master}/{root}/{page}")));

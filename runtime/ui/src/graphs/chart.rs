@@ -3,8 +3,8 @@
 //! Lines are in an inner SVG that stretches to any width. Its x unit is one step, and its y unit is
 //! 1/[`HEIGHT`] of the axis. Labels stay outside of it, so that they do not stretch.
 
-use tepui_api::text;
 use std::fmt::Write;
+use tepui_api::text;
 
 const HEIGHT: f32 = 500.0;
 

@@ -3,8 +3,8 @@
 mod chart;
 mod growth;
 
-use tepui_api::time::{Moment, SECOND};
 use chart::{Chart, Series, Shape, Unit, highest};
+use tepui_api::time::{Moment, SECOND};
 use tepui_usage_history::{AppUsage, InstanceUsage, Range, Values};
 
 /// The maximum number of instances with a line of their own. `app.css` has a colour for each.

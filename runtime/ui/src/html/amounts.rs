@@ -1,8 +1,8 @@
 use super::Plain;
-use tepui_api::model::{AgentState, Amounts, milli};
-use tepui_api::text::{self, separated};
 use askama::filters::Safe;
 use std::fmt;
+use tepui_api::model::{AgentState, Amounts, milli};
+use tepui_api::text::{self, separated};
 
 /// A whole number with separators, as in `10,000`.
 #[must_use]
@@ -30,7 +30,7 @@ pub fn counted(number: impl fmt::Display, thing: &'static str) -> Safe<String> {
 /// Formats thousandths of a CPU with the unit, as in `1 CPU`.
 #[must_use]
 pub fn of_cpus(milli: impl Plain<i64>) -> Safe<String> {
-    counted(text::cpus(milli.plain()), "CPU")
+    Safe(text::of_cpus(milli.plain()))
 }
 
 /// Formats an amount given in thousandths of a MiB, in the unit that needs the fewest digits, as in
@@ -49,7 +49,7 @@ pub fn percent(part: impl Plain<i64>, total: impl Plain<i64>) -> Safe<String> {
 
 /// Prevents a line break between a number and its unit.
 fn unbroken(amount: &str) -> Safe<String> {
-    Safe(amount.replace(' ', "\u{a0}"))
+    Safe(text::unbroken(amount))
 }
 
 /// Formats an amount given in MiB, in the unit that needs the fewest digits.

@@ -1,6 +1,6 @@
-use tepui_api::model::{AgentState, Family, FrameworkState, TaskState};
 use askama::filters::Safe;
 use std::fmt;
+use tepui_api::model::{AgentState, Family, FrameworkState, TaskState};
 
 /// A state shown as a coloured icon and a label, so that colour is never the only cue.
 #[derive(Clone, Copy, Debug)]

@@ -1,8 +1,8 @@
 //! Icons for the states that schedulers report for apps, instances, jobs and runs.
 
 use super::sign::Sign;
-use tepui_api::model::Family;
 use askama::filters::Safe;
+use tepui_api::model::Family;
 
 /// Returns the icon for a state. An unknown state is not displayed, because it is untrusted input
 /// from a scheduler.

@@ -1,7 +1,7 @@
 use super::Plain;
-use tepui_api::time::{DAY, Moment, span};
 use askama::filters::Safe;
 use std::fmt;
+use tepui_api::time::{DAY, Moment, span};
 
 /// A time that a page can show relative to the present. When its element gets the focus, a script
 /// shows the exact time in the user's time zone.

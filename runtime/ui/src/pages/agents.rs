@@ -1,10 +1,11 @@
-use super::{Button, Frame, Listing, listed};
-use crate::answer::{Answer, Context, Refusal, html};
+use super::{Button, Frame, Listing, html, listed, page};
 use crate::html as h;
+use askama::Template;
 use tepui_api::model::{AgentState, Amounts};
 use tepui_api::rights::{Object, Verb};
+use tepui_api::routes::cluster;
 use tepui_api::view::{self, AgentDetail, AgentRow, List, Map};
-use askama::Template;
+use tepui_api::{Context, Response, Stop};
 
 #[derive(Template)]
 #[template(path = "agents.html")]
@@ -37,7 +38,7 @@ impl Page<'_> {
 }
 
 /// Shows the agents that match the filter, and the cluster map.
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
     let cluster = context.cluster;
     let found = view::agents(cluster, context.asked(), context.request.now);
     listed(context, found, "agents", "agent", |status, view, list| {
@@ -47,7 +48,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
             .into_iter()
             .filter(|(_, count)| *count > 0)
             .collect();
-        let frame = context.frame("agents", "Agents");
+        let frame = Frame::new(context, "agents", "Agents");
         html(
             status,
             &ListPage {
@@ -62,15 +63,13 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 /// Shows the details of one agent.
-pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     let id = context.name(0);
-    let Some(view) = view::agent(context.cluster, id) else {
-        let next = "Agents that are gone are forgotten after a while.".to_string();
-        return Err(Refusal::NotFound(format!("There is no agent {id}."), next));
-    };
+    let view = cluster::agent(context)?;
     let object = Object::Agent(id.to_string());
-    let button =
-        |label, verb, act| context.button(label, verb, &object, &[("do", act), ("agent", id)]);
+    let button = |label, verb, act| {
+        Button::of_act(context, label, verb, &object, &[("do", act), ("agent", id)])
+    };
     let mut buttons = match view.row.state {
         AgentState::InUse | AgentState::DiskFull | AgentState::Unlisted => vec![
             button("Drain…", Verb::DrainAgents, "drain"),
@@ -85,9 +84,9 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         buttons.push(button("Mark gone…", Verb::MarkAgentsGone, "mark-gone"));
     }
     let name = view.row.shown();
-    let frame = context.frame("agents", if name.is_empty() { id } else { name });
+    let frame = Frame::new(context, "agents", if name.is_empty() { id } else { name });
     let frame = frame.below("Agents", h::link::to(&["agents"]));
-    context.show(&view, || Page {
+    page(&Page {
         frame,
         view: &view,
         buttons,

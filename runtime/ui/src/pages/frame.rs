@@ -1,13 +1,13 @@
-use crate::answer::{Context, Request};
 use crate::assets;
 use crate::html::link;
+use askama::filters::Safe;
+use std::borrow::Borrow;
+use std::sync::LazyLock;
 use tepui_api::model::{About, Cluster};
 use tepui_api::query::{ListRequest, Problem};
 use tepui_api::rights::{Object, Verb};
 use tepui_api::time::Moment;
-use askama::filters::Safe;
-use std::borrow::Borrow;
-use std::sync::LazyLock;
+use tepui_api::{Context, Request};
 
 static NOTHING: LazyLock<Cluster> = LazyLock::new(Cluster::default);
 
@@ -36,7 +36,11 @@ pub struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    pub fn new(context: &'a Context<'_>, section: &'static str, title: String) -> Frame<'a> {
+    pub fn new(
+        context: &'a Context<'_>,
+        section: &'static str,
+        title: impl Into<String>,
+    ) -> Frame<'a> {
         // A caller who may not view the cluster gets a layout that reveals nothing about it.
         let may_see = context.may(Verb::ViewCluster, &Object::All);
         let cluster = if may_see { context.cluster } else { &NOTHING };
@@ -58,7 +62,7 @@ impl<'a> Frame<'a> {
             )
         };
         Frame {
-            title,
+            title: title.into(),
             section,
             about: &cluster.about,
             now: request.now,
@@ -139,10 +143,10 @@ impl Button {
     }
 }
 
-impl Context<'_> {
+impl Button {
     /// A button that opens the form for a change. `parameters` identify the change and its object.
-    pub(super) fn button(
-        &self,
+    pub(super) fn of_act(
+        context: &Context<'_>,
         label: &'static str,
         verb: Verb,
         object: &Object,
@@ -156,7 +160,7 @@ impl Context<'_> {
         Button {
             label,
             address: Safe(address),
-            is_allowed: self.may(verb, object),
+            is_allowed: context.may(verb, object),
         }
     }
 }

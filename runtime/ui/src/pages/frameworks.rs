@@ -1,11 +1,12 @@
-use super::{Button, Frame, Listing, listed};
-use crate::answer::{Answer, Context, Refusal, html};
+use super::{Button, Frame, Listing, html, listed, page};
 use crate::html as h;
-use tepui_api::model::{FrameworkState, TaskState};
-use tepui_api::rights::{Object, Verb};
-use tepui_api::view::{self, FrameworkDetail, FrameworkRow, List};
 use askama::Template;
 use askama::filters::Safe;
+use tepui_api::model::{FrameworkState, TaskState};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::routes::cluster;
+use tepui_api::view::{self, FrameworkDetail, FrameworkRow, List};
+use tepui_api::{Context, Response, Stop};
 
 #[derive(Template)]
 #[template(path = "frameworks.html")]
@@ -38,7 +39,7 @@ impl Page<'_> {
 }
 
 /// Shows the frameworks that match the filter.
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
     let found = view::frameworks(context.cluster, context.asked(), context.request.now);
     listed(
         context,
@@ -49,7 +50,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
             html(
                 status,
                 &ListPage {
-                    frame: context.frame("more", "Frameworks"),
+                    frame: Frame::new(context, "more", "Frameworks"),
                     view,
                     list,
                 },
@@ -59,19 +60,20 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 /// Shows the details of one framework.
-pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     let id = context.name(0);
-    let Some(view) = view::framework(context.cluster, id) else {
-        let next = "A master keeps the last frameworks that ended.".to_string();
-        return Err(Refusal::NotFound(
-            format!("There is no framework {id}."),
-            next,
-        ));
-    };
+    let view = cluster::framework(context)?;
     let object = Object::Framework(id.to_string());
     let verb = Verb::TeardownFrameworks;
-    let button =
-        |label, act| context.button(label, verb, &object, &[("do", act), ("framework", id)]);
+    let button = |label, act| {
+        Button::of_act(
+            context,
+            label,
+            verb,
+            &object,
+            &[("do", act), ("framework", id)],
+        )
+    };
     let buttons = if view.row.state == FrameworkState::Ended {
         Vec::new()
     } else {
@@ -80,9 +82,9 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
             button("Tear down…", "teardown"),
         ]
     };
-    let frame = context.frame("more", &*view.row.name);
+    let frame = Frame::new(context, "more", &*view.row.name);
     let frame = frame.below("Frameworks", h::link::to(&["frameworks"]));
-    context.show(&view, || Page {
+    page(&Page {
         frame,
         view: &view,
         buttons,

@@ -17,13 +17,12 @@ pub mod why;
 
 pub use frame::{Button, Frame, Listing};
 
-use crate::answer::{Answer, Context, Refusal, Response, json};
 use crate::html as h;
-use tepui_api::query::Problem;
-use tepui_api::view::List;
 use askama::Template;
 use askama::filters::Safe;
-use serde::Serialize;
+use tepui_api::query::Problem;
+use tepui_api::view::List;
+use tepui_api::{Context, Refusal, Response, Stop};
 
 /// A page that shows a single message as its title.
 #[derive(Template)]
@@ -35,19 +34,49 @@ pub struct Message<'a> {
     pub home: Safe<String>,
 }
 
+/// Renders the page for a failed request.
+pub fn refused(refusal: &Refusal, context: &Context<'_>) -> Response {
+    if let Refusal::NoScheduler(api, name) = refusal
+        && name.is_empty()
+    {
+        return schedulers::absent(context, *api);
+    }
+    let body = refusal.body(context);
+    let message = Message {
+        frame: Frame::new(context, "", body.error.trim_end_matches('.')),
+        next: body.next.as_deref().unwrap_or_default(),
+        home: h::link::to(&[""]),
+    };
+    html(refusal.code().status(), &message)
+}
+
+pub fn html<T: Template>(status: u16, page: &T) -> Response {
+    match page.render() {
+        Ok(text) => Response::new(status, "text/html; charset=utf-8", text.into_bytes())
+            .with("cache-control", "no-cache"),
+        Err(error) => {
+            let text = format!("The page could not be rendered: {error}.\n");
+            Response::new(500, "text/plain; charset=utf-8", text.into_bytes())
+        }
+    }
+}
+
+/// Responds with a page. It returns a `Result` so that handlers can return it directly.
+fn page(page: &impl Template) -> Result<Response, Stop> {
+    Ok(html(200, page))
+}
+
 /// Responds with a list. If the filter is invalid, the page highlights the offending term. `show`
 /// renders the page with the given status.
-fn listed<V: Serialize>(
+fn listed<V>(
     context: &Context<'_>,
     found: Result<List<V>, Problem>,
     page: &'static str,
     sort: &'static str,
     show: impl FnOnce(u16, &List<V>, Listing<'_>) -> Response,
-) -> Result<Answer, Refusal> {
+) -> Result<Response, Stop> {
     let (view, problem) = match found {
-        Err(problem) if context.is_json => return Err(Refusal::Filter(problem)),
         Err(problem) => (List::default(), Some(problem)),
-        Ok(view) if context.is_json => return Ok(Answer::Done(json(200, &view))),
         Ok(view) => (view, None),
     };
     let asked = context.asked();
@@ -59,5 +88,5 @@ fn listed<V: Serialize>(
         problem: problem.as_ref(),
     };
     let status = if problem.is_some() { 400 } else { 200 };
-    Ok(Answer::Done(show(status, &view, list)))
+    Ok(show(status, &view, list))
 }

@@ -1,17 +1,17 @@
 //! The web UI's pages for offers, claims, maintenance, masters, the timeline, search and help.
 
-use super::{Button, Frame, Listing, listed};
-use crate::answer::{Answer, Context, Need, Refusal, Response, html};
-use tepui_api::faults;
-use tepui_api::faults::notes::{NOTES, OFFERS_HOARDED};
+use super::{Button, Frame, Listing, html, listed, page};
 use crate::html as h;
+use askama::Template;
+use askama::filters::Safe;
+use tepui_api::faults;
+use tepui_api::faults::notes::NOTES;
 use tepui_api::model::{AgentState, Event, EventKind, TaskState, Window};
 use tepui_api::query::{Field, Problem};
 use tepui_api::rights::{Object, Verb};
-use tepui_api::schedulers::Survey;
+use tepui_api::routes::cluster;
 use tepui_api::view::{self, ClaimRow, List, Masters, OfferRow, Search};
-use askama::Template;
-use askama::filters::Safe;
+use tepui_api::{Context, Response, Stop};
 
 #[derive(Template)]
 #[template(path = "offers.html")]
@@ -22,13 +22,13 @@ struct Offers<'a> {
 }
 
 /// Shows the outstanding offers.
-pub fn offers(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn offers(context: &Context<'_>) -> Result<Response, Stop> {
     let found = view::offers(context.cluster, context.asked(), context.request.now);
     listed(context, found, "offers", "held", |status, view, list| {
         html(
             status,
             &Offers {
-                frame: context.frame("more", "Offers"),
+                frame: Frame::new(context, "more", "Offers"),
                 view,
                 list,
             },
@@ -45,10 +45,10 @@ struct Claims<'a> {
 }
 
 /// Shows the claims of waiting work.
-pub fn claims(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn claims(context: &Context<'_>) -> Result<Response, Stop> {
     let found = view::claims(context.cluster, context.asked(), context.request.now);
     listed(context, found, "claims", "made", |status, view, list| {
-        let frame = context.frame("more", "Claims");
+        let frame = Frame::new(context, "more", "Claims");
         html(status, &Claims { frame, view, list })
     })
 }
@@ -62,17 +62,18 @@ struct Maintenance<'a> {
 }
 
 /// Renders the page that lists planned and current maintenance windows.
-pub fn maintenance(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn maintenance(context: &Context<'_>) -> Result<Response, Stop> {
     let view = view::maintenance(context.cluster);
     let verb = Verb::UpdateMaintenanceSchedules;
-    let buttons = vec![context.button(
+    let buttons = vec![Button::of_act(
+        context,
         "Schedule maintenance…",
         verb,
         &Object::All,
         &[("do", "schedule")],
     )];
-    let frame = context.frame("more", "Maintenance");
-    context.show(&view, || Maintenance {
+    let frame = Frame::new(context, "more", "Maintenance");
+    page(&Maintenance {
         frame,
         view: &view,
         buttons,
@@ -88,15 +89,15 @@ struct MastersPage<'a> {
 }
 
 /// Renders the page that lists the masters and their latest events.
-pub fn masters(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn masters(context: &Context<'_>) -> Result<Response, Stop> {
     let view = view::masters(context.cluster);
     let events = context.cluster.timeline().iter().rev();
     let elections = events
         .filter(|event| event.kind == EventKind::Master)
         .take(20)
         .collect();
-    let frame = context.frame("more", "Masters");
-    context.show(&view, || MastersPage {
+    let frame = Frame::new(context, "more", "Masters");
+    page(&MastersPage {
         frame,
         view: &view,
         elections,
@@ -112,13 +113,13 @@ struct Timeline<'a> {
 }
 
 /// Shows the timeline of events.
-pub fn timeline(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn timeline(context: &Context<'_>) -> Result<Response, Stop> {
     let found = view::timeline(context.cluster, context.asked(), context.request.now);
     listed(context, found, "timeline", "-at", |status, view, list| {
         html(
             status,
             &Timeline {
-                frame: context.frame("more", "Timeline"),
+                frame: Frame::new(context, "more", "Timeline"),
                 view,
                 list,
             },
@@ -137,22 +138,12 @@ struct SearchPage<'a> {
 }
 
 /// Shows all search results. If there is exactly one, redirects the browser to it.
-pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn search(context: &Context<'_>) -> Result<Response, Stop> {
     let q = context.parameters.get("q");
-    // Schedulers can only search by substring, not by filter terms.
-    let word = q.trim();
-    let survey = if word.is_empty() || word.contains([':', '=', '<', '>', ' ', '"', ',']) {
-        Survey::default()
-    } else {
-        match Survey::named(context, word) {
-            Ok(survey) => survey,
-            Err(calls) => return Ok(Answer::Needs(Need::Calls(calls))),
-        }
-    };
+    let survey = cluster::search_schedulers(context)?;
     let found = view::search(context.cluster, q, context.request.now);
     let (mut view, problem) = match found {
         Ok(view) => (view, None),
-        Err(problem) if context.is_json => return Err(Refusal::Filter(problem)),
         Err(problem) => (
             Search {
                 q: q.to_string(),
@@ -162,8 +153,8 @@ pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
         ),
     };
     view.add(&survey);
-    let frame = context.frame("", "Search");
-    if !context.is_json && view.total() == 1 && view.pages.is_empty() {
+    let frame = Frame::new(context, "", "Search");
+    if view.total() == 1 && view.pages.is_empty() {
         let task = view
             .tasks
             .items
@@ -179,10 +170,10 @@ pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
         let role = view.roles.first().map(|name| h::link::role(name));
         let scheduled = view.scheduled.first().map(|one| Safe(one.path.clone()));
         if let Some(only) = task.or(agent).or(framework).or(role).or(scheduled) {
-            return Ok(Answer::Done(Response::redirect(only.0)));
+            return Ok(Response::redirect(only.0));
         }
     }
-    context.show(&view, || SearchPage {
+    page(&SearchPage {
         frame,
         view: &view,
         problem: problem.as_ref(),
@@ -199,32 +190,12 @@ struct Help<'a> {
 }
 
 /// Shows the help page: shortcuts, filters, icons and conditions.
-pub fn help(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn help(context: &Context<'_>) -> Result<Response, Stop> {
     let all: Vec<_> = faults::meanings().chain(NOTES.iter().copied()).collect();
-    let conditions: std::collections::BTreeMap<&str, &str> = all.iter().copied().collect();
-    let frame = context.frame("more", "Help");
-    context.show(&conditions, || Help {
+    let frame = Frame::new(context, "more", "Help");
+    page(&Help {
         frame,
         fields: view::FIELDS,
         conditions: &all,
     })
-}
-
-/// Returns the cluster's current problems as JSON.
-pub fn faults(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let mut faults = faults::find(context.cluster, context.request.now);
-    if context.parameters.get("also") == OFFERS_HOARDED {
-        faults.extend(faults::sharing::hoarders(
-            context.cluster,
-            context.request.now,
-        ));
-    }
-    Ok(Answer::Done(crate::answer::json(200, &faults)))
-}
-
-/// Opens the event stream that notifies clients of changes.
-pub fn events(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let after = context.parameters.get("after");
-    let after = (!after.is_empty()).then(|| after.to_string());
-    Ok(Answer::Needs(Need::Stream { after }))
 }

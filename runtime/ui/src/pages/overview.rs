@@ -1,11 +1,11 @@
-use super::Frame;
-use crate::answer::{Answer, Context, Need, Refusal, html};
-use tepui_api::faults::Fault;
+use super::{Frame, html, page};
 use crate::html as h;
+use askama::Template;
+use tepui_api::faults::Fault;
 use tepui_api::model::{AgentState, TaskState};
 use tepui_api::schedulers::Survey;
 use tepui_api::view::{self, Map, Overview};
-use askama::Template;
+use tepui_api::{Context, Response, Stop};
 
 #[derive(Template)]
 #[template(path = "overview.html")]
@@ -36,29 +36,23 @@ impl Page<'_> {
 }
 
 /// Shows the overview, which is the home page.
-pub fn page(context: &Context<'_>) -> Result<Answer, Refusal> {
-    // Monitoring tools read the JSON, so it does not wait for the schedulers.
-    let survey = if context.is_json || context.cluster.about.leader.is_none() {
-        Survey::default()
-    } else {
-        match Survey::troubled(context) {
-            Ok(survey) => survey,
-            Err(calls) => return Ok(Answer::Needs(Need::Calls(calls))),
-        }
+pub fn show(context: &Context<'_>) -> Result<Response, Stop> {
+    let survey = match context.cluster.about.leader {
+        Some(_) => Survey::troubled(context)?,
+        None => Survey::default(),
     };
     let mut view = view::overview(context.cluster, context.request.now);
     survey.report(&mut view, context.request.now);
-    let map = view::map_in_page(context.cluster, context.parameters.get("group"));
-    let page = || Page {
-        frame: context.frame("overview", "Overview"),
+    let overview = Page {
+        frame: Frame::new(context, "overview", "Overview"),
         view: &view,
-        map: &map,
+        map: &view::map_in_page(context.cluster, context.parameters.get("group")),
         survey: &survey,
     };
-    if view.masters.leader.is_none() && !context.is_json {
+    if view.masters.leader.is_none() {
         // Respond with 503, so that a browser that is already showing the overview keeps its
         // current content.
-        return Ok(html(503, &page()).until_a_master_leads().into());
+        return Ok(html(503, &overview).until_a_master_leads());
     }
-    context.show(&view, page)
+    page(&overview)
 }

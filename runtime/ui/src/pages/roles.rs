@@ -1,10 +1,11 @@
-use super::{Button, Frame};
-use crate::answer::{Answer, Context, Refusal};
+use super::{Button, Frame, page};
 use crate::html as h;
+use askama::Template;
 use tepui_api::model::Role;
 use tepui_api::rights::{Object, Verb};
+use tepui_api::routes::cluster;
 use tepui_api::view::{self, List, RoleDetail, RoleRow};
-use askama::Template;
+use tepui_api::{Context, Response, Stop};
 
 #[derive(Template)]
 #[template(path = "roles.html")]
@@ -43,27 +44,30 @@ pub fn is_at_limit(role: &Role) -> bool {
 }
 
 /// Shows all roles.
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
     let view = view::roles(context.cluster);
     let total = context.cluster.totals().total.cpus;
-    context.show(&view, || ListPage {
-        frame: context.frame("more", "Roles"),
+    page(&ListPage {
+        frame: Frame::new(context, "more", "Roles"),
         view: &view,
         total,
     })
 }
 
 /// Shows the details of one role.
-pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     let name = context.name(0);
-    let Some(view) = view::role(context.cluster, name) else {
-        let next =
-            "A role exists only while a framework, a quota or a weight refers to it.".to_string();
-        return Err(Refusal::NotFound(format!("There is no role {name}."), next));
-    };
+    let view = cluster::role(context)?;
     let object = Object::Role(name.to_string());
-    let button =
-        |label, verb, act| context.button(label, verb, &object, &[("do", act), ("role", name)]);
+    let button = |label, verb, act| {
+        Button::of_act(
+            context,
+            label,
+            verb,
+            &object,
+            &[("do", act), ("role", name)],
+        )
+    };
     let buttons = vec![
         button("Quota…", Verb::UpdateQuotas, "quota"),
         button("Weight…", Verb::UpdateWeights, "weight"),
@@ -75,7 +79,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let frame = context
         .frame("more", name)
         .below("Roles", h::link::to(&["roles"]));
-    context.show(&view, || Page {
+    page(&Page {
         frame,
         view: &view,
         buttons,

@@ -1,13 +1,13 @@
 //! The buttons that lead from a task's page to its log, its graphs and its terminal.
 
 use super::Button;
-use crate::answer::Context;
 use crate::html::link;
+use askama::filters::Safe;
+use tepui_api::Context;
 use tepui_api::model::TaskState;
 use tepui_api::rights::{Object, Verb};
 use tepui_api::schedulers::{Api, with_query};
 use tepui_api::view::TaskRow;
-use askama::filters::Safe;
 
 pub fn buttons(context: &Context<'_>, task: &TaskRow, object: &Object) -> Vec<Button> {
     let mut buttons = Vec::new();

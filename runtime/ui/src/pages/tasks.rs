@@ -1,10 +1,11 @@
-use super::{Button, Frame, Listing, listed};
-use crate::answer::{Answer, Context, Refusal, html};
+use super::{Button, Frame, Listing, html, listed, page};
 use crate::html as h;
+use askama::Template;
 use tepui_api::model::{Family, TaskState};
 use tepui_api::rights::{Object, Verb};
+use tepui_api::routes::tasks;
 use tepui_api::view::{self, List, TaskDetail, TaskRow};
-use askama::Template;
+use tepui_api::{Context, Response, Stop};
 
 /// The task states that the list offers as quick filters.
 const CHIPS: [TaskState; 5] = [
@@ -47,14 +48,14 @@ impl Page<'_> {
 }
 
 /// Shows the tasks that match the filter.
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
     // Scripts rely on the JSON's order, so only the page starts with the live tasks.
-    let sort = if context.is_json { "-changed" } else { "-live" };
+    let sort = "-live";
     let asked = context.asked().or_sorted_by(sort);
     let found = view::tasks(context.cluster, asked, context.request.now);
     let tally = context.cluster.tasks().tally();
     listed(context, found, "tasks", sort, |status, view, list| {
-        let frame = context.frame("tasks", "Tasks");
+        let frame = Frame::new(context, "tasks", "Tasks");
         let states = CHIPS.map(|state| (state, tally.of(state))).into();
         html(
             status,
@@ -70,15 +71,10 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 /// Shows the details of one task.
-pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
-    if let Some(search) = super::sandboxes::search_first(context) {
-        return Ok(search);
-    }
+pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     let framework_id = context.name(0);
     let task_id = context.name(1);
-    let Some(view) = view::task(context.cluster, framework_id, task_id) else {
-        return Err(unknown(framework_id, task_id));
-    };
+    let view = tasks::one(context)?;
     let object = Object::Task {
         framework_id: framework_id.into(),
         task_id: task_id.into(),
@@ -87,27 +83,25 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let mut buttons = super::task_links::buttons(context, &view.row, &object);
     if view.row.is_live() {
         let parameters = [("do", "kill"), ("task", &*name)];
-        buttons.push(context.button("Kill…", Verb::KillTasks, &object, &parameters));
+        buttons.push(Button::of_act(
+            context,
+            "Kill…",
+            Verb::KillTasks,
+            &object,
+            &parameters,
+        ));
     }
     let info = view
         .info
         .as_ref()
         .map(|info| format!("{info:#}"))
         .unwrap_or_default();
-    context.show(&view, || Page {
-        frame: context
-            .frame("tasks", &*view.row.task_id)
+    page(&Page {
+        frame: Frame::new(context, "tasks", &*view.row.task_id)
             .below("Tasks", h::link::to(&["tasks"]))
-            .below(view.row.owner_name(), view.row.owner_link()),
+            .below(view.row.owner_name(), h::link::owner(&view.row)),
         view: &view,
         buttons,
         info,
     })
-}
-
-/// Builds the error for an unknown task.
-pub fn unknown(framework_id: &str, task_id: &str) -> Refusal {
-    let text = format!("There is no task {task_id} of {framework_id}.");
-    let next = "No reachable agent has its sandbox.".to_string();
-    Refusal::NotFound(text, next)
 }

@@ -5,17 +5,18 @@ use std::sync::Mutex;
 use tepui_api::act::Act;
 use tepui_api::model::{Framework, Task, Visible};
 use tepui_api::rights::{AllowAll, Caller, DenyAll, Object, Policy, Verb};
+use tepui_api::routes::ROUTES;
 use tepui_api::sample::{self, Size};
 use tepui_api::{Answer, Need, POLICY};
 use tepui_core::access;
 use tepui_ui::login;
-use tepui_ui::routes::ROUTES;
 
 #[test]
 fn a_policy_that_denies_all_gives_403_everywhere() {
     let cluster = sample::cluster(Size::Small);
-    for route in ROUTES {
-        for prefix in ["/ui/", "/tepui/v1/"] {
+    let pages = Vec::from_iter(tepui_ui::routes::all());
+    for (prefix, routes) in [("/ui/", pages), ("/tepui/v1/", Vec::from_iter(ROUTES))] {
+        for route in routes {
             let address = format!("{prefix}{}", route.path.replace('*', "x"));
             let asked = TestRequest {
                 method: route.method,

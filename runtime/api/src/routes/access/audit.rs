@@ -1,48 +1,47 @@
-//! The audit log. Each server logs only the requests that it handled, so the page merges their
+//! The audit log. Each server logs only the requests that it handled, so the handler merges their
 //! logs.
 
-use super::{filter_words, schedulers, served};
-use crate::answer::{Answer, Context, Parameters, Refusal, ServerCall, ServerKind};
-use crate::html as h;
-use crate::pages::Frame;
+use super::{Servers, filter_words, schedulers};
+use crate::answer::{Context, Refusal, ServerCall, ServerKind, Stop};
 use crate::query::contains;
 use crate::schedulers::{Api, Call, Reply, with_query};
 use crate::time::{Moment, parse_span};
-use askama::Template;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 const PATH: &str = "/security/audit";
 
-/// The default and the maximum number of lines on the page.
+/// The default and the maximum number of lines in a response.
 const LINES: usize = 100;
 const LINES_MAX: usize = 1000;
 
-/// The fields of a line that the page shows. Agents and schedulers are not trusted, so all are
+/// The fields of a line of the audit log. Agents and schedulers are not trusted, so all are
 /// plain strings.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Line {
+pub struct Line {
     /// The address of the server whose log has the line.
-    server: String,
+    pub server: String,
     /// Milliseconds since the Unix epoch.
-    time: u64,
-    principal: String,
-    address: String,
-    request: String,
-    action: String,
-    object: String,
-    status: u16,
-    refusal: Option<String>,
+    pub time: u64,
+    pub principal: String,
+    pub address: String,
+    pub request: String,
+    pub action: String,
+    pub object: String,
+    pub status: u16,
+    pub refusal: Option<String>,
 }
 
 impl Line {
-    const fn at(&self) -> Moment {
+    #[must_use]
+    pub const fn at(&self) -> Moment {
         Moment(self.time)
     }
 
-    fn target(&self) -> &str {
+    #[must_use]
+    pub fn target(&self) -> &str {
         match self.object.as_str() {
             "" | "the cluster" => &self.request,
             object => object,
@@ -55,22 +54,15 @@ impl Line {
     }
 }
 
+/// The merged audit logs of the servers.
 #[derive(Default, Serialize)]
-struct View {
+pub struct AuditLog {
     /// The newest lines, starting with the newest.
-    items: Vec<Line>,
+    pub items: Vec<Line>,
     /// Whether older lines match too.
-    has_more: bool,
+    pub has_more: bool,
     /// The servers whose log could not be read.
-    unread: Vec<String>,
-}
-
-#[derive(Template)]
-#[template(path = "access/audit.html")]
-struct Page<'a> {
-    frame: Frame<'a>,
-    view: &'a View,
-    form: &'a Parameters,
+    pub unread: Vec<String>,
 }
 
 struct Server {
@@ -79,7 +71,7 @@ struct Server {
     is_guess: bool,
 }
 
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn list(context: &Context<'_>) -> Result<AuditLog, Stop> {
     let form = &context.parameters;
     let words = filter_words(context).to_lowercase();
     let only_refused = !form.get("refused").is_empty();
@@ -96,40 +88,35 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     ];
     let path = with_query(PATH, &query);
     let sources = sources(context)?;
-    served(context, |servers| {
-        let calls = sources.iter().map(|(address, server)| ServerCall {
-            kind: server.kind,
-            address: address.clone(),
-            call: Call::get(path.clone()),
-            is_optional: true,
-        });
-        let replies = servers.ask(calls.collect())?;
-        let mut view = View::default();
-        for ((address, server), reply) in sources.iter().zip(replies) {
-            let read = |reply: &Reply| reply.read::<Vec<Line>>().ok();
-            let Some(lines) = reply.as_ref().ok().and_then(read) else {
-                if !server.is_guess {
-                    view.unread.push(address.clone());
-                }
-                continue;
-            };
-            for mut line in lines.into_iter().rev() {
-                let is_wanted = line.refusal.is_some() || !only_refused;
-                if is_wanted && words.split_whitespace().all(|word| line.has(word)) {
-                    line.server.clone_from(address);
-                    view.items.push(line);
-                }
+    let servers = &mut Servers::new(context);
+    let calls = sources.iter().map(|(address, server)| ServerCall {
+        kind: server.kind,
+        address: address.clone(),
+        call: Call::get(path.clone()),
+        is_optional: true,
+    });
+    let replies = servers.ask(calls.collect())?;
+    let mut view = AuditLog::default();
+    for ((address, server), reply) in sources.iter().zip(replies) {
+        let read = |reply: &Reply| reply.read::<Vec<Line>>().ok();
+        let Some(lines) = reply.as_ref().ok().and_then(read) else {
+            if !server.is_guess {
+                view.unread.push(address.clone());
+            }
+            continue;
+        };
+        for mut line in lines.into_iter().rev() {
+            let is_wanted = line.refusal.is_some() || !only_refused;
+            if is_wanted && words.split_whitespace().all(|word| line.has(word)) {
+                line.server.clone_from(address);
+                view.items.push(line);
             }
         }
-        view.items.sort_by_key(|line| Reverse(line.time));
-        view.has_more = view.items.len() > limit;
-        view.items.truncate(limit);
-        Ok(context.show(&view, || Page {
-            frame: context.frame("access", "Audit log"),
-            view: &view,
-            form,
-        })?)
-    })
+    }
+    view.items.sort_by_key(|line| Reverse(line.time));
+    view.has_more = view.items.len() > limit;
+    view.items.truncate(limit);
+    Ok(view)
 }
 
 /// The parameter `since` in milliseconds since the Unix epoch, or an empty string.

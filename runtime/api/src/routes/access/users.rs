@@ -1,13 +1,12 @@
 //! Finds the apps, jobs and unfinished submissions that use each secret.
 
-use super::{Servers, Stop, schedulers};
-use crate::answer::{Context, ServerCall, ServerKind};
+use super::{Servers, schedulers};
+use crate::answer::{Context, ServerCall, ServerKind, Stop};
 use crate::link;
 use crate::model::Framework;
 use crate::rights::Verb;
 use crate::schedulers::queue::{Submission, UNFINISHED};
 use crate::schedulers::{Api, App, Call, Job, Reply};
-use askama::filters::Safe;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,15 +28,17 @@ pub struct User {
 }
 
 impl User {
-    pub fn link(&self) -> Safe<String> {
+    /// The URL of its page in the web UI.
+    #[must_use]
+    pub fn link(&self) -> String {
         let list = match self.kind {
             "app" => "apps",
             "job" => "jobs",
             _ => "queue",
         };
-        let Safe(path) = link::to(&[list, self.name.trim_start_matches('/')]);
+        let path = link::to(&[list, self.name.trim_start_matches('/')]);
         let framework = link::encoded(&self.framework_id);
-        Safe(format!("{path}?framework={framework}"))
+        format!("{path}?framework={framework}")
     }
 }
 
@@ -93,7 +94,7 @@ impl Source<'_> {
 impl Users {
     /// Reads the apps and jobs that the caller may see. A scheduler's failure is only noted, so
     /// that secrets can be managed while a scheduler is down.
-    pub(super) fn read(context: &Context<'_>, servers: &mut Servers<'_>) -> Result<Users, Stop> {
+    pub fn read(context: &Context<'_>, servers: &mut Servers<'_>) -> Result<Users, Stop> {
         let mut first = Vec::new();
         for (api, list, verb) in [
             (Api::Marathon, List::Apps, Verb::ViewApps),

@@ -11,7 +11,7 @@ use super::service::{Service, app_path, until};
 use crate::failure::Failure;
 use crate::session::Session;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use survey::Status;
@@ -47,7 +47,12 @@ fn read_app(
         app: Status,
     }
     let path = format!("{}?embed=tepui", app_path(id));
-    Ok(services[*service].get::<AppResponse>(session, &path)?.app)
+    let response = services[*service].exchange(session, "GET", &path, &Value::Null)?;
+    // An app that was destroyed meanwhile has no tasks.
+    if response.status == 404 {
+        return Ok(Status::default());
+    }
+    Ok(session.parsed::<AppResponse>(&response.successful()?)?.app)
 }
 
 /// Repeats the move requests until all moved tasks have stopped.
@@ -68,10 +73,7 @@ fn carry_out(
         request(session, services, &left)?;
         let mut waits = Vec::new();
         for (key, own) in &mut left {
-            let app = match read_app(session, services, key) {
-                Err(failure) if failure.message.ends_with("does not exist") => Status::default(),
-                app => app?,
-            };
+            let app = read_app(session, services, key)?;
             let has_ended = |one: &mut Leaving| app.tasks.iter().all(|task| task.id != one.task_id);
             for one in own.extract_if(.., has_ended) {
                 session.hint(format_args!("{}", session.shown(&one.report)));

@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::time::Duration;
 use tepui_api::change::{Change, Done, Planned};
+use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
 use tepui_api::schedulers::{AppDetail, DEFINITION_KINDS};
 
 /// Flags of every change of an app or a job.
@@ -302,23 +303,25 @@ fn deploy(
     wait::deployment(session, &common.of, &done, waiting)
 }
 
-/// The body of a change. `beside` holds the request's other fields, such as `force` and `dry_run`.
-fn request(change: &Change, of: &Scheduler, mut beside: serde_json::Value) -> String {
-    let fields = json!(change);
-    for (key, value) in fields.as_object().into_iter().flatten() {
-        beside[key] = value.clone();
+/// The options of a request for a preview.
+fn dry_run(force: bool) -> ChangeOptions {
+    ChangeOptions {
+        force,
+        dry_run: true,
+        ..ChangeOptions::default()
     }
-    beside["framework"] = json!(of.framework.as_deref().unwrap_or_default());
-    beside.to_string()
 }
 
 fn send<T: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     change: &Change,
     of: &Scheduler,
-    beside: serde_json::Value,
+    mut options: ChangeOptions,
 ) -> Result<T, Failure> {
-    let answer = session.post("change", &request(change, of, beside));
+    options.framework = of.framework.clone().unwrap_or_default();
+    let change = change.clone();
+    let body = serde_json::to_string(&ChangeRequest { change, options }).expect("keys are strings");
+    let answer = session.post("change", &body);
     answer.map_err(|failure| match failure.code {
         // This is not a usage error: the scheduler rejected the change.
         code::USAGE => Failure::new(code::FAILED, failure.message),
@@ -355,15 +358,17 @@ fn make(
     }: &Common,
     force: bool,
 ) -> Result<Option<Done>, Failure> {
-    let alone = json!({ "force": force, "dry_run": true });
     let mut planned: Planned = if earlier.is_empty() {
-        send(session, change, of, alone)?
+        send(session, change, of, dry_run(force))?
     } else {
-        let after = json!({ "force": force, "dry_run": true, "earlier": earlier });
+        let after = ChangeOptions {
+            earlier: earlier.clone(),
+            ..dry_run(force)
+        };
         match send(session, change, of, after) {
             Ok(planned) => planned,
             // A master of release 0.2.0 rejects the key `earlier`, so retry without it.
-            Err(_) => without_verdict(send(session, change, of, alone)?),
+            Err(_) => without_verdict(send(session, change, of, dry_run(force))?),
         }
     };
     match source {
@@ -391,8 +396,12 @@ fn make(
     if !planned.only_adds || session.target.is_protected {
         agree(session, preview, *consent)?;
     }
-    let beside = json!({ "force": force, "expect": preview.expect });
-    let done: Done = send(session, change, of, beside)?;
+    let options = ChangeOptions {
+        force,
+        expect: preview.expect.clone(),
+        ..ChangeOptions::default()
+    };
+    let done: Done = send(session, change, of, options)?;
     let text = session.shown(&done.done);
     match change {
         // Standard output is reserved for the run's own output.

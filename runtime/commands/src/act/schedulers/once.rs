@@ -98,7 +98,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         return make(session, &create, &flags.common, false).map(drop);
     }
     if session.target.is_protected {
-        let planned = send(session, &create, of, json!({ "dry_run": true }))?;
+        let planned = send(session, &create, of, super::dry_run(false))?;
         crate::act::agree(session, &planned, consent)?;
     }
     session.around.world.catch_interrupts();

@@ -80,8 +80,8 @@ fn deploy_file(
     };
     // A mistake in a later definition must not leave half of the file deployed.
     for later in &changes[1..] {
-        let beside = json!({ "force": flags.deploying.force, "dry_run": true });
-        send::<Planned>(session, later, &common.of, beside).map_err(|failure| {
+        let options = super::dry_run(flags.deploying.force);
+        send::<Planned>(session, later, &common.of, options).map_err(|failure| {
             let name = session.shown(later.name());
             Failure::new(failure.code, format!("{name}: {}", failure.message))
         })?;

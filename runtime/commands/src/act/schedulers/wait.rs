@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_api::change::Done;
+use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::{
     AppDetail, Deployment, FailedDeployment, JobDetail, Rollout, Rows, Run,
 };
@@ -133,11 +134,11 @@ fn retry_time(failure: &Failure) -> u64 {
 }
 
 fn first_retry_time(failure: &Failure) -> u64 {
-    match failure.code {
+    match failure.cause {
         // The cluster has this scheduler, so another instance may take over.
-        code::FAILED if failure.message.contains(" does not answer: ") => OUTAGE_MAX,
+        Some(ErrorCode::SchedulerUnreachable) => OUTAGE_MAX,
         // The cluster may have no such scheduler at all.
-        code::MISSING if is_outage(failure) => QUIET,
+        Some(ErrorCode::NoScheduler) => QUIET,
         _ => 0,
     }
 }
@@ -147,11 +148,8 @@ fn is_outage(failure: &Failure) -> bool {
     match failure.code {
         code::NO_MASTER | code::FAILED => true,
         // Right after an election, the leader reports the scheduler as missing until it
-        // resubscribes. A missing app or job has the same exit code but must not be retried, so
-        // check the message.
-        code::MISSING => ["No scheduler of ", "There is no scheduler of "]
-            .iter()
-            .any(|start| failure.message.starts_with(start)),
+        // resubscribes. A missing app or job has the same exit code, but must not be retried.
+        code::MISSING => failure.cause == Some(ErrorCode::NoScheduler),
         _ => false,
     }
 }

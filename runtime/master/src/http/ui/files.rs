@@ -11,7 +11,7 @@ use http_body_util::Full;
 use serde::Deserialize;
 use std::time::Duration;
 use tepui_api::time::Moment;
-use tepui_api::{Entry, Part, Place, Text, encoded};
+use tepui_api::{Entry, FileError, Part, Place, Text, encoded};
 use tepui_process::access::Caller;
 use tepui_process::http::client;
 use tepui_process::http::file_query::READ_BYTES_MAX;
@@ -100,7 +100,7 @@ async fn ask(
     what: &str,
     path: &str,
     more: &str,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, FileError> {
     let _turn = REQUESTS
         .acquire()
         .await
@@ -116,10 +116,10 @@ async fn ask(
     let (status, body) = answer.unwrap_or_else(|_| Err(format!("{address} does not answer")))?;
     match status {
         StatusCode::OK => Ok(body.to_vec()),
-        StatusCode::NOT_FOUND => Err(String::from("There is no such file.")),
+        StatusCode::NOT_FOUND => Err(FileError::NotFound),
         status => {
             let text = String::from_utf8_lossy(&body);
-            Err(format!("The agent returned {status}: {}", text.trim()))
+            Err(format!("The agent returned {status}: {}", text.trim()).into())
         }
     }
 }
@@ -129,7 +129,7 @@ pub(crate) async fn list(
     mirror: &Mirror,
     caller: &Caller,
     place: &Place,
-) -> Result<Vec<Entry>, String> {
+) -> Result<Vec<Entry>, FileError> {
     let (address, path) = locate(mirror, place)?;
     let body = ask(&address, caller, "browse", &path, "").await?;
     let entries: Vec<Browsed> = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
@@ -148,11 +148,11 @@ pub(crate) async fn read(
     caller: &Caller,
     place: &Place,
     part: Part,
-) -> Result<Text, String> {
+) -> Result<Text, FileError> {
     let (address, path) = locate(mirror, place)?;
     let read = async |more: String| {
         let body = ask(&address, caller, "read", &path, &more).await?;
-        serde_json::from_slice::<Read>(&body).map_err(|error| error.to_string())
+        serde_json::from_slice::<Read>(&body).map_err(|error| FileError::Failed(error.to_string()))
     };
     let size = read(String::from("&offset=-1")).await?.offset;
     let (offset, length) = match part {

@@ -1,14 +1,15 @@
 //! The web UI below `/ui`, and the same data as JSON below `/tepui/v1`.
 //!
 //! Any master accepts requests. Followers forward them to the leader, so that a browser needs to
-//! reach only one address. Pages are rendered from a [`mirror`] of the leader's state. The package
-//! `tepui-ui` renders the responses, and this module performs its IO: [`acts`] change the
-//! cluster, [`files`] are read from agents, and [`stream`] notifies browsers of changes.
+//! reach only one address. Pages are rendered from a [`mirror`] of the leader's state. The packages
+//! `tepui-api` and `tepui-ui` build the responses, and this module performs their IO: [`acts`]
+//! change the cluster, [`files`] are read from agents, and [`stream`] notifies browsers of changes.
 
 pub mod absence;
 mod acts;
 pub mod audit;
 mod disks;
+pub mod errors;
 mod files;
 mod forward;
 mod login;
@@ -47,6 +48,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tepui_api::act::{Act, RoomAnswer};
+use tepui_api::error::{ErrorBody, ErrorCode};
 use tepui_api::faults::Severity;
 use tepui_api::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
 use tepui_api::model::Cluster;
@@ -458,7 +460,7 @@ async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
             true => format!("{}.", masters.absence()),
             false => String::from("Try again."),
         };
-        let error = serde_json::json!({ "error": "No master leads.", "next": next });
+        let error = ErrorBody::new(ErrorCode::NoLeader, "No master leads.").with_next(&next);
         return (StatusCode::SERVICE_UNAVAILABLE, axum::Json(error)).into_response();
     }
     match asked.answer(&cluster, None, None) {
@@ -471,7 +473,7 @@ async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
     }
 }
 
-/// Converts a response of `tepui-ui` to an axum response.
+/// Converts a response of `tepui-api` to an axum response.
 fn sent(response: tepui_api::Response) -> Response {
     let mut answer = Response::builder().status(response.status);
     for (name, value) in &response.headers {

@@ -4,7 +4,7 @@ use super::files;
 use super::mirror::Mirror;
 use std::time::Duration;
 use tepui_api::log::{Output, OutputQuery};
-use tepui_api::{Part, Text};
+use tepui_api::{FileError, Part, Text};
 use tepui_process::access::Caller;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -24,7 +24,10 @@ pub async fn read(mirror: &Mirror, caller: &Caller, queries: Vec<OutputQuery>) -
         let caller = caller.clone();
         reads.spawn(async move {
             let parts = timeout(TIMEOUT, newest(&mirror, &caller, &query)).await;
-            let parts = parts.unwrap_or_else(|_| Err(String::from("its agent does not answer")));
+            let parts = match parts {
+                Ok(parts) => parts.map_err(|why| why.to_string()),
+                Err(_) => Err(String::from("its agent does not answer")),
+            };
             (index, Output { query, parts })
         });
     }
@@ -37,7 +40,7 @@ async fn newest(
     mirror: &Mirror,
     caller: &Caller,
     query: &OutputQuery,
-) -> Result<Vec<Text>, String> {
+) -> Result<Vec<Text>, FileError> {
     let end = files::read(mirror, caller, &query.file, Part::End { length: 0 }).await?;
     let size = end.size;
     let mut offset = size.saturating_sub(query.bytes_max);

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use tepui_api::error::{ErrorBody, ErrorCode};
 use tepui_api::routes::Method;
 use tepui_api::terminal::{Input, Size, TerminalRequest};
 use tepui_core::ids::{FrameworkId, TaskId, UpdateId};
@@ -121,7 +122,8 @@ impl Drop for Registration {
 }
 
 fn refusal(status: StatusCode, text: &str) -> Response {
-    (status, axum::Json(json!({ "error": text }))).into_response()
+    let code = ErrorCode::of_message(status.as_u16(), "");
+    (status, axum::Json(ErrorBody::new(code, text))).into_response()
 }
 
 fn line(message: &Value) -> Bytes {

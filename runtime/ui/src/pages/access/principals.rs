@@ -1,18 +1,14 @@
 //! Lists, adds and deletes principals.
 
-use super::{
-    Deletion, Filtered, Servers, Stop, back_to, form_page, is_confirmed, problem, served,
-    submitted, tokens,
-};
-use crate::answer::{Answer, Context, Parameters, Refusal, html};
+use super::{Deletion, back_to, form_page, is_confirmed, problem, submitted, tokens};
 use crate::html as h;
-use crate::pages::Frame;
+use crate::pages::{Frame, html, page};
 use askama::Template;
+use tepui_api::routes::access::principals::{self, ALL, LIMITS, limits, verbs};
+use tepui_api::routes::access::{Filtered, Servers};
+use tepui_api::{Context, Parameters, Refusal, Response, Stop};
 use tepui_core::access::{Rights, Verb};
 use tepui_security::api::{self, Id, ListedPrincipal, NewToken, Purpose, SetPrincipal};
-
-/// The wildcard that matches every name.
-const ALL: &str = "%";
 
 /// The form's verbs, in the order of the guide.
 const VERBS: &[Verb] = &[
@@ -26,60 +22,6 @@ const VERBS: &[Verb] = &[
     Verb::Admin,
 ];
 const _: () = assert!(VERBS.len() == Verb::ALL.len());
-
-/// A list of names in a principal's permissions.
-struct Limit {
-    /// The name of the form's field, and of the command's flag.
-    name: &'static str,
-    label: &'static str,
-    example: &'static str,
-    list: fn(&mut Rights) -> &mut Vec<String>,
-}
-
-const LIMITS: [Limit; 7] = [
-    Limit {
-        name: "apps",
-        label: "Apps",
-        example: "/shop/%",
-        list: |rights| &mut rights.apps,
-    },
-    Limit {
-        name: "jobs",
-        label: "Jobs",
-        example: "backup-%",
-        list: |rights| &mut rights.jobs,
-    },
-    Limit {
-        name: "roles",
-        label: "Roles",
-        example: "eng, eng/%",
-        list: |rights| &mut rights.roles,
-    },
-    Limit {
-        name: "secrets",
-        label: "Secrets",
-        example: "shop/%",
-        list: |rights| &mut rights.secrets,
-    },
-    Limit {
-        name: "users",
-        label: "Users of tasks",
-        example: "www",
-        list: |rights| &mut rights.users,
-    },
-    Limit {
-        name: "host_paths",
-        label: "Host paths",
-        example: "/var/cache/ci:ro",
-        list: |rights| &mut rights.host_paths,
-    },
-    Limit {
-        name: "schedulers",
-        label: "Schedulers",
-        example: "service/shop",
-        list: |rights| &mut rights.schedulers,
-    },
-];
 
 #[derive(Template)]
 #[template(path = "access/principals.html")]
@@ -115,68 +57,34 @@ fn meaning(verb: impl h::Plain<Verb>) -> &'static str {
     }
 }
 
-fn verbs(rights: &Rights) -> String {
-    let mut names: Vec<&str> = rights.may.iter().map(|verb| verb.name()).collect();
-    if rights.acls.is_some() {
-        names.push("imported ACLs");
-    }
-    names.join(", ")
-}
-
-/// The lists that are not empty, each with its label.
-fn limits(rights: &Rights) -> Vec<(&'static str, String)> {
-    let mut rights = rights.clone();
-    let mut limits = Vec::new();
-    for limit in &LIMITS {
-        match (limit.list)(&mut rights).join(", ").as_str() {
-            "" => {}
-            ALL => limits.push((limit.label, String::from("all"))),
-            names => limits.push((limit.label, names.to_owned())),
-        }
-    }
-    if rights.privileged {
-        limits.push(("Privileged", String::from("yes")));
-    }
-    limits
-}
-
 fn below_list<'a>(context: &'a Context<'_>, title: String) -> Frame<'a> {
-    let frame = context.frame("access", title);
+    let frame = Frame::new(context, "access", title);
     frame.below("Principals", h::link::to(&["principals"]))
 }
 
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, |servers| {
-        let all: Vec<ListedPrincipal> = servers.get(api::PRINCIPALS)?;
-        let list = Filtered::new(context, all, |one| {
-            let start = format!("{} {}", one.name, verbs(&one.rights));
-            let limits = limits(&one.rights).into_iter();
-            limits.fold(start, |text, (_, names)| text + " " + &names)
-        });
-        Ok(context.show(&list, || ListPage {
-            frame: context.frame("access", "Principals"),
-            list: &list,
-        })?)
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
+    page(&ListPage {
+        list: &principals::list(context)?,
+        frame: Frame::new(context, "access", "Principals"),
     })
 }
 
-pub fn add(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, |servers| {
-        let form = submitted(context);
-        let problem = match &form {
-            None => String::new(),
-            Some(form) => match create(context, servers, form) {
-                Ok(answer) => return Ok(answer),
-                Err(stop) => problem(stop)?,
-            },
-        };
-        let page = Form {
-            frame: below_list(context, String::from("New principal")),
-            form: &form.unwrap_or_default(),
-            problem: &problem,
-        };
-        Ok(form_page(&problem, &page))
-    })
+pub fn add(context: &Context<'_>) -> Result<Response, Stop> {
+    let servers = &mut Servers::new(context);
+    let form = submitted(context);
+    let problem = match &form {
+        None => String::new(),
+        Some(form) => match create(context, servers, form) {
+            Ok(answer) => return Ok(answer),
+            Err(stop) => problem(stop)?,
+        },
+    };
+    let page = Form {
+        frame: below_list(context, String::from("New principal")),
+        form: &form.unwrap_or_default(),
+        problem: &problem,
+    };
+    Ok(form_page(&problem, &page))
 }
 
 /// Adds the principal, and shows its first token.
@@ -184,7 +92,7 @@ fn create(
     context: &Context<'_>,
     servers: &mut Servers<'_>,
     form: &Parameters,
-) -> Result<Answer, Stop> {
+) -> Result<Response, Stop> {
     let name = form.get("name").trim();
     let principal = SetPrincipal {
         name: name.to_owned(),
@@ -249,34 +157,33 @@ fn rights_in(form: &Parameters) -> Result<Rights, Refusal> {
     Ok(rights)
 }
 
-pub fn delete(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn delete(context: &Context<'_>) -> Result<Response, Stop> {
     let name = context.parameters.get("name");
-    served(context, |servers| {
-        if is_confirmed(context, Some(name))? {
-            let id = name.to_owned();
-            servers.post(api::DELETE_PRINCIPAL, &Id { id })?;
-            return Ok(back_to("principals"));
-        }
-        let all: Vec<ListedPrincipal> = servers.get(api::PRINCIPALS)?;
-        if !all.iter().any(|one| one.name == name) {
-            let text = format!("There is no principal {name}.");
-            return Err(Refusal::NotFound(text, String::new()).into());
-        }
-        let mut effects = vec![
-            String::from("Its tokens and its sessions in the web UI stop working."),
-            String::from("Its tasks keep running."),
-        ];
-        if context.request.caller.name.as_deref() == Some(name) {
-            effects.push(String::from("This is you, so you will be logged out."));
-        }
-        let page = Deletion {
-            frame: below_list(context, format!("Delete the principal {name}?")),
-            effects,
-            typed: Some(name),
-            list: h::link::to(&["principals"]),
-        };
-        Ok(html(200, &page).into())
-    })
+    let servers = &mut Servers::new(context);
+    if is_confirmed(context, Some(name))? {
+        let id = name.to_owned();
+        servers.post(api::DELETE_PRINCIPAL, &Id { id })?;
+        return Ok(back_to("principals"));
+    }
+    let all: Vec<ListedPrincipal> = servers.get(api::PRINCIPALS)?;
+    if !all.iter().any(|one| one.name == name) {
+        let text = format!("There is no principal {name}.");
+        return Err(Refusal::NotFound(text, String::new()).into());
+    }
+    let mut effects = vec![
+        String::from("Its tokens and its sessions in the web UI stop working."),
+        String::from("Its tasks keep running."),
+    ];
+    if context.request.caller.name.as_deref() == Some(name) {
+        effects.push(String::from("This is you, so you will be logged out."));
+    }
+    let page = Deletion {
+        frame: below_list(context, format!("Delete the principal {name}?")),
+        effects,
+        typed: Some(name),
+        list: h::link::to(&["principals"]),
+    };
+    Ok(html(200, &page))
 }
 
 #[test]

@@ -1,53 +1,21 @@
 //! Lists, sets and deletes secrets. No response contains a value.
 
-use super::users::{User, Users};
-use super::{
-    Deletion, Filtered, Servers, Stop, back_to, form_page, is_confirmed, problem, served, submitted,
-};
-use crate::answer::{Answer, Context, Refusal, html};
+use super::{Deletion, back_to, form_page, is_confirmed, problem, submitted};
 use crate::html as h;
-use crate::pages::Frame;
-use tepui_api::rights::{Object, Verb};
-use tepui_api::time::Moment;
+use crate::pages::{Frame, html, page};
 use askama::Template;
-use serde::Serialize;
-use std::collections::BTreeMap;
+use tepui_api::routes::access::secrets::{self, SecretRow, USERS_MAX, name};
+use tepui_api::routes::access::users::{User, Users};
+use tepui_api::routes::access::{Filtered, Servers};
+use tepui_api::{Context, Refusal, Response, Stop};
 use tepui_security::secrets::{self as api, Delete, List, Set, Value};
 use tepui_services::ACME_SECRET_PREFIX;
-
-/// The maximum number of users that a page names for one secret.
-const USERS_MAX: usize = 10;
-
-#[derive(Serialize)]
-struct Row {
-    name: String,
-    /// When the value was set. `None` if apps or jobs refer to a secret that does not exist.
-    changed_at: Option<Moment>,
-    /// The first [`USERS_MAX`] users.
-    used_by: Vec<User>,
-    more_users: usize,
-    #[serde(skip)]
-    may_change: bool,
-}
-
-impl Row {
-    fn is_automatic(&self) -> bool {
-        self.name.starts_with(ACME_SECRET_PREFIX)
-    }
-}
-
-#[derive(Serialize)]
-struct View {
-    #[serde(flatten)]
-    list: Filtered<Row>,
-    warning: String,
-}
 
 #[derive(Template)]
 #[template(path = "access/secrets.html")]
 struct ListPage<'a> {
     frame: Frame<'a>,
-    list: &'a Filtered<Row>,
+    list: &'a Filtered<SecretRow>,
     warning: &'a str,
 }
 
@@ -60,82 +28,45 @@ struct Form<'a> {
     problem: &'a str,
 }
 
-/// The secret that the request names, as it is stored: without a leading `/`.
-pub fn name<'c>(context: &'c Context<'_>) -> &'c str {
-    let name = context.parameters.get("name").trim();
-    name.strip_prefix('/').unwrap_or(name)
-}
-
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, |servers| {
-        let stored: List = servers.get(api::LIST)?;
-        let mut users = Users::read(context, servers)?;
-        let mut changed_at = BTreeMap::new();
-        for name in users.by_secret.keys() {
-            // The list omits the secrets that the caller may not view, so those are not missing.
-            if context.may(Verb::ViewSecrets, &Object::Secret(name.clone())) {
-                changed_at.insert(name.clone(), None);
-            }
-        }
-        for one in stored.secrets {
-            changed_at.insert(one.name, Some(Moment(one.changed.0.unsigned_abs())));
-        }
-        let rows = changed_at.into_iter().map(|(name, changed_at)| Row {
-            used_by: users.by_secret.remove(&name).unwrap_or_default(),
-            more_users: 0,
-            may_change: context.may(Verb::UpdateSecrets, &Object::Secret(name.clone())),
-            name,
-            changed_at,
-        });
-        let mut list = Filtered::new(context, rows.collect(), |row: &Row| {
-            let users = row.used_by.iter();
-            users.fold(row.name.clone(), |text, user| text + " " + &user.name)
-        });
-        for row in &mut list.items {
-            row.more_users = row.used_by.len().saturating_sub(USERS_MAX);
-            row.used_by.truncate(USERS_MAX);
-        }
-        let warning = users.warning();
-        let view = View { list, warning };
-        Ok(context.show(&view, || ListPage {
-            frame: context.frame("secrets", "Secrets"),
-            list: &view.list,
-            warning: &view.warning,
-        })?)
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
+    let view = secrets::list(context)?;
+    page(&ListPage {
+        frame: Frame::new(context, "secrets", "Secrets"),
+        list: &view.list,
+        warning: &view.warning,
     })
 }
 
-pub fn set(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn set(context: &Context<'_>) -> Result<Response, Stop> {
     let name = name(context);
-    served(context, |servers| {
-        let form = submitted(context);
-        let is_new = match &form {
-            Some(form) => form.get("new") == "yes",
-            None => name.is_empty(),
-        };
-        let problem = match form {
-            None => String::new(),
-            Some(form) => match store(servers, name, form.get("value"), is_new) {
-                Ok(()) => return Ok(back_to("secrets")),
-                Err(stop) => problem(stop)?,
-            },
-        };
-        let title = match is_new {
-            true => String::from("New secret"),
-            false => format!("Set the secret {name}"),
-        };
-        let page = Form {
-            frame: below_list(context, title),
-            name,
-            is_new,
-            problem: &problem,
-        };
-        Ok(form_page(&problem, &page))
-    })
+    let servers = &mut Servers::new(context);
+    let form = submitted(context);
+    let is_new = match &form {
+        Some(form) => form.get("new") == "yes",
+        None => name.is_empty(),
+    };
+    let problem = match form {
+        None => String::new(),
+        Some(form) => match store(servers, name, form.get("value"), is_new) {
+            Ok(()) => return Ok(back_to("secrets")),
+            Err(stop) => problem(stop)?,
+        },
+    };
+    let title = match is_new {
+        true => String::from("New secret"),
+        false => format!("Set the secret {name}"),
+    };
+    let page = Form {
+        frame: below_list(context, title),
+        name,
+        is_new,
+        problem: &problem,
+    };
+    Ok(form_page(&problem, &page))
 }
 
 fn below_list<'a>(context: &'a Context<'_>, title: String) -> Frame<'a> {
-    let frame = context.frame("secrets", title);
+    let frame = Frame::new(context, "secrets", title);
     frame.below("Secrets", h::link::to(&["secrets"]))
 }
 
@@ -169,28 +100,27 @@ fn value_of(typed: &str) -> String {
     }
 }
 
-pub fn delete(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn delete(context: &Context<'_>) -> Result<Response, Stop> {
     let name = name(context);
-    served(context, |servers| {
-        if is_confirmed(context, Some(name))? {
-            let name = name.to_owned();
-            servers.post(api::DELETE, &Delete { name })?;
-            return Ok(back_to("secrets"));
-        }
-        let stored: List = servers.get(api::LIST)?;
-        if !stored.secrets.iter().any(|one| one.name == name) {
-            let text = format!("There is no secret {name}.");
-            return Err(Refusal::NotFound(text, String::new()).into());
-        }
-        let users = Users::read(context, servers)?;
-        let page = Deletion {
-            frame: below_list(context, format!("Delete the secret {name}?")),
-            effects: effects_of_deletion(name, &users),
-            typed: Some(name),
-            list: h::link::to(&["secrets"]),
-        };
-        Ok(html(200, &page).into())
-    })
+    let servers = &mut Servers::new(context);
+    if is_confirmed(context, Some(name))? {
+        let name = name.to_owned();
+        servers.post(api::DELETE, &Delete { name })?;
+        return Ok(back_to("secrets"));
+    }
+    let stored: List = servers.get(api::LIST)?;
+    if !stored.secrets.iter().any(|one| one.name == name) {
+        let text = format!("There is no secret {name}.");
+        return Err(Refusal::NotFound(text, String::new()).into());
+    }
+    let users = Users::read(context, servers)?;
+    let page = Deletion {
+        frame: below_list(context, format!("Delete the secret {name}?")),
+        effects: effects_of_deletion(name, &users),
+        typed: Some(name),
+        list: h::link::to(&["secrets"]),
+    };
+    Ok(html(200, &page))
 }
 
 fn effects_of_deletion(name: &str, users: &Users) -> Vec<String> {

@@ -1,15 +1,14 @@
 //! Lists, creates and deletes tokens.
 
-use super::{
-    Deletion, Filtered, Servers, Stop, back_to, form_page, is_confirmed, problem, served, submitted,
-};
-use crate::answer::{Answer, Context, Parameters, Refusal, html};
+use super::{Deletion, back_to, form_page, is_confirmed, problem, submitted};
 use crate::html as h;
-use crate::pages::Frame;
+use crate::pages::{Frame, html, page};
+use askama::Template;
+use tepui_api::routes::access::tokens::{self, purpose};
+use tepui_api::routes::access::{Filtered, Servers};
 use tepui_api::text::command;
 use tepui_api::time::{Moment, parse_span};
-use askama::Template;
-use std::cmp::Reverse;
+use tepui_api::{Context, Parameters, Refusal, Response, Stop};
 use tepui_security::api::{self, Id, Issued, ListedPrincipal, ListedToken, NewToken, Purpose};
 
 #[derive(Template)]
@@ -55,60 +54,42 @@ fn has_expired(token: &ListedToken, now: impl h::Plain<Moment>) -> bool {
     token.expires.is_some_and(|end| moment(end) <= now)
 }
 
-fn purpose(token: &ListedToken) -> String {
-    let name = token.principal.as_deref().unwrap_or_default();
-    match token.purpose {
-        Purpose::Agent => String::from("joining agents"),
-        Purpose::Master => String::from("joining masters"),
-        Purpose::Principal => name.to_owned(),
-        Purpose::Login => format!("a login link of {name}"),
-    }
-}
-
 fn below_list<'a>(context: &'a Context<'_>, title: String) -> Frame<'a> {
-    let frame = context.frame("access", title);
+    let frame = Frame::new(context, "access", title);
     frame.below("Tokens", h::link::to(&["tokens"]))
 }
 
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, |servers| {
-        let mut all: Vec<ListedToken> = servers.get(api::TOKENS)?;
-        all.sort_by_key(|token| Reverse(token.created));
-        let list = Filtered::new(context, all, |token| {
-            format!("{} {} {}", token.id, purpose(token), token.note)
-        });
-        Ok(context.show(&list, || ListPage {
-            frame: context.frame("access", "Tokens"),
-            list: &list,
-        })?)
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
+    page(&ListPage {
+        list: &tokens::list(context)?,
+        frame: Frame::new(context, "access", "Tokens"),
     })
 }
 
-pub fn add(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, |servers| {
-        let problem = match submitted(context).map(|form| request_in(&form)) {
-            None => String::new(),
-            Some(Err(refusal)) => problem(refusal.into())?,
-            Some(Ok(request)) => match create(context, servers, &request) {
-                Ok(answer) => return Ok(answer),
-                Err(stop) => problem(stop)?,
-            },
-        };
-        let principals: Vec<ListedPrincipal> = servers.get(api::PRINCIPALS)?;
-        let mut choices = Vec::new();
-        for ListedPrincipal { name, .. } in principals {
-            choices.push((format!("principal:{name}"), format!("The principal {name}")));
-        }
-        choices.push(("agent".into(), "Joining agents".into()));
-        choices.push(("master".into(), "Joining a master".into()));
-        let page = Form {
-            frame: below_list(context, String::from("New token")),
-            choices,
-            form: &context.parameters,
-            problem: &problem,
-        };
-        Ok(form_page(&problem, &page))
-    })
+pub fn add(context: &Context<'_>) -> Result<Response, Stop> {
+    let servers = &mut Servers::new(context);
+    let problem = match submitted(context).map(|form| request_in(&form)) {
+        None => String::new(),
+        Some(Err(refusal)) => problem(refusal.into())?,
+        Some(Ok(request)) => match create(context, servers, &request) {
+            Ok(answer) => return Ok(answer),
+            Err(stop) => problem(stop)?,
+        },
+    };
+    let principals: Vec<ListedPrincipal> = servers.get(api::PRINCIPALS)?;
+    let mut choices = Vec::new();
+    for ListedPrincipal { name, .. } in principals {
+        choices.push((format!("principal:{name}"), format!("The principal {name}")));
+    }
+    choices.push(("agent".into(), "Joining agents".into()));
+    choices.push(("master".into(), "Joining a master".into()));
+    let page = Form {
+        frame: below_list(context, String::from("New token")),
+        choices,
+        form: &context.parameters,
+        problem: &problem,
+    };
+    Ok(form_page(&problem, &page))
 }
 
 fn request_in(form: &Parameters) -> Result<NewToken, Refusal> {
@@ -158,7 +139,7 @@ pub(super) fn create(
     context: &Context<'_>,
     servers: &mut Servers<'_>,
     request: &NewToken,
-) -> Result<Answer, Stop> {
+) -> Result<Response, Stop> {
     let issued: Issued = servers.post(api::TOKENS, request)?.parse()?;
     let (title, secret, next) = match &request.principal {
         Some(name) => (
@@ -183,32 +164,31 @@ pub(super) fn create(
     response
         .headers
         .retain(|(name, _)| *name != "cache-control");
-    Ok(response.with("cache-control", "no-store").into())
+    Ok(response.with("cache-control", "no-store"))
 }
 
-pub fn delete(context: &Context<'_>) -> Result<Answer, Refusal> {
+pub fn delete(context: &Context<'_>) -> Result<Response, Stop> {
     let id = context.parameters.get("id");
-    served(context, |servers| {
-        if is_confirmed(context, None)? {
-            let id = id.to_owned();
-            servers.post(api::DELETE_TOKEN, &Id { id })?;
-            return Ok(back_to("tokens"));
-        }
-        let all: Vec<ListedToken> = servers.get(api::TOKENS)?;
-        let Some(token) = all.iter().find(|token| token.id == id) else {
-            let text = String::from("There is no such token.");
-            return Err(Refusal::NotFound(text, String::new()).into());
-        };
-        let effect = match token.purpose {
-            Purpose::Agent | Purpose::Master => "Hosts that have joined with it are not affected.",
-            _ => "It stops working, and so do the web UI sessions that were created with it.",
-        };
-        let page = Deletion {
-            frame: below_list(context, format!("Delete the token {id}?")),
-            effects: vec![format!("It is for {}.", purpose(token)), effect.to_owned()],
-            typed: None,
-            list: h::link::to(&["tokens"]),
-        };
-        Ok(html(200, &page).into())
-    })
+    let servers = &mut Servers::new(context);
+    if is_confirmed(context, None)? {
+        let id = id.to_owned();
+        servers.post(api::DELETE_TOKEN, &Id { id })?;
+        return Ok(back_to("tokens"));
+    }
+    let all: Vec<ListedToken> = servers.get(api::TOKENS)?;
+    let Some(token) = all.iter().find(|token| token.id == id) else {
+        let text = String::from("There is no such token.");
+        return Err(Refusal::NotFound(text, String::new()).into());
+    };
+    let effect = match token.purpose {
+        Purpose::Agent | Purpose::Master => "Hosts that have joined with it are not affected.",
+        _ => "It stops working, and so do the web UI sessions that were created with it.",
+    };
+    let page = Deletion {
+        frame: below_list(context, format!("Delete the token {id}?")),
+        effects: vec![format!("It is for {}.", purpose(token)), effect.to_owned()],
+        typed: None,
+        list: h::link::to(&["tokens"]),
+    };
+    Ok(html(200, &page))
 }

@@ -1,20 +1,21 @@
 //! The web UI's pages for the list of apps, for the details of one app, and for deployments.
 
-use super::{Links, bounded, selected, sentence, served, when};
-use crate::answer::{Answer, Context, Refusal};
+use super::{Links, bounded, sentence, when};
 use crate::graphs::{Graphs, Period};
 use crate::html as h;
-use tepui_api::log::instance_name;
-use tepui_api::model::{Task, TaskState};
-use crate::pages::{Button, Frame};
-use tepui_api::rights::{Object, Verb};
-use tepui_api::schedulers::volumes::{Removal, Volumes, apps_with_alerts, persistent};
-use tepui_api::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted, routing};
-use tepui_api::schedulers::{Connection, FailedDeployment, Failure, Instance, Stop, short_version};
-use tepui_api::text::{ended, shortened};
+use crate::pages::{Button, Frame, page};
 use askama::Template;
 use askama::filters::Safe;
 use std::collections::BTreeSet;
+use tepui_api::log::instance_name;
+use tepui_api::model::{Task, TaskState};
+use tepui_api::rights::{Object, Verb};
+use tepui_api::routes::apps;
+use tepui_api::schedulers::volumes::{Removal, Volumes};
+use tepui_api::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
+use tepui_api::schedulers::{Connection, FailedDeployment, Failure, Instance, short_version};
+use tepui_api::text::{ended, shortened};
+use tepui_api::{Context, Response, Stop};
 use tepui_usage_history::{AppUsage, Range};
 
 /// The maximum number of groups that the list offers as filters.
@@ -247,47 +248,39 @@ impl Page<'_> {
     }
 }
 
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, Api::Marathon, selected(context), |to| {
-        let wanted = Wanted::of(&context.parameters);
-        if context.is_json && context.parameters.get("definitions") == "true" {
-            let rows = schedulers::definitions(to, Api::Marathon, &wanted)?;
-            return Ok(crate::answer::json(200, &rows).into());
-        }
-        let mut list = apps_with_alerts(to, &wanted)?;
-        if context.parameters.get("balancers") == "true" {
-            list.balancers = routing::count_balancers(to)?;
-        }
-        let view = &list.rows;
-        let removals = match context.is_json || !wanted.status.is_empty() || wanted.offset > 0 {
-            true => Vec::new(),
-            false => Volumes::read(to)?.removals(wanted.name),
-        };
-        let links = Links::new(context, &view.scheduler);
-        let buttons = vec![
-            links.button(
-                "Deployments",
-                Verb::ViewApps,
-                &Object::All,
-                &["deployments"],
-                &[],
-            ),
-            links.button(
-                "New app…",
-                Verb::UpdateApps,
-                &Object::All,
-                &["define", "app"],
-                &[],
-            ),
-        ];
-        Ok(context.show(&list, || ListPage {
-            frame: context.frame("apps", "Apps"),
-            links,
-            view,
-            wanted,
-            removals,
-            buttons,
-        })?)
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
+    let to = &mut Connection::selected(context, Api::Marathon)?;
+    let wanted = Wanted::of(&context.parameters);
+    let list = apps::rows(context, to)?;
+    let view = &list.rows;
+    let removals = match !wanted.status.is_empty() || wanted.offset > 0 {
+        true => Vec::new(),
+        false => Volumes::read(to)?.removals(wanted.name),
+    };
+    let links = Links::new(context, &view.scheduler);
+    let buttons = vec![
+        links.button(
+            "Deployments",
+            Verb::ViewApps,
+            &Object::All,
+            &["deployments"],
+            &[],
+        ),
+        links.button(
+            "New app…",
+            Verb::UpdateApps,
+            &Object::All,
+            &["define", "app"],
+            &[],
+        ),
+    ];
+    page(&ListPage {
+        frame: Frame::new(context, "apps", "Apps"),
+        links,
+        view,
+        wanted,
+        removals,
+        buttons,
     })
 }
 
@@ -304,9 +297,9 @@ fn app_with_usage(
     let app = schedulers::app(to, id);
     let usage = schedulers::usage::usage(to, id, range);
     match (app, usage) {
-        (Err(Stop::Needs(mut first)), Err(Stop::Needs(second))) => {
+        (Err(Stop::Calls(mut first)), Err(Stop::Calls(second))) => {
             first.calls.extend(second.calls);
-            Err(Stop::Needs(first))
+            Err(Stop::Calls(first))
         }
         // The rest of the page is useful without the graphs.
         (app, Err(Stop::Refused(_))) => Ok((app?, None)),
@@ -314,67 +307,52 @@ fn app_with_usage(
     }
 }
 
-pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, Api::Marathon, selected(context), |to| {
-        if context.is_json && context.parameters.get("notices") == "true" {
-            let notices = schedulers::notices(to, context.name(0))?;
-            return Ok(crate::answer::json(200, &notices).into());
-        }
-        let period = period(context);
-        let (mut view, usage) = match context.is_json {
-            true => (schedulers::app(to, context.name(0))?, None),
-            false => app_with_usage(to, context.name(0), period.map(|period| period.range))?,
-        };
-        if !context.is_json || context.parameters.get("changes") == "true" {
-            schedulers::describe_versions(to, &mut view)?;
-            routing::add_urls(to, &mut view)?;
-            if !persistent(&view.definition).is_empty() {
-                view.volumes = Volumes::read(to)?.of_app(&view.app.id);
-            }
-        }
-        let links = Links::new(context, &view.scheduler);
-        let id = view.app.id.as_str();
-        let object = Object::App(view.app.id.clone());
-        let change = |label, act, instances| {
-            let parameters = [("do", act), ("app", id), ("instances", instances)];
-            links.button(label, Verb::UpdateApps, &object, &["change"], &parameters)
-        };
-        let own = [("app", id)];
-        let mut buttons = vec![
-            links.button("Log", Verb::AccessSandboxes, &object, &["log"], &own),
-            links.button("Edit…", Verb::UpdateApps, &object, &["define", "app"], &own),
-        ];
-        if view.app.progress.status == "delayed" {
-            buttons.push(change("Retry now…", "reset-delay", ""));
-        }
-        if view.app.instances > 0 || view.app.word() == "sleeping" {
-            buttons.push(change("Restart…", "restart", ""));
-            buttons.push(change("Suspend…", "scale", "0"));
-        }
-        buttons.push(change("Destroy…", "destroy", ""));
-        let chosen = context.parameters.get("task");
-        Ok(context.show(&view, || Page {
-            graphs: usage
-                .as_ref()
-                .map(|usage| Graphs::new(usage, period, chosen)),
-            chosen,
-            frame: links.below(Api::Marathon, id),
-            links,
-            view: &view,
-            buttons,
-            may_change: context.may(Verb::UpdateApps, &object),
-        })?)
+pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
+    let to = &mut Connection::selected(context, Api::Marathon)?;
+    let period = period(context);
+    let range = period.map(|period| period.range);
+    let (mut view, usage) = app_with_usage(to, context.name(0), range)?;
+    apps::complete(to, &mut view)?;
+    let links = Links::new(context, &view.scheduler);
+    let id = view.app.id.as_str();
+    let object = Object::App(view.app.id.clone());
+    let change = |label, act, instances| {
+        let parameters = [("do", act), ("app", id), ("instances", instances)];
+        links.button(label, Verb::UpdateApps, &object, &["change"], &parameters)
+    };
+    let own = [("app", id)];
+    let mut buttons = vec![
+        links.button("Log", Verb::AccessSandboxes, &object, &["log"], &own),
+        links.button("Edit…", Verb::UpdateApps, &object, &["define", "app"], &own),
+    ];
+    if view.app.progress.status == "delayed" {
+        buttons.push(change("Retry now…", "reset-delay", ""));
+    }
+    if view.app.instances > 0 || view.app.word() == "sleeping" {
+        buttons.push(change("Restart…", "restart", ""));
+        buttons.push(change("Suspend…", "scale", "0"));
+    }
+    buttons.push(change("Destroy…", "destroy", ""));
+    let chosen = context.parameters.get("task");
+    page(&Page {
+        graphs: usage
+            .as_ref()
+            .map(|usage| Graphs::new(usage, period, chosen)),
+        chosen,
+        frame: links.below(Api::Marathon, id),
+        links,
+        view: &view,
+        buttons,
+        may_change: context.may(Verb::UpdateApps, &object),
     })
 }
 
-pub fn deployments(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, Api::Marathon, selected(context), |to| {
-        let view = schedulers::deployments(to, context.parameters.get("id"))?;
-        let links = Links::new(context, &view.scheduler);
-        Ok(context.show(&view, || DeploymentsPage {
-            frame: links.below(Api::Marathon, "Deployments"),
-            links,
-            view: &view,
-        })?)
+pub fn deployments(context: &Context<'_>) -> Result<Response, Stop> {
+    let view = apps::deployments(context)?;
+    let links = Links::new(context, &view.scheduler);
+    page(&DeploymentsPage {
+        frame: links.below(Api::Marathon, "Deployments"),
+        links,
+        view: &view,
     })
 }

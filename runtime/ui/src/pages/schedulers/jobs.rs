@@ -1,14 +1,15 @@
 //! The job pages: the list, one job's details, the calendar and the dependency graph.
 
-use super::{Links, clock, pretty, selected, sentence, served, when};
-use crate::answer::{Answer, Context, Refusal};
+use super::{Links, clock, pretty, sentence, when};
 use crate::html as h;
-use crate::pages::{Button, Frame};
-use tepui_api::rights::{Object, Verb};
-use tepui_api::schedulers::{self, Api, Calendar, Graph, Job, JobDetail, Rows, SLOTS, Wanted};
-use tepui_api::time::{DAY, HOUR, MINUTE, Moment};
+use crate::pages::{Button, Frame, page};
 use askama::Template;
 use askama::filters::Safe;
+use tepui_api::rights::{Object, Verb};
+use tepui_api::routes::jobs;
+use tepui_api::schedulers::{Api, Calendar, Graph, Job, JobDetail, Rows, SLOTS, Wanted};
+use tepui_api::time::Moment;
+use tepui_api::{Context, Response, Stop};
 
 /// The size of a job's box in the graph, and the distance from one box to the next, in pixels.
 const BOX: [usize; 2] = [184, 44];
@@ -153,106 +154,87 @@ fn fitted(name: &str) -> String {
     }
 }
 
-pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, Api::Chronos, selected(context), |to| {
-        let wanted = Wanted::of(&context.parameters);
-        if context.is_json && context.parameters.get("definitions") == "true" {
-            let rows = schedulers::definitions(to, Api::Chronos, &wanted)?;
-            return Ok(crate::answer::json(200, &rows).into());
-        }
-        let view = schedulers::jobs(to, &wanted)?;
-        let links = Links::new(context, &view.scheduler);
-        let button = |label, verb, path| links.button(label, verb, &Object::All, path, &[]);
-        let buttons = vec![
-            button("Calendar", Verb::ViewJobs, &["calendar"][..]),
-            button("Graph", Verb::ViewJobs, &["graph"]),
-            button("New job…", Verb::UpdateJobs, &["define", "job"]),
-        ];
-        Ok(context.show(&view, || ListPage {
-            frame: context.frame("jobs", "Jobs"),
-            links,
-            view: &view,
-            wanted,
-            buttons,
-        })?)
+pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
+    let wanted = Wanted::of(&context.parameters);
+    let view = jobs::rows(context)?;
+    let links = Links::new(context, &view.scheduler);
+    let button = |label, verb, path| links.button(label, verb, &Object::All, path, &[]);
+    let buttons = vec![
+        button("Calendar", Verb::ViewJobs, &["calendar"][..]),
+        button("Graph", Verb::ViewJobs, &["graph"]),
+        button("New job…", Verb::UpdateJobs, &["define", "job"]),
+    ];
+    page(&ListPage {
+        frame: Frame::new(context, "jobs", "Jobs"),
+        links,
+        view: &view,
+        wanted,
+        buttons,
     })
 }
 
-pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, Api::Chronos, selected(context), |to| {
-        let name = context.name(0);
-        let view = schedulers::job(to, name)?;
-        let links = Links::new(context, &view.scheduler);
-        let object = Object::Job(name.to_string());
-        let change = |label, verb, act| {
-            links.button(
-                label,
-                verb,
-                &object,
-                &["change"],
-                &[("do", act), ("job", name)],
-            )
-        };
-        let mut buttons = vec![
-            change("Run now…", Verb::RunJobs, "run-job"),
-            links.button(
-                "Edit…",
-                Verb::UpdateJobs,
-                &object,
-                &["define", "job"],
-                &[("job", name)],
-            ),
-            match view.row.disabled {
-                true => change("Enable…", Verb::UpdateJobs, "enable"),
-                false => change("Disable…", Verb::UpdateJobs, "disable"),
-            },
-        ];
-        if !view.runs.is_empty() {
-            buttons.push(change("Kill runs…", Verb::RunJobs, "abort"));
-        }
-        buttons.push(change("Delete…", Verb::UpdateJobs, "delete-job"));
-        Ok(context.show(&view, || Page {
-            frame: links.below(Api::Chronos, name),
-            links,
-            view: &view,
-            buttons,
-        })?)
-    })
-}
-
-pub fn calendar(context: &Context<'_>) -> Result<Answer, Refusal> {
-    // Put the current time in the second column, so that the latest results are visible.
-    let (span, length, column) = match context.parameters.get("span") {
-        "week" => ("week", 7 * DAY, DAY),
-        "hour" => ("hour", HOUR, 10 * MINUTE),
-        _ => ("", DAY, 4 * HOUR),
+pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
+    let name = context.name(0);
+    let view = jobs::one(context)?;
+    let links = Links::new(context, &view.scheduler);
+    let object = Object::Job(name.to_string());
+    let change = |label, verb, act| {
+        links.button(
+            label,
+            verb,
+            &object,
+            &["change"],
+            &[("do", act), ("job", name)],
+        )
     };
-    let from = match context.parameters.get("from") {
-        "" => Moment((context.request.now.0 / column).saturating_sub(1) * column),
-        text => Moment::parse(text).ok_or_else(|| {
-            Refusal::Invalid(format!("{text} is not a time, such as 2026-12-17T12:00Z."))
-        })?,
-    };
-    served(context, Api::Chronos, selected(context), |to| {
-        let view = schedulers::calendar(to, from, Moment(from.0 + length))?;
-        let links = Links::new(context, &view.scheduler);
-        Ok(context.show(&view, || CalendarPage {
-            frame: links.below(Api::Chronos, "Calendar"),
-            links,
-            view: &view,
-            span,
-        })?)
+    let mut buttons = vec![
+        change("Run now…", Verb::RunJobs, "run-job"),
+        links.button(
+            "Edit…",
+            Verb::UpdateJobs,
+            &object,
+            &["define", "job"],
+            &[("job", name)],
+        ),
+        match view.row.disabled {
+            true => change("Enable…", Verb::UpdateJobs, "enable"),
+            false => change("Disable…", Verb::UpdateJobs, "disable"),
+        },
+    ];
+    if !view.runs.is_empty() {
+        buttons.push(change("Kill runs…", Verb::RunJobs, "abort"));
+    }
+    buttons.push(change("Delete…", Verb::UpdateJobs, "delete-job"));
+    page(&Page {
+        frame: links.below(Api::Chronos, name),
+        links,
+        view: &view,
+        buttons,
     })
 }
 
-pub fn graph(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, Api::Chronos, selected(context), |to| {
-        let view = schedulers::graph(to, context.parameters.get("job"))?;
-        let links = Links::new(context, &view.scheduler);
-        Ok(context.show(&view, || GraphPage {
-            frame: links.below(Api::Chronos, "Job dependencies"),
-            links,
-            view: &view,
-        })?)
+pub fn calendar(context: &Context<'_>) -> Result<Response, Stop> {
+    let span = match context.parameters.get("span") {
+        "week" => "week",
+        "hour" => "hour",
+        _ => "",
+    };
+    let view = jobs::calendar(context)?;
+    let links = Links::new(context, &view.scheduler);
+    page(&CalendarPage {
+        frame: links.below(Api::Chronos, "Calendar"),
+        links,
+        view: &view,
+        span,
+    })
+}
+
+pub fn graph(context: &Context<'_>) -> Result<Response, Stop> {
+    let view = jobs::graph(context)?;
+    let links = Links::new(context, &view.scheduler);
+    page(&GraphPage {
+        frame: links.below(Api::Chronos, "Job dependencies"),
+        links,
+        view: &view,
     })
 }

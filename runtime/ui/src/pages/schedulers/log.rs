@@ -1,17 +1,15 @@
 //! The page of an app's log. It sends nothing to the scheduler, so it works while that is down.
 
-use super::{Links, absent, selected};
-use crate::answer::{Answer, Context, Given, Need, Refusal, SandboxSearch};
+use super::Links;
 use crate::html as h;
-use tepui_api::log::{Cursor, Line, Log, Reader, Tasks, instance_name};
-use tepui_api::model::Task;
-use crate::pages::Frame;
-use crate::pages::sandboxes::ID_BYTES_MAX;
-use crate::pages::tasks::unknown;
-use tepui_api::rights::{Object, Verb};
-use tepui_api::schedulers::{Api, Connection, absolute};
-use tepui_api::time::Moment;
+use crate::pages::{Frame, page};
 use askama::Template;
+use tepui_api::log::{Line, Log, instance_name};
+use tepui_api::model::Task;
+use tepui_api::routes::apps;
+use tepui_api::schedulers::Api;
+use tepui_api::time::Moment;
+use tepui_api::{Context, Response, Stop};
 
 #[derive(Template)]
 #[template(path = "schedulers/log.html")]
@@ -49,80 +47,19 @@ fn clock(line: &Line) -> String {
     line.at.map(Moment::clock).unwrap_or_default()
 }
 
-fn object(task: &Task) -> Object {
-    Object::Task {
-        framework_id: task.framework_id.to_string(),
-        task_id: task.id.to_string(),
-    }
-}
-
-/// Shows the output of the tasks of the app `app`, or only that of `task`. `q` searches, and
-/// `after` continues a previous response.
-pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let parameters = &context.parameters;
-    if parameters.get("app").is_empty() {
-        let text = "The parameter app is missing. It names the app, as in app=/shop/web.";
-        return Err(Refusal::Invalid(text.to_string()));
-    }
-    let Some(connection) = Connection::open(context, Api::Marathon, selected(context)) else {
-        return absent(context, Api::Marathon, selected(context));
-    };
-    let cluster = context.cluster;
-    let app = absolute(parameters.get("app"));
-    let framework_id = &connection.scheduler().framework_id;
-    let chosen = parameters.get("task");
-    let Tasks {
-        shown: mut all,
-        mut omitted,
-    } = Tasks::of_app(cluster, framework_id, &app);
-    let mut read = all.clone();
-    if !chosen.is_empty() {
-        // A new leader has no record of the tasks that stopped before its election.
-        let is_lost = chosen.len() <= ID_BYTES_MAX && !cluster.has_sandbox(framework_id, chosen);
-        if is_lost && context.request.given.is_none() {
-            return Ok(Answer::Needs(Need::Sandboxes(SandboxSearch {
-                name: chosen.to_string(),
-                framework_id: Some(framework_id.clone()),
-            })));
-        }
-        let task = cluster.tasks().get(framework_id, chosen);
-        let task = task.ok_or_else(|| unknown(framework_id, chosen))?;
-        if all.iter().all(|other| other.id != task.id) {
-            all.push(task);
-        }
-        read = vec![task];
-        omitted = 0;
-    }
-    for task in &read {
-        if !context.may(Verb::AccessSandboxes, &object(task)) {
-            return Err(Refusal::Denied(Verb::AccessSandboxes, object(task)));
-        }
-    }
-    let search = parameters.get("q").trim();
-    let reader = Reader {
-        cluster,
-        tasks: &read,
-        cursor: Cursor::parse(parameters.get("after")),
-        search,
-        now: context.request.now,
-    };
-    let Some(Given::Outputs(outputs)) = context.request.given else {
-        return Ok(Answer::Needs(Need::Outputs(reader.queries())));
-    };
-    let log = Log {
-        tasks_omitted: omitted,
-        ..reader.log(outputs)
-    };
-    let links = Links::new(context, connection.scheduler());
-    context.show(&log, || Page {
-        frame: links
-            .below(Api::Marathon, &format!("Log of {app}"))
-            .below(app.as_str(), links.app(&app)),
+/// Shows the output of an app's tasks.
+pub fn log(context: &Context<'_>) -> Result<Response, Stop> {
+    let view = apps::read_log(context)?;
+    let app = view.app.as_str();
+    let links = Links::new(context, &view.scheduler);
+    let frame = links.below(Api::Marathon, &format!("Log of {app}"));
+    page(&Page {
+        frame: frame.below(app, links.app(app)),
         links,
-        app: &app,
-        log: &log,
-        tasks: &all,
-        chosen,
-        search,
+        app,
+        log: &view.log,
+        tasks: &view.tasks,
+        chosen: context.parameters.get("task"),
+        search: context.parameters.get("q").trim(),
     })
 }

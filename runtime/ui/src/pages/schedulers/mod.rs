@@ -7,15 +7,16 @@ pub mod jobs;
 pub mod log;
 pub mod queue;
 
-use super::{Button, Frame};
-use crate::answer::{Answer, Context, Need, Refusal, html};
+use super::{Button, Frame, html};
 use crate::html as h;
-use tepui_api::query::start;
-use tepui_api::rights::{Object, Verb};
-use tepui_api::schedulers::{Api, Connection, Scheduler, Stop, instant, with_query};
-use tepui_api::time::{HOUR, Moment};
 use askama::Template;
 use askama::filters::Safe;
+use tepui_api::query::start;
+use tepui_api::rights::{Object, Verb};
+use tepui_api::routes::sandboxes::ID_BYTES_MAX;
+use tepui_api::schedulers::{Api, Scheduler, instant};
+use tepui_api::time::{HOUR, Moment};
+use tepui_api::{Context, Response};
 
 /// The maximum lengths, in bytes, of a scheduler's message and of a definition shown on a page.
 const SENTENCE_MAX: usize = 1000;
@@ -28,47 +29,10 @@ struct Absent<'a> {
     api: Api,
 }
 
-/// Runs a handler that needs a scheduler. If no scheduler is running, shows a page that explains
-/// how to start one.
-fn served<'a>(
-    context: &Context<'a>,
-    api: Api,
-    selector: &str,
-    answer: impl FnOnce(&mut Connection<'a>) -> Result<Answer, Stop>,
-) -> Result<Answer, Refusal> {
-    let Some(mut connection) = Connection::open(context, api, selector) else {
-        return absent(context, api, selector);
-    };
-    match answer(&mut connection) {
-        Ok(answer) => Ok(answer),
-        Err(Stop::Needs(calls)) => Ok(Answer::Needs(Need::Calls(calls))),
-        Err(Stop::Refused(refusal)) => Err(refusal),
-    }
-}
-
-/// The name or id of the requested scheduler. Empty for the default one.
-fn selected<'c>(context: &'c Context<'_>) -> &'c str {
-    context.parameters.get("framework")
-}
-
-fn absent(context: &Context<'_>, api: Api, selector: &str) -> Result<Answer, Refusal> {
-    let things = api.things();
-    if !selector.is_empty() {
-        let text = format!("There is no scheduler of {things} named {selector}.");
-        return Err(Refusal::NotFound(
-            text,
-            "See the list of frameworks.".into(),
-        ));
-    }
-    if context.is_json {
-        let command = api.command();
-        let master = &context.cluster.about.address;
-        let next = format!("Start one: {command} --master={master}");
-        let text = format!("No scheduler of {things} has subscribed.");
-        return Err(Refusal::NotFound(text, next));
-    }
-    let frame = context.frame(things, heading(api));
-    Ok(html(200, &Absent { frame, api }).into())
+/// The page that explains how to start a scheduler, for a cluster that has none.
+pub(super) fn absent(context: &Context<'_>, api: Api) -> Response {
+    let frame = Frame::new(context, api.things(), heading(api));
+    html(200, &Absent { frame, api })
 }
 
 const fn heading(api: Api) -> &'static str {
@@ -90,14 +54,8 @@ impl<'a> Links<'a> {
         Links { context, scheduler }
     }
 
-    /// Builds a URL, without escaping it for HTML.
-    fn address(&self, parts: &[&str], parameters: &[(&str, &str)]) -> String {
-        let address = with_query(&h::link::to(parts).0, parameters);
-        with_query(&address, &[("framework", &self.scheduler.selector)])
-    }
-
     fn with(&self, parts: &[&str], parameters: &[(&str, &str)]) -> Safe<String> {
-        Safe(self.address(parts, parameters).replace('&', "&amp;"))
+        Safe(self.scheduler.link(parts, parameters).replace('&', "&amp;"))
     }
 
     fn page(&self, name: &str) -> Safe<String> {
@@ -126,7 +84,7 @@ impl<'a> Links<'a> {
     /// The URL of a task's page. If the master has no record of the task, that page searches the
     /// agents.
     fn task(&self, id: &str) -> Option<Safe<String>> {
-        let is_valid = (1..=super::sandboxes::ID_BYTES_MAX).contains(&id.len());
+        let is_valid = (1..=ID_BYTES_MAX).contains(&id.len());
         is_valid.then(|| h::link::task(&self.scheduler.framework_id, id))
     }
 
@@ -147,7 +105,7 @@ impl<'a> Links<'a> {
 
     /// The layout of a page whose breadcrumb parent is the list of apps or jobs.
     fn below(&self, api: Api, title: &str) -> Frame<'a> {
-        let frame = self.context.frame(api.things(), title);
+        let frame = Frame::new(self.context, api.things(), title);
         frame.below(heading(api), self.page(api.things()))
     }
 }

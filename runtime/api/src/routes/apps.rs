@@ -1,0 +1,175 @@
+//! The handlers for apps, their usage, logs and deployments.
+
+use super::sandboxes::search_first;
+use super::tasks::unknown;
+use crate::answer::{Context, Given, Need, Refusal, Stop};
+use crate::log::{Cursor, Log, Reader, Tasks};
+use crate::model::Task;
+use crate::query::start;
+use crate::rights::{Object, Verb};
+use crate::schedulers::volumes::{Volumes, apps_with_alerts, persistent};
+use crate::schedulers::{
+    self, Api, AppDetail, AppsWithAlerts, Connection, Deployment, ListedDefinition, Notices, Rows,
+    Scheduler, Wanted, absolute, routing,
+};
+use serde::Serialize;
+use tepui_usage_history::{AppUsage, Range};
+
+/// A list of apps or, with `definitions=true`, of their definitions.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub enum AppList {
+    Apps(AppsWithAlerts),
+    Definitions(Rows<ListedDefinition>),
+}
+
+/// An app or, with `notices=true`, only its notices.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub enum OneApp {
+    Detail(Box<AppDetail>),
+    Notices(Notices),
+}
+
+pub fn list(context: &Context<'_>) -> Result<AppList, Stop> {
+    let to = &mut Connection::selected(context, Api::Marathon)?;
+    if context.parameters.get("definitions") == "true" {
+        let wanted = Wanted::of(&context.parameters);
+        let rows = schedulers::definitions(to, Api::Marathon, &wanted)?;
+        return Ok(AppList::Definitions(rows));
+    }
+    rows(context, to).map(AppList::Apps)
+}
+
+/// The apps that match the request's filter.
+pub fn rows(context: &Context<'_>, to: &mut Connection<'_>) -> Result<AppsWithAlerts, Stop> {
+    let mut list = apps_with_alerts(to, &Wanted::of(&context.parameters))?;
+    if context.parameters.get("balancers") == "true" {
+        list.balancers = routing::count_balancers(to)?;
+    }
+    Ok(list)
+}
+
+pub fn one(context: &Context<'_>) -> Result<OneApp, Stop> {
+    let to = &mut Connection::selected(context, Api::Marathon)?;
+    if context.parameters.get("notices") == "true" {
+        return schedulers::notices(to, context.name(0)).map(OneApp::Notices);
+    }
+    let mut view = schedulers::app(to, context.name(0))?;
+    if context.parameters.get("changes") == "true" {
+        complete(to, &mut view)?;
+    }
+    Ok(OneApp::Detail(Box::new(view)))
+}
+
+/// Adds what needs further calls: the changes in each version, the URLs and the volumes.
+pub fn complete(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Stop> {
+    schedulers::describe_versions(to, view)?;
+    routing::add_urls(to, view)?;
+    if !persistent(&view.definition).is_empty() {
+        view.volumes = Volumes::read(to)?.of_app(&view.app.id);
+    }
+    Ok(())
+}
+
+pub fn usage(context: &Context<'_>) -> Result<AppUsage, Stop> {
+    let id = context.name(0);
+    let range = match context.parameters.get("range") {
+        "" => None,
+        name => Some(Range::named(name).ok_or_else(|| {
+            let name = start(name, 100);
+            Refusal::Invalid(format!("The range must be hour or day, not '{name}'."))
+        })?),
+    };
+    let Ok(mut to) = Connection::selected(context, Api::Marathon) else {
+        return Err(schedulers::apps::unknown(id).into());
+    };
+    schedulers::usage::usage(&mut to, id, range)?.ok_or_else(|| {
+        let text = format!("There is no usage of the app {}.", absolute(id));
+        let next = "Check that the app exists, and that its scheduler is upgraded.";
+        Refusal::NotFound(text, next.to_string()).into()
+    })
+}
+
+pub fn deployments(context: &Context<'_>) -> Result<Rows<Deployment>, Stop> {
+    let to = &mut Connection::selected(context, Api::Marathon)?;
+    schedulers::deployments(to, context.parameters.get("id"))
+}
+
+/// An app's log, with what its page also shows.
+pub struct AppLog<'a> {
+    pub scheduler: Scheduler,
+    pub app: String,
+    /// The tasks that the user can choose from.
+    pub tasks: Vec<&'a Task>,
+    pub log: Log,
+}
+
+/// Sends nothing to the scheduler, so it works while that is down.
+pub fn log(context: &Context<'_>) -> Result<Log, Stop> {
+    Ok(read_log(context)?.log)
+}
+
+fn object(task: &Task) -> Object {
+    Object::Task {
+        framework_id: task.framework_id.to_string(),
+        task_id: task.id.to_string(),
+    }
+}
+
+/// Reads the output of the tasks of the app `app`, or only that of `task`. `q` searches, and
+/// `after` continues a previous response.
+pub fn read_log<'a>(context: &Context<'a>) -> Result<AppLog<'a>, Stop> {
+    let parameters = &context.parameters;
+    if parameters.get("app").is_empty() {
+        let text = "The parameter app is missing. It names the app, as in app=/shop/web.";
+        return Err(Refusal::Invalid(text.to_string()).into());
+    }
+    let connection = Connection::selected(context, Api::Marathon)?;
+    let cluster = context.cluster;
+    let app = absolute(parameters.get("app"));
+    let framework_id = &connection.scheduler().framework_id;
+    let chosen = parameters.get("task");
+    let Tasks {
+        shown: mut all,
+        mut omitted,
+    } = Tasks::of_app(cluster, framework_id, &app);
+    let mut read = all.clone();
+    if !chosen.is_empty() {
+        // A new leader has no record of the tasks that stopped before its election.
+        search_first(context, framework_id, chosen)?;
+        let task = cluster.tasks().get(framework_id, chosen);
+        let task = task.ok_or_else(|| unknown(framework_id, chosen))?;
+        if all.iter().all(|other| other.id != task.id) {
+            all.push(task);
+        }
+        read = vec![task];
+        omitted = 0;
+    }
+    for task in &read {
+        if !context.may(Verb::AccessSandboxes, &object(task)) {
+            return Err(Refusal::Denied(Verb::AccessSandboxes, object(task)).into());
+        }
+    }
+    let search = parameters.get("q").trim();
+    let reader = Reader {
+        cluster,
+        tasks: &read,
+        cursor: Cursor::parse(parameters.get("after")),
+        search,
+        now: context.request.now,
+    };
+    let Some(Given::Outputs(outputs)) = context.request.given else {
+        return Err(Need::Outputs(reader.queries()).into());
+    };
+    let log = Log {
+        tasks_omitted: omitted,
+        ..reader.log(outputs)
+    };
+    Ok(AppLog {
+        scheduler: connection.scheduler().clone(),
+        app,
+        tasks: all,
+        log,
+    })
+}

@@ -1,0 +1,50 @@
+//! Gives the API's format to errors that arise outside its handlers: in the gate, while a body is
+//! read, or while a request is forwarded.
+//!
+//! Those errors are plain text. The commands of earlier releases recognize some of them by that
+//! text, so only a client that asks for JSON gets the other format.
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use tepui_api::error::{ErrorBody, ErrorCode};
+use tepui_api::routes::PREFIX;
+
+/// The maximum length of an error's text. A longer one is replaced by the name of its status.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+
+const JSON: &str = "application/json";
+
+fn names_json(headers: &HeaderMap, name: &HeaderName) -> bool {
+    let value = headers.get(name).and_then(|value| value.to_str().ok());
+    value.is_some_and(|value| value.contains(JSON))
+}
+
+/// The middleware. It must enclose the gate.
+pub async fn as_json(request: Request, next: Next) -> Response {
+    let wants_json =
+        request.uri().path().starts_with(PREFIX) && names_json(request.headers(), &header::ACCEPT);
+    let response = next.run(request).await;
+    let status = response.status();
+    if !wants_json || status.as_u16() < 400 || names_json(response.headers(), &header::CONTENT_TYPE)
+    {
+        return response;
+    }
+    let (mut head, body) = response.into_parts();
+    let body = to_bytes(body, TEXT_BYTES_MAX).await.unwrap_or_default();
+    let text = String::from_utf8_lossy(&body);
+    let text = match text.trim() {
+        "" => status.canonical_reason().unwrap_or_default(),
+        text => text,
+    };
+    let error = ErrorBody::new(ErrorCode::of_message(status.as_u16(), text), text);
+    head.headers.remove(header::CONTENT_LENGTH);
+    head.headers
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON));
+    Response::from_parts(
+        head,
+        Body::from(serde_json::to_vec(&error).unwrap_or_default()),
+    )
+}
