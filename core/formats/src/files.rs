@@ -1,14 +1,14 @@
 //! Reads and writes complete definitions, for programs that do not provide an HTTP API.
 
-use crate::{chronos, marathon, options};
+use crate::{chronos, marathon};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_core::time::Wall;
 use tepui_jobs::{DefaultSize, Job};
-use tepui_services::{App, AppChange, Change, GroupUpdate, PathId};
-use tepui_workload::{ContainerOptions, Defaults};
+use tepui_services::{App, AppChange, Change, GroupUpdate};
+use tepui_workload::Defaults;
 
 /// Whether a definition is that of a job: it has a name and no id.
 #[must_use]
@@ -120,61 +120,6 @@ pub fn write_app(app: &App) -> Value {
         None => marathon::write::app::unversioned(json, app),
     });
     serde_json::from_slice(&bytes).expect("the writer produces JSON")
-}
-
-/// Rewrites `publish`, `allowFrom`, `timeouts`, `stableIdentity` and `aliases` of an app or a pod
-/// as the API shows them, so that a file can be compared with a response. Changes nothing if one of
-/// them is invalid.
-pub fn normalize_routing(definition: &mut Value) {
-    let problems = marathon::read::Problems::default();
-    let mut app = App::new(PathId::root());
-    marathon::read::apply_routing(&problems.root(definition), &mut app);
-    marathon::read::apply_naming(&problems.root(definition), &mut app);
-    let (Ok(mut app), Some(keys)) = (problems.or(app), definition.as_object_mut()) else {
-        return;
-    };
-    app.routing.normalise();
-    let bytes = marathon::write::object(|json| {
-        marathon::write::routing::keys(json, &app.routing);
-        marathon::write::naming::keys(json, &app.naming);
-    });
-    let mut written = serde_json::from_slice(&bytes).expect("the writer produces JSON");
-    for key in [
-        "publish",
-        "allowFrom",
-        "timeouts",
-        "stableIdentity",
-        "aliases",
-    ] {
-        keys.remove(key);
-    }
-    keys.append(&mut written);
-}
-
-/// Rewrites the options of an app, a job or each container of a pod as the APIs show them, so that
-/// a file can be compared with a response. Changes nothing if one of them is invalid.
-pub fn normalize_options(definition: &mut Value) {
-    let members = definition
-        .get_mut("containers")
-        .and_then(Value::as_array_mut);
-    members.into_iter().flatten().for_each(normalize_options);
-    if is_job(definition) {
-        chronos::read::move_command(definition);
-    }
-    // A job's own `command` is a line for the shell.
-    let keeps_command = is_job(definition) && definition["command"].is_string();
-    let line = keeps_command.then(|| definition["command"].take());
-    let problems = marathon::read::Problems::default();
-    let mut read = ContainerOptions::default();
-    options::apply(&problems.root(definition), &mut read);
-    if let (Ok(read), Some(keys)) = (problems.or(read), definition.as_object_mut()) {
-        keys.retain(|key, _| !options::KEYS.contains(&key.as_str()));
-        let written = options::keys(&read).into_iter();
-        keys.extend(written.map(|(key, value)| (key.into(), value)));
-    }
-    if let Some(line) = line {
-        definition["command"] = line;
-    }
 }
 
 /// The definition of a job, without its counters. [`job`] reads it back.

@@ -23,8 +23,8 @@ pub mod short;
 mod task_id;
 
 pub use files::{
-    app_or_group, app_or_group_with, apps, definitions, is_job, job, job_with_size,
-    normalize_options, normalize_routing, write_app, write_job,
+    app_or_group, app_or_group_with, apps, definitions, is_job, job, job_with_size, write_app,
+    write_job,
 };
 pub use hints::Hints;
 pub use task_id::TaskIdParts;

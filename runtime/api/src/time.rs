@@ -4,6 +4,7 @@ use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, date};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
+use tepui_core::time::Wall;
 
 pub const SECOND: u64 = 1000;
 pub const MINUTE: u64 = 60 * SECOND;
@@ -79,6 +80,13 @@ pub fn clock_millis(text: &str) -> Option<u64> {
     let second: f64 = parts.next().unwrap_or("0").parse().ok()?;
     let valid = hour < 24 && minute < 60 && (0.0..60.0).contains(&second);
     valid.then(|| hour * HOUR + minute * MINUTE + (second * 1000.0).round() as u64)
+}
+
+impl From<Wall> for Moment {
+    /// A time before 1970 becomes the start of that year.
+    fn from(wall: Wall) -> Moment {
+        Moment(u64::try_from(wall.0).unwrap_or(0))
+    }
 }
 
 impl fmt::Display for Moment {

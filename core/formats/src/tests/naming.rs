@@ -1,7 +1,6 @@
 //! Tests `stableIdentity` and `aliases`.
 
 use super::*;
-use crate::normalize_routing;
 use tepui_services::{UnreachableStrategy, UpgradeStrategy};
 
 #[test]
@@ -28,11 +27,4 @@ fn an_identity_chooses_the_strategies_and_is_read_back() {
             assert_eq!(apps(&body).unwrap()[0], member);
         }
     }
-}
-
-#[test]
-fn a_file_is_compared_in_the_stored_form() {
-    let mut file = json!({ "aliases": "Web_App", "stableIdentity": false });
-    normalize_routing(&mut file);
-    assert_eq!(file, json!({ "aliases": ["web_app"] }));
 }

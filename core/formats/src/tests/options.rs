@@ -1,6 +1,6 @@
 use super::{read, shown, updated};
 use crate::marathon::read::new_app;
-use crate::{Hints, apps, job, normalize_options, write_app, write_job};
+use crate::{Hints, apps, job, write_app, write_job};
 use alloc::format;
 use alloc::string::{String, ToString};
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ fn options_survive_every_form_of_a_response() {
         "image": "i", "command": "serve 'a b'", "enforceVolumeSize": true, "port": 80,
         "health": { "args": ["/check", "a b"] },
     });
-    let mut definition = with(options(), &keys);
+    let definition = with(options(), &keys);
     let app = read(&definition).unwrap();
     assert_eq!(app.clone().own_problems(), []);
     assert!(app.ports[0].is_internal);
@@ -50,9 +50,7 @@ fn options_survive_every_form_of_a_response() {
     assert_eq!(plain["healthChecks"][0]["command"]["value"], "/check 'a b'");
     assert_eq!(updated(&app, &plain, false), app);
 
-    normalize_options(&mut definition);
     for key in crate::options::KEYS {
-        assert_eq!(definition[key], written[key], "{key}");
         assert!(!written[key].is_null(), "{key}");
     }
 }

@@ -1,7 +1,6 @@
 //! Tests `publish`, `allowFrom` and `timeouts`.
 
 use super::*;
-use crate::normalize_routing;
 use tepui_services::{PathId, Routing};
 use tepui_workload::Defaults;
 
@@ -112,19 +111,9 @@ fn short_spellings_mean_the_same() {
         ("allowFrom", json!(["blog/", "*"]), json!(["*", "/blog"])),
         ("timeouts", json!({}), Value::Null),
     ] {
-        let mut definition = json!({ key: given });
+        let definition = json!({ key: given });
         assert_eq!(write_app(&read(&definition).unwrap())[key], written);
-        normalize_routing(&mut definition);
-        assert_eq!(definition[key], written);
     }
-}
-
-#[test]
-fn a_file_is_normalized_as_the_scheduler_stores_it() {
-    let mut file = json!({ "publish": "Shop.Example.", "allowFrom": ["b", "a", "/b"] });
-    normalize_routing(&mut file);
-    let stored = json!({ "publish": [{ "domain": "shop.example" }], "allowFrom": ["/a", "/b"] });
-    assert_eq!(file, stored);
 }
 
 /// Invalid settings, each followed by a part of its error.
@@ -158,10 +147,6 @@ fn an_error_names_the_key_and_what_is_valid() {
         let keys: Value = serde_json::from_str(keys).unwrap();
         let error = read(&keys).unwrap_err().to_string();
         assert!(error.contains(wanted), "{keys}: {error}");
-
-        let mut normalized = keys.clone();
-        normalize_routing(&mut normalized);
-        assert_eq!(normalized, keys);
     }
 }
 

@@ -326,7 +326,7 @@ impl App {
 
     /// Converts equivalent definitions to one canonical form, so that they compare as equal.
     /// Submitting an unchanged app in another spelling then causes no restart.
-    pub(crate) fn normalise(&mut self) {
+    pub fn normalise(&mut self) {
         // Treat empty strings as missing values, because web forms send them for fields that were
         // not filled in.
         self.user.take_if(|user| user.is_empty());

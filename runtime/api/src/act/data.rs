@@ -103,14 +103,19 @@ fn effects(all: &Volumes, agents: &[String]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::schedulers::storage::Listed;
+    use serde_json::{Value, json};
+
+    fn volumes(listed: Value) -> Volumes {
+        serde_json::from_value::<Listed>(listed).unwrap().into()
+    }
 
     #[test]
     fn only_a_running_instance_without_keep_volumes_starts_empty() {
         let first_effect = |keep: u32, state: &str| {
             let volume = json!({ "appId": "/db", "agentId": "S1", "state": state });
             let all = json!({ "keepSeconds": keep, "reclaimsEarly": false, "volumes": [volume] });
-            let all: Volumes = serde_json::from_value(all).unwrap();
+            let all = volumes(all);
             assert_eq!(effects(&all, &["S2".to_string()]), [""; 0]);
             effects(&all, &["S1".to_string()]).remove(0)
         };
@@ -123,7 +128,7 @@ mod tests {
     fn a_scheduler_of_the_former_release_is_not_said_to_keep_the_data() {
         let volume = json!({ "appId": "/db", "agentId": "S1", "state": "used" });
         let all = json!({ "keepSeconds": 60, "volumes": [volume] });
-        let effects = effects(&serde_json::from_value(all).unwrap(), &["S1".to_string()]);
+        let effects = effects(&volumes(all), &["S1".to_string()]);
         assert_eq!(effects.len(), 1);
         assert!(effects[0].contains("/db on EMPTY volumes, and DELETES"));
     }

@@ -6,7 +6,6 @@ use super::Preview;
 use crate::answer::{Context, Need, Stop};
 use crate::text::counted;
 use serde_json::Value;
-use std::sync::Arc;
 use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_export::{Export, Framework, Gap, Jobs, Task};
@@ -160,7 +159,7 @@ impl RoomQuestion {
             } => {
                 let scheduler = FrameworkId::new(framework_id)?;
                 let id = PathId::parse(id)?;
-                of_app(capacity, &scheduler, &id, change)
+                of_app(export, capacity, &scheduler, &id, change)
             }
             RoomQuestion::Group {
                 framework_id,
@@ -289,15 +288,20 @@ fn read_change(
 }
 
 fn of_app(
+    export: &Export,
     capacity: &mut Capacity<'_>,
     scheduler: &FrameworkId,
     id: &PathId,
     question: &AppQuestion,
 ) -> Result<RoomAnswer, Failure> {
     let read = |definition| -> Result<_, Failure> {
-        let apps = tepui_formats::apps(definition);
-        let app = apps.ok().and_then(|mut apps| apps.pop());
-        Ok(app.ok_or("the definition cannot be read")?)
+        // Read it with the cluster's defaults, so that the keys that it ignores do not count.
+        if let Change::Apps { mut apps, .. } = read_change(export, scheduler, definition)?
+            && let Some((_, AppChange::Replace(app))) = apps.pop()
+        {
+            return Ok(app);
+        }
+        Err("the definition cannot be read".into())
     };
     let single = |change| Change::Apps {
         apps: vec![(id.clone(), change)],
@@ -312,7 +316,7 @@ fn of_app(
         AppQuestion::Define(definition) => {
             let app = read(definition)?;
             let count = app.instances as usize;
-            (single(AppChange::Replace(Arc::new(app))), count, true)
+            (single(AppChange::Replace(app)), count, true)
         }
     };
     if !replaces && count <= present {

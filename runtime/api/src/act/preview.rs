@@ -61,6 +61,21 @@ impl Preview {
         crate::text::command(&self.rehearse)
     }
 
+    /// The effects of a drain, without those on the tasks that run now.
+    #[must_use]
+    pub fn effects_beyond_tasks(&self) -> &[String] {
+        // A master before 0.4.0 does not count them.
+        let by_wording = || {
+            self.effects
+                .iter()
+                .position(|it| it.starts_with("No new tasks"))
+        };
+        let start = self.task_effects.or_else(by_wording);
+        start
+            .and_then(|start| self.effects.get(start..))
+            .unwrap_or_default()
+    }
+
     /// Checks a client's confirmation against this preview. `expect` is empty, and `typed` is
     /// `None`, if the client has not sent it.
     pub(crate) fn mismatch(&self, expect: &str, typed: Option<&str>) -> Option<Mismatch> {

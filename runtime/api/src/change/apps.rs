@@ -1,38 +1,77 @@
 //! Plans changes to apps. The effects of a change are determined by asking the scheduler for a dry
 //! run.
 
-use super::{Change, NAMED, Plan, REPLACES, rollout, routing, volumes};
+use super::{Change, NAMED, Plan, REPLACES, compare, rollout, volumes};
 use crate::answer::Refusal;
 use crate::schedulers::apps::{absolute, definition_at, found, path, unknown};
 use crate::schedulers::definitions::{definition, lift_labels};
 use crate::schedulers::deployments::{Action, Actions, DEPLOYMENTS};
-use crate::schedulers::pods::{as_app, is_pod};
+use crate::schedulers::pods::is_pod;
 use crate::schedulers::versions::{find_version, is_short_version, short_version};
 use crate::schedulers::volumes::persistent;
-use crate::schedulers::{Call, Connection, Deployment, Reply, Stop, counted, with_query};
+use crate::schedulers::{
+    Call, ChangeReport, Connection, Deployment, Progress, Reply, Stop, counted, with_query,
+};
 use crate::text::{command, mib, of_cpus};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-
-/// Nested settings that have no default, and so are absent unless a definition sets them.
-const INNER_WITHOUT_DEFAULT: [(&str, &[&str]); 3] = [
-    (
-        "rollout",
-        &[
-            "deadlineSeconds",
-            "canaries",
-            "autoPromoteSeconds",
-            "minUptimeSeconds",
-        ],
-    ),
-    ("autoscale", &["cpu", "requestsPerSecond"]),
-    ("resourceLimits", &["cpus", "mem"]),
-];
+use tepui_core::resources::Scalar;
+use tepui_services::App;
+use tepui_workload::Defaults;
 
 #[derive(Deserialize)]
 struct DryRun {
     steps: Vec<Actions>,
+    #[serde(default)]
+    tepui: ChangeReport,
+}
+
+/// An app before and after a change. A side is `None` if the app does not exist then, if the change
+/// is not about one app, or if this release cannot read the definition.
+#[derive(Default)]
+struct Sides {
+    old: Option<App>,
+    /// Has the number of instances that autoscaling will choose.
+    new: Option<App>,
+    /// The current number of instances. `None` for a new app, a group or a deployment.
+    instances: Option<u64>,
+}
+
+impl Sides {
+    /// `current` is the app's current JSON, or null.
+    fn of(change: &Change, current: &Value, defaults: Defaults) -> Sides {
+        let mut sides = Sides {
+            old: None,
+            new: None,
+            instances: current["instances"].as_u64(),
+        };
+        if !current.is_null() && !matches!(change, Change::PutGroup { .. }) {
+            sides.old = compare::stored_app(current);
+        }
+        if let Change::PutApp { definition } | Change::PutPod { definition } = change {
+            sides.replace(compare::new_app(definition, sides.old.as_ref(), defaults));
+        }
+        sides
+    }
+
+    /// Sets the new app, with the number of instances that `adapt_autoscaling` of the scheduler
+    /// chooses.
+    fn replace(&mut self, new: Option<App>) {
+        self.new = new;
+        let Some(new) = &mut self.new else { return };
+        // With no instances, the app is suspended.
+        let Some(rules) = new.autoscale.as_ref().filter(|_| new.instances > 0) else {
+            return;
+        };
+        let running = u32::try_from(self.instances.unwrap_or(0)).unwrap_or(0);
+        let defined = self.old.as_ref().map_or(running, |old| old.instances);
+        new.instances = match running {
+            _ if defined != new.instances => rules.bounded(running.max(new.instances)),
+            0 if rules.min == 0 => 0,
+            _ => rules.bounded(running),
+        };
+    }
 }
 
 pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Result<Plan, Stop> {
@@ -93,23 +132,20 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         return Err(Refusal::DeploymentInProgress(text).into());
     }
     let call = with(if is_locked { "true" } else { "false" }, "");
-    let additions = forced.parse::<Value>()?["tepui"].take();
-    let mut change = comparable(change, current.as_ref());
-    if let Change::PutApp { definition } | Change::PutPod { definition } = &mut change
-        && additions["defaults"].is_null()
-    {
-        drop_keys_of_0_4(definition);
-    }
-    let change = &change;
+    let DryRun { tepui: report, .. } = forced.read()?;
     let mut plan = describe(change, &id, current.as_ref(), call);
-    plan.warn(&additions["hints"]);
-    plan.is_paused = additions["paused"] == true;
-    say_outcome(&mut plan, change, additions["unchanged"] == true);
+    let current = current.unwrap_or_default();
+    let sides = Sides::of(change, &current, report.cluster_defaults());
+    if !report.unchanged {
+        say_settings(&mut plan, change, &sides);
+    }
+    plan.warn(&report.hints);
+    plan.is_paused = report.paused;
+    say_outcome(&mut plan, change, report.unchanged);
     if is_locked {
         plan.say("A deployment is in progress. It stops where it is, and this one takes over.");
     }
-    let current = current.unwrap_or_default();
-    say_effects(&mut plan, to, change, &current, forced)?;
+    say_effects(&mut plan, to, change, &current, sides, forced)?;
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
     Ok(plan)
@@ -139,146 +175,93 @@ fn say_outcome(plan: &mut Plan, change: &Change, is_unchanged: bool) {
     }
 }
 
+/// Describes the settings that a new definition changes.
+fn say_settings(plan: &mut Plan, change: &Change, sides: &Sides) {
+    let (Some(old), Some(new)) = (&sides.old, &sides.new) else {
+        return;
+    };
+    let (Change::PutApp { definition } | Change::PutPod { definition }) = change else {
+        return;
+    };
+    let mut old = old.clone();
+    // For an autoscaled app, show a change of the instance count only if the new value differs from
+    // both the defined and the current count.
+    if old.autoscale.is_some() && sides.instances == Some(new.instances.into()) {
+        old.instances = new.instances;
+    }
+    // A label can contain other settings, even secret ones.
+    let mut written = definition.clone();
+    lift_labels(&mut written);
+    set_instances(&mut written, new.instances);
+    let [old, new] = [&old, new].map(compare::settings);
+    plan.say_differences([&old, &new], &written);
+}
+
 /// Adds the change's effects to the preview. `current` is the app's current JSON, or null.
 fn say_effects(
     plan: &mut Plan,
     to: &mut Connection<'_>,
     change: &Change,
     current: &Value,
+    mut sides: Sides,
     dry_run: &Reply,
 ) -> Result<(), Stop> {
-    let id = absolute(change.name());
-    let old = definition(current.clone());
-    let mut reverted = None;
+    let stored = definition(current.clone());
     if let Change::Revert { version, .. } = change {
-        let mut definition = definition_at(to, &id, version)?;
+        let mut earlier = definition_at(to, &absolute(change.name()), version)?;
         // The scheduler does not lower `keep` in a rollback.
-        if let Some(keep) = definition.pointer_mut("/backup/keep")
-            && keep.as_u64() < old["backup"]["keep"].as_u64()
+        if let Some(keep) = earlier.pointer_mut("/backup/keep")
+            && keep.as_u64() < stored["backup"]["keep"].as_u64()
         {
-            *keep = old["backup"]["keep"].clone();
+            *keep = stored["backup"]["keep"].clone();
         }
-        plan.say_all_differences(&old, &definition);
-        reverted = Some(comparable(&Change::PutApp { definition }, Some(current)));
+        plan.say_differences([&stored, &earlier], &earlier);
+        sides.replace(compare::read_app(&earlier, Defaults::NEWEST));
     }
-    let same = &match reverted.as_ref().unwrap_or(change) {
-        Change::PutApp { definition } | Change::PutPod { definition } => Change::PutApp {
-            definition: as_app(definition),
-        },
-        other => other.clone(),
-    };
-    say_steps(plan, dry_run, same, current)?;
+    say_steps(plan, dry_run, change, &sides)?;
     let replaced = replaced(dry_run)?;
-    if let Change::PutApp { definition } = same
-        && let Some(effect) = effect_on_backups(&old["backup"], &definition["backup"])
-    {
-        plan.say(effect);
-    }
-    match same {
-        Change::PutApp { definition } if !replaced.is_empty() => {
-            volumes::say_resizing(plan, &as_app(&old), definition);
-            rollout::say_course(plan, &id, definition);
-        }
-        Change::PutApp { definition } if persistent(definition).len() < persistent(&old).len() => {
-            plan.say("The volumes that were added later stay, and so do their settings.");
+    let autoscale = sides.old.as_ref().and_then(|old| old.autoscale.as_ref());
+    match (change, &sides.old, &sides.new) {
+        (_, Some(old), Some(new)) => {
+            plan.planned
+                .preview
+                .effects
+                .extend(effect_on_backups(old, new));
+            if !replaced.is_empty() {
+                volumes::say_resizing(plan, old, new);
+                rollout::say_course(plan, new);
+            } else if new.persistent_volumes().len() < old.persistent_volumes().len() {
+                plan.say("The volumes that were added later stay, and so do their settings.");
+            }
         }
         // A restart keeps the app's version, so it uses no canaries and only the deadline applies.
-        Change::Restart { .. } => rollout::say_deadline(plan, &old),
-        Change::Scale { instances: 0, .. } if old["autoscale"]["minInstances"] == 0 => {
+        (Change::Restart { .. }, Some(old), _) => rollout::say_deadline(plan, old),
+        (Change::Scale { instances: 0, .. }, ..) if autoscale.is_some_and(|it| it.min == 0) => {
             plan.say("Requests no longer wake it.");
         }
-        Change::Scale { instances: 1.., .. } if old["autoscale"].is_object() => {
+        (Change::Scale { instances: 1.., .. }, ..) if autoscale.is_some() => {
             plan.say("It is autoscaled, so this only sets its initial instance count.");
         }
-        Change::Destroy { wipe, .. } if !persistent(&old).is_empty() => {
+        // This warning must not depend on whether the whole definition can be read.
+        (Change::Destroy { wipe, .. }, ..) if !persistent(&stored).is_empty() => {
             volumes::say_fate(plan, to, *wipe)?;
         }
         _ => {}
     }
-    super::fit::of_app(plan, to, change, current, replaced);
+    let mut change = change.clone();
+    if let Change::PutApp { definition } | Change::PutPod { definition } = &mut change
+        && let Some(new) = sides.new.filter(|new| new.autoscale.is_some())
+    {
+        set_instances(definition, new.instances);
+    }
+    super::fit::of_app(plan, to, &change, current, replaced);
     Ok(())
 }
 
-/// Normalizes the change's definition, so that it differs from `current` only where something
-/// really changes.
-fn comparable(change: &Change, current: Option<&Value>) -> Change {
-    let mut change = change.clone();
-    let (Change::PutApp { definition: new } | Change::PutPod { definition: new }) = &mut change
-    else {
-        return change;
-    };
-    let Some(current) = current else {
-        if let Some(count) = autoscaled_count(new, &Value::Null) {
-            set_instances(new, &json!(count));
-        }
-        return change;
-    };
-    lift_labels(new);
-    tepui_formats::normalize_routing(new);
-    tepui_formats::normalize_options(new);
-    if let Some(backup) = new.get_mut("backup")
-        && let Some(stored) = stored_backup(backup)
-    {
-        *backup = stored;
-    }
-    let old = definition(current.clone());
-    if routing::has_implied_container(&old, new) {
-        new["container"] = old["container"].clone();
-    }
-    for (outer, keys) in INNER_WITHOUT_DEFAULT {
-        match new.get_mut(outer) {
-            Some(given) if *given == json!({}) => *given = Value::Null,
-            Some(Value::Object(given)) => {
-                for key in keys.iter().filter(|key| !old[outer][**key].is_null()) {
-                    given.entry(*key).or_insert(Value::Null);
-                }
-            }
-            _ => {}
-        }
-    }
-    if let Some(count) = autoscaled_count(new, current) {
-        set_instances(new, &json!(count));
-    }
-    change
-}
-
-/// Removes the keys that a scheduler with the defaults of 0.3.0 ignores, so that they do not appear
-/// as changes.
-pub(super) fn drop_keys_of_0_4(app: &mut Value) {
-    let members = app.get_mut("containers").and_then(Value::as_array_mut);
-    members.into_iter().flatten().for_each(drop_keys_of_0_4);
-    let mappings = app.pointer_mut("/container/portMappings");
-    for mapping in mappings.and_then(Value::as_array_mut).into_iter().flatten() {
-        if let Some(keys) = mapping.as_object_mut() {
-            keys.remove("internal");
-        }
-    }
-    if let Some(keys) = app.as_object_mut() {
-        for key in tepui_formats::options::KEYS
-            .iter()
-            .chain(&["stableIdentity", "aliases"])
-        {
-            keys.remove(*key);
-        }
-    }
-}
-
-/// An app with this `backup` setting, or `None` if the setting is invalid.
-fn app_with_backup(backup: &Value) -> Option<tepui_services::App> {
-    let app = json!({ "id": "/app", "cmd": "true", "backup": backup });
-    tepui_formats::apps(&app).ok()?.pop()
-}
-
-/// The setting `backup` as the API shows it, with its defaults. It is null without a schedule.
-fn stored_backup(backup: &Value) -> Option<Value> {
-    let mut stored = definition(tepui_formats::write_app(&app_with_backup(backup)?));
-    Some(stored["backup"].take())
-}
-
 /// Warns if a change of `backup` ends the backups, or makes existing ones expire sooner.
-fn effect_on_backups(old: &Value, new: &Value) -> Option<String> {
-    let old = app_with_backup(old)?.backup?;
-    let Some(new) = app_with_backup(new)?.backup else {
+fn effect_on_backups(old: &App, new: &App) -> Option<String> {
+    let old = old.backup.as_ref()?;
+    let Some(new) = &new.backup else {
         return Some("Warning: its volumes are no longer backed up. Existing backups stay.".into());
     };
     (new.keep < old.keep || new.every < old.every).then(|| {
@@ -287,34 +270,19 @@ fn effect_on_backups(old: &Value, new: &Value) -> Option<String> {
     })
 }
 
-/// The number of instances that an app has after the change to `new`, as `adapt_autoscaling` of the
-/// scheduler chooses it. `None` if `new` does not autoscale, or suspends the app.
-fn autoscaled_count(new: &Value, current: &Value) -> Option<u32> {
-    let app = tepui_formats::apps(new).ok()?.pop()?;
-    let rules = app.autoscale.filter(|_| app.instances > 0)?;
-    let count = |value: &Value| u32::try_from(value.as_u64()?).ok();
-    let running = count(&current["instances"]).unwrap_or(0);
-    let defined = count(&current["tepui"]["autoscale"]["definedInstances"]).unwrap_or(running);
-    Some(match running {
-        _ if defined != app.instances => rules.bounded(running.max(app.instances)),
-        0 if rules.min == 0 => 0,
-        _ => rules.bounded(running),
-    })
-}
-
-fn set_instances(definition: &mut Value, count: &Value) {
+fn set_instances(definition: &mut Value, count: u32) {
     match is_pod(definition) {
         true if definition["scaling"].is_object() => {
-            definition["scaling"]["instances"] = count.clone();
+            definition["scaling"]["instances"] = count.into();
         }
         true => definition["scaling"] = json!({ "instances": count }),
-        false => definition["instances"] = count.clone(),
+        false => definition["instances"] = count.into(),
     }
 }
 
 /// The apps whose instances the change would replace, according to its dry run.
 fn replaced(dry_run: &Reply) -> Result<Vec<String>, Refusal> {
-    let DryRun { steps } = dry_run.read()?;
+    let DryRun { steps, .. } = dry_run.read()?;
     let actions = steps.into_iter().flat_map(|step| step.actions);
     let restarts = actions.filter(|one| one.action == "RestartApplication");
     Ok(restarts.map(|one| one.app).collect())
@@ -338,7 +306,7 @@ fn may_take_over(change: &Change, app: Option<&Value>, locks: &[Deployment]) -> 
 /// The deployments that lock `id` or an app that the dry run changes. The dry run itself ignores
 /// locks.
 fn locks(id: &str, dry_run: &Reply, running: &Reply) -> Result<Vec<Deployment>, Refusal> {
-    let DryRun { steps } = dry_run.read()?;
+    let DryRun { steps, .. } = dry_run.read()?;
     let actions = steps.iter().flat_map(|step| &step.actions);
     let changed: BTreeSet<&str> = actions.map(|action| &*action.app).chain([id]).collect();
     let mut running: Vec<Deployment> = running.read()?;
@@ -346,11 +314,15 @@ fn locks(id: &str, dry_run: &Reply, running: &Reply) -> Result<Vec<Deployment>, 
     Ok(running)
 }
 
+fn is_listed_pod(app: &Value) -> bool {
+    Progress::deserialize(&app["tepui"]).is_ok_and(|progress| progress.pod)
+}
+
 fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> Plan {
     let what = match change {
         Change::PutGroup { .. } => format!("group {id}"),
         Change::PutPod { .. } => format!("pod {id}"),
-        _ if current.is_some_and(|one| one["tepui"]["pod"] == true) => format!("pod {id}"),
+        _ if current.is_some_and(is_listed_pod) => format!("pod {id}"),
         _ => format!("app {id}"),
     };
     let Some(current) = current else {
@@ -374,24 +346,7 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
     };
     let mut plan = Plan::new(words, &what, call);
     match change {
-        Change::PutApp { definition: new } | Change::PutPod { definition: new } => {
-            let mut old = definition(current.clone());
-            // `definition` drops or rewrites these older keys. If the new definition uses one,
-            // restore the app's current value so that the two can be compared.
-            for key in ["uris", "ports", "container"]
-                .into_iter()
-                .filter(|key| new.get(key).is_some())
-            {
-                old[key] = current[key].clone();
-            }
-            // For an autoscaled app, show a change of the instance count only if the new value
-            // differs from both the defined and the current count.
-            if old["autoscale"].is_object() && as_app(new)["instances"] == current["instances"] {
-                set_instances(&mut old, &current["instances"]);
-            }
-            plan.say(REPLACES);
-            plan.say_differences(&old, new);
-        }
+        Change::PutApp { .. } | Change::PutPod { .. } => plan.say(REPLACES),
         Change::Destroy { .. } => {
             plan.planned.preview.typed = Some(id.to_string());
             plan.say("Its definition and its versions are removed.");
@@ -401,16 +356,18 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
     plan
 }
 
-/// Describes each action of a dry run. `current` is the app's current JSON, or null.
-fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -> Result<(), Stop> {
-    let DryRun { steps } = reply.read()?;
+/// Describes each action of a dry run.
+fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, sides: &Sides) -> Result<(), Stop> {
+    let DryRun { steps, .. } = reply.read()?;
     let actions: Vec<Action> = steps.into_iter().flat_map(|step| step.actions).collect();
-    let before = current["instances"].as_u64();
+    let before = sides.instances;
     let (after, wanted) = match change {
-        Change::Scale { instances, .. } => (Some(u64::from(*instances)), &Value::Null),
-        Change::Restart { .. } => (before, current),
-        Change::PutApp { definition } => (definition["instances"].as_u64().or(Some(1)), definition),
-        _ => (None, &Value::Null),
+        Change::Scale { instances, .. } => (Some(u64::from(*instances)), None),
+        Change::Restart { .. } => (before, sides.old.as_ref()),
+        _ => {
+            let new = sides.new.as_ref();
+            (new.map(|new| new.instances.into()), new)
+        }
     };
     let mut effects = Vec::new();
     for Action { action, app } in &actions {
@@ -438,7 +395,7 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
             ),
             ("RestartApplication", ..) => {
                 let limits = after
-                    .and_then(|count| limits([current, wanted], count))
+                    .and_then(|count| limits([sides.old.as_ref()?, wanted?], count))
                     .unwrap_or_default();
                 let text = format!("Replaces all instances of {app}.{limits}");
                 (before.unwrap_or(1), text)
@@ -471,14 +428,12 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
 
 /// Describes the minimum and maximum number of instances during a rolling update, with a leading
 /// space.
-fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
-    let has_volumes = !persistent(old).is_empty() || !persistent(new).is_empty();
-    let given = |key: &str, default| new["upgradeStrategy"][key].as_f64().unwrap_or(default);
+fn limits([old, new]: [&App; 2], instances: u64) -> Option<String> {
+    let has_volumes = old.is_resident() || new.is_resident();
     // Compute in thousandths to avoid rounding errors: in floating point, 10 * 0.7 is more than 7.
     let part = |share: f64| instances.saturating_mul((share * 1e3).round() as u64);
-    let healthy = given("minimumHealthCapacity", if has_volumes { 0.5 } else { 1.0 });
-    let least = part(healthy).div_ceil(1000);
-    let most = instances.saturating_add(part(given("maximumOverCapacity", 1.0)) / 1000);
+    let least = part(new.upgrade.minimum_health_capacity.to_f64()).div_ceil(1000);
+    let most = instances.saturating_add(part(new.upgrade.maximum_over_capacity.to_f64()) / 1000);
     // The update needs to be able to start at least one new instance. An instance with volumes
     // reuses those of an old instance, which must therefore stop first.
     let (least, most) = match has_volumes {
@@ -490,12 +445,11 @@ fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
             " It is down during the update, because the old instance stops first.".to_string(),
         );
     }
-    let peak = |key: &str| {
-        let [old, new] = [old, new].map(|app| app[key].as_f64().unwrap_or(0.0));
-        ((old.max(new) * most as f64).clamp(0.0, 1e12) * 1e3).round() as i64
+    let peak = |old: Scalar, new: Scalar| {
+        ((old.max(new).to_f64() * most as f64).clamp(0.0, 1e12) * 1e3).round() as i64
     };
-    let cpus = of_cpus(peak("cpus"));
-    let mem = mib(peak("mem"));
+    let cpus = of_cpus(peak(old.cpus, new.cpus));
+    let mem = mib(peak(old.mem, new.mem));
     Some(format!(
         " During the update, at least {least} will be ready and up to {most} will run at once, \
          using up to {cpus} and {mem}."
@@ -529,7 +483,7 @@ fn of_deployment(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop>
     }
     let mut plan = Plan::new(["Roll back", "Rolled back"], &what, delete(""));
     plan.say("The definitions from before the deployment are deployed again.");
-    say_steps(&mut plan, dry_run, change, &Value::Null)?;
+    say_steps(&mut plan, dry_run, change, &Sides::default())?;
     Ok(plan)
 }
 
@@ -539,15 +493,16 @@ mod tests {
 
     #[test]
     fn a_change_that_ends_or_deletes_backups_says_so() {
-        let daily = json!({ "every": "daily", "keep": 7 });
-        assert_eq!(stored_backup(&json!("daily")), Some(daily.clone()));
-        assert_eq!(stored_backup(&json!("none")), Some(Value::Null));
-        let old = json!({ "every": "daily", "keep": 30 });
-        let effect = |new: &Value| effect_on_backups(&old, new).unwrap_or_default();
-        assert!(effect(&json!("daily")).contains("once it has 7 newer backups"));
-        assert!(effect(&json!({ "every": "hourly", "keep": 30 })).contains("is deleted"));
-        assert!(effect(&Value::Null).contains("no longer backed up"));
-        assert_eq!(effect_on_backups(&daily, &old), None);
-        assert_eq!(effect_on_backups(&Value::Null, &old), None);
+        let app = |backup: Value| {
+            let app = json!({ "id": "/app", "cmd": "true", "backup": backup });
+            compare::read_app(&app, Defaults::NEWEST).unwrap()
+        };
+        let old = app(json!({ "every": "daily", "keep": 30 }));
+        let effect = |new| effect_on_backups(&old, &app(new)).unwrap_or_default();
+        assert!(effect(json!("daily")).contains("once it has 7 newer backups"));
+        assert!(effect(json!({ "every": "hourly", "keep": 30 })).contains("is deleted"));
+        assert!(effect(json!("none")).contains("no longer backed up"));
+        assert_eq!(effect_on_backups(&app(json!("daily")), &old), None);
+        assert_eq!(effect_on_backups(&app(Value::Null), &old), None);
     }
 }

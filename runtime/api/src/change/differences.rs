@@ -4,18 +4,6 @@ use crate::query::start;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Settings to which the scheduler adds no defaults, such as `env`, so a missing key counts as a
-/// difference.
-pub(crate) const COMPLETE: [&str; 7] = [
-    "backup",
-    "env",
-    "environment",
-    "labels",
-    "publish",
-    "secrets",
-    "timeouts",
-];
-
 /// A setting with its old and new value. An absent value is null.
 pub(crate) struct Difference<'a> {
     /// The path of the setting in the definition, such as
@@ -53,32 +41,25 @@ pub(crate) fn different_keys<'a>(old: &'a Value, new: &'a Value) -> BTreeSet<&'a
     keys.filter(|key| old[*key] != new[*key]).collect()
 }
 
-/// The differences under one key of two definitions. `is_stored` says whether `new` has its
-/// defaults filled in. If not, settings that it omits do not count as differences.
-pub(crate) fn below<'a>(
-    key: &str,
-    [old, new]: [&'a Value; 2],
-    is_stored: bool,
-) -> Vec<Difference<'a>> {
+/// The differences under one key of two definitions. Both must include their defaults.
+pub(crate) fn below<'a>(key: &str, [old, new]: [&'a Value; 2]) -> Vec<Difference<'a>> {
     let whole = Difference {
         path: start(key, 40).to_string(),
         old: &old[key],
         new: &new[key],
     };
-    let is_complete = is_stored || COMPLETE.contains(&key);
     let mut found = Vec::new();
-    descend(whole, is_complete, &mut found);
+    descend(whole, &mut found);
     found
 }
 
 /// Compares recursively. The JSON parser limits the depth.
-fn descend<'a>(whole: Difference<'a>, is_complete: bool, found: &mut Vec<Difference<'a>>) {
+fn descend<'a>(whole: Difference<'a>, found: &mut Vec<Difference<'a>>) {
     let path = start(&whole.path, 200);
     let old = whole.old;
     let new = whole.new;
     let parts: Vec<(String, &Value, &Value)> = match (old, new) {
-        (Value::Object(_), Value::Object(given)) => (different_keys(old, new).into_iter())
-            .filter(|key| is_complete || given.contains_key(*key))
+        (Value::Object(_), Value::Object(_)) => (different_keys(old, new).into_iter())
             .map(|key| (format!("{path}.{}", start(key, 40)), &old[key], &new[key]))
             .collect(),
         (Value::Array(old), Value::Array(new))
@@ -91,42 +72,8 @@ fn descend<'a>(whole: Difference<'a>, is_complete: bool, found: &mut Vec<Differe
         _ => return found.push(whole),
     };
     for (path, old, new) in parts {
-        if old != new && (is_complete || !is_within(new, old)) {
-            descend(Difference { path, old, new }, is_complete, found);
+        if old != new {
+            descend(Difference { path, old, new }, found);
         }
-    }
-}
-
-/// Whether `whole` contains everything in `part`. It may contain more, because the scheduler adds
-/// defaults.
-pub(crate) fn is_within(part: &Value, whole: &Value) -> bool {
-    match (part, whole) {
-        (Value::Object(keys), Value::Object(_)) => {
-            keys.iter().all(|(key, part)| is_within(part, &whole[key]))
-        }
-        (Value::Array(parts), Value::Array(all)) => {
-            parts.len() == all.len() && parts.iter().zip(all).all(|(a, b)| is_within(a, b))
-        }
-        (Value::Number(a), Value::Number(b)) => a.as_f64() == b.as_f64(),
-        (_, Value::Null) => crate::schedulers::editor::is_empty(part),
-        _ => part == whole,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn a_default_that_a_file_leaves_out_is_no_difference() {
-        let old = json!({ "checks": [{ "path": "/a", "timeout": 20, "interval": 5.0 }] });
-        let new = json!({ "checks": [{ "path": "/b", "interval": 5 }] });
-        let paths = |is_stored| {
-            let found = below("checks", [&old, &new], is_stored).into_iter();
-            found.map(|one| one.path).collect::<Vec<_>>()
-        };
-        assert_eq!(paths(false), ["checks[0].path"]);
-        assert!(paths(true).contains(&"checks[0].timeout".to_string()));
     }
 }

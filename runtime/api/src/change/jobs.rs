@@ -1,10 +1,10 @@
 //! Plans the changes that a user requests for a job.
 
-use super::{Change, Plan, REPLACES};
+use super::{Change, Plan, REPLACES, compare};
 use crate::answer::Refusal;
 use crate::link::encoded;
 use crate::schedulers::jobs::{due, found, job, status_of};
-use crate::schedulers::{Call, Connection, Stop, counted};
+use crate::schedulers::{Call, ChangeReport, Connection, Stop, counted};
 use serde_json::{Value, json};
 
 pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop> {
@@ -112,22 +112,15 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
         None => ["Create", "Created"],
     };
     let mut plan = Plan::new(words, &format!("job {name}"), put(definition));
-    let checked = replies.get(1).and_then(|reply| reply.parse::<Value>().ok());
-    let checked = checked.unwrap_or_default();
+    let checked = replies.get(1).and_then(|reply| reply.parse().ok());
+    let checked: ChangeReport = checked.unwrap_or_default();
     if let Some(current) = &current {
         plan.say(REPLACES);
-        let mut comparable = definition.clone();
-        tepui_formats::normalize_options(&mut comparable);
-        if checked["defaults"].is_null() {
-            super::apps::drop_keys_of_0_4(&mut comparable);
-            // For a job, `command` also takes effect with the defaults of 0.3.
-            if let Some(command) = definition.get("command") {
-                comparable["command"] = command.clone();
-            }
+        if let Some([old, new]) = compare::jobs(current, definition, checked.cluster_defaults()) {
+            plan.say_differences([&old, &new], definition);
         }
-        plan.say_differences(current, &comparable);
     }
-    plan.warn(&checked["hints"]);
+    plan.warn(&checked.hints);
     let text = |key: &str| definition[key].as_str().unwrap_or_default();
     let parents: Vec<&str> = definition["parents"]
         .as_array()

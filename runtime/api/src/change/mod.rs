@@ -2,56 +2,32 @@
 //! `restart`, `delete` and the web UI's forms all send a [`Change`] to `POST /tepui/v1/change`.
 
 mod apps;
+mod compare;
 pub(crate) mod differences;
 mod fit;
 mod jobs;
 mod queue;
 mod rollout;
 mod routing;
+#[cfg(test)]
+mod tests;
 mod volumes;
 
 use crate::act::Preview;
 use crate::answer::{Context, Refusal};
 use crate::query::start;
 use crate::rights::{Object, Verb};
-use crate::schedulers::{Api, Call, Connection, Scheduler, Stop, absolute};
-use differences::{COMPLETE, Difference, below, different_keys, is_within};
+use crate::schedulers::{Api, Call, ChangeReport, Connection, Scheduler, Stop, absolute};
+use differences::{Difference, below, different_keys};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::mem::discriminant;
 use tepui_documents::{Kind, unknown_keys};
-use tepui_formats::options;
 use tepui_formats::short::{self, Expanded};
 
 /// The maximum number of apps or keys listed individually.
 const NAMED: usize = 10;
-
-/// Settings that have no default, and so are absent unless a definition sets them.
-const WITHOUT_DEFAULT: [&str; 23] = [
-    "aliases",
-    "allowFrom",
-    "args",
-    "autoscale",
-    "check",
-    "cmd",
-    "constraints",
-    "container",
-    "dependencies",
-    "env",
-    "environment",
-    "environmentVariables",
-    "fetch",
-    "healthChecks",
-    "labels",
-    "networkGroup",
-    "publish",
-    "resourceLimits",
-    "rollout",
-    "secrets",
-    "stableIdentity",
-    "timeouts",
-    "volumes",
-];
 
 const REPLACES: &str = "It already exists. Its whole definition is replaced, and omitted \
                         settings are reset to their defaults.";
@@ -433,14 +409,9 @@ impl Plan {
         }
     }
 
-    /// Adds the scheduler's `hints`, a list of strings. Earlier releases send none.
-    fn warn(&mut self, hints: &Value) {
-        let hints = hints
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .take(2 * NAMED);
+    /// Adds the scheduler's hints.
+    fn warn(&mut self, hints: &[String]) {
+        let hints = hints.iter().take(2 * NAMED);
         self.planned.hints = hints.map(|hint| start(hint, 1000).to_string()).collect();
     }
 
@@ -455,34 +426,23 @@ impl Plan {
         self.planned.preview.expect = format!("{:016x}", hasher.finish());
     }
 
-    /// Describes the settings that `new` changes or removes, compared with `old`.
-    fn say_differences(&mut self, old: &Value, new: &Value) {
+    /// Describes the differences between two definitions that both include their defaults. If
+    /// `written`, the user's text of `new`, has a changed setting, its spelling is shown.
+    fn say_differences(&mut self, [old, new]: [&Value; 2], written: &Value) {
         routing::say_published(self, old, new);
-        let is_changed = |key: &&String| match (&old[*key], &new[*key]) {
-            _ if *key == "publish" => false,
-            // The scheduler stores `uris` under the key `fetch`. So if the new definition has
-            // `uris`, its missing `fetch` does not count as a change.
-            (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
-            (before, Value::Null) if options::KEYS.contains(&key.as_str()) => {
-                !crate::schedulers::editor::is_empty(before)
-            }
-            _ if options::KEYS.contains(&key.as_str()) => true,
-            (before, Value::Null) => WITHOUT_DEFAULT.contains(&key.as_str()) && !before.is_null(),
-            (Value::Object(_) | Value::Array(_), _) if COMPLETE.contains(&key.as_str()) => true,
-            (before, after) => *key != "id" && !is_within(after, before),
-        };
-        let keys = different_keys(old, new).into_iter().filter(is_changed);
-        self.say_each(keys.flat_map(|key| below(key, [old, new], false)));
-    }
-
-    /// Describes the differences between two stored definitions. Both include their defaults, so
-    /// every difference counts.
-    fn say_all_differences(&mut self, old: &Value, new: &Value) {
-        routing::say_published(self, old, new);
-        let keys = different_keys(old, new)
+        let mut differences = Vec::new();
+        for key in different_keys(old, new)
             .into_iter()
-            .filter(|key| *key != "publish");
-        self.say_each(keys.flat_map(|key| below(key, [old, new], true)));
+            .filter(|key| *key != "publish")
+        {
+            for mut one in below(key, [old, new]) {
+                if one.path == *key && discriminant(&written[key]) == discriminant(one.new) {
+                    one.new = &written[key];
+                }
+                differences.push(one);
+            }
+        }
+        self.say_each(differences.into_iter());
     }
 
     fn say_each<'a>(&mut self, mut differences: impl Iterator<Item = Difference<'a>>) {
@@ -511,15 +471,10 @@ impl Plan {
         replies.iter().try_for_each(|reply| reply.check())?;
         // Ignore parse errors, because the responses to some changes have no body.
         let body: Value = replies[0].parse().unwrap_or_default();
-        // Look for each key under `tepui` first, and then at the top level, because the response
-        // for a pod is the pod's own definition.
-        let text = |key: &str| {
-            body["tepui"][key]
-                .as_str()
-                .or(body[key].as_str())
-                .map(str::to_string)
-        };
-        let deployment = text("deploymentId");
+        // The response for a pod is the pod's own definition, so Tepui's keys come first.
+        let report = ChangeReport::deserialize(&body["tepui"]).unwrap_or_default();
+        let text = |key: &str| body[key].as_str().map(str::to_string);
+        let deployment = report.deployment_id.or(text("deploymentId"));
         let first = body["deployments"][0]["id"].as_str().map(str::to_string);
         // Return no deployment if it is paused, or clients would wait for it indefinitely.
         let deployment = if self.is_paused {
@@ -530,7 +485,11 @@ impl Plan {
         Ok(Done {
             done,
             deployment,
-            version: self.continued.version.or(text("version")),
+            version: self
+                .continued
+                .version
+                .or(report.version)
+                .or(text("version")),
             apps: self.apps,
             run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
             submission: body.get("repeated").and_then(|_| body["id"].as_u64()),

@@ -3,19 +3,19 @@
 use super::Plan;
 use crate::answer::Refusal;
 use crate::model::AgentState;
-use crate::schedulers::queue::{self, Address, PATH, check_release};
+use crate::schedulers::queue::{self, Address, Checked, PATH, check_release};
 use crate::schedulers::{Call, Connection, Stop, counted};
 use serde_json::Value;
 
 pub(super) fn submit(to: &mut Connection<'_>, name: &str, work: &Value) -> Result<Plan, Stop> {
     let [reply] = to.ask([Call::new("POST", format!("{PATH}?dryRun=true"), Some(work))])?;
     check_release(reply)?;
-    let checked: Value = reply.read()?;
+    let checked: Checked = reply.read()?;
     let call = Call::new("POST", PATH.to_string(), Some(work));
     let mut plan = Plan::new(["Submit", "Submitted"], name, call);
     plan.planned.only_adds = true;
-    plan.warn(&checked["hints"]);
-    let members = counted(checked["members"].as_u64().unwrap_or(1), "member");
+    plan.warn(&checked.hints);
+    let members = counted(checked.members, "member");
     let hosts = work["hosts"].as_u64().unwrap_or(1);
     plan.say(match hosts {
         1 => format!("Adds {members} to the queue."),
@@ -35,9 +35,9 @@ pub(super) fn submit(to: &mut Connection<'_>, name: &str, work: &Value) -> Resul
 
 /// How many agents could run a task with `needs` if they were empty. The queue asks the master
 /// only when the submission is first, which can be days after a mistyped amount.
-fn large_agents(to: &Connection<'_>, needs: &Value) -> u64 {
-    let milli = |key: &str| (needs[key].as_f64().unwrap_or(0.0) * 1e3).round() as i64;
-    let [cpus, mem, gpus] = ["cpus", "mem", "gpus"].map(milli);
+fn large_agents(to: &Connection<'_>, needs: &Checked) -> u64 {
+    let milli = |amount: f64| (amount * 1e3).round() as i64;
+    let [cpus, mem, gpus] = [needs.cpus, needs.mem, needs.gpus.into()].map(milli);
     let agents = to.cluster().agents().values();
     let large = agents.filter(|agent| {
         let total = &agent.total;

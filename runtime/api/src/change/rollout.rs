@@ -7,7 +7,7 @@ use crate::schedulers::deployments::DEPLOYMENTS;
 use crate::schedulers::rollout::seconds;
 use crate::schedulers::{Call, Connection, Deployment, Stop, absolute, counted};
 use crate::text::command;
-use serde_json::Value;
+use tepui_services::App;
 
 pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop> {
     let one = find(to, change.name())?;
@@ -73,28 +73,26 @@ fn find(to: &mut Connection<'_>, name: &str) -> Result<Deployment, Stop> {
     Err(Refusal::NotFound(format!("{count} in progress for {id}."), next.to_string()).into())
 }
 
-/// Describes how the definition's `rollout` affects the replacement of its instances.
-pub(super) fn say_course(plan: &mut Plan, id: &str, definition: &Value) {
-    let rollout = &definition["rollout"];
-    let time = |key: &str| rollout[key].as_f64().map(seconds);
-    if let Some(count @ 1..) = rollout["canaries"].as_u64() {
-        let then = match time("autoPromoteSeconds") {
+/// Describes how an app's `rollout` affects the replacement of its instances.
+pub(super) fn say_course(plan: &mut Plan, app: &App) {
+    let rollout = &app.rollout;
+    if rollout.canaries > 0 {
+        let then = match rollout.auto_promote.map(|time| seconds(time.as_secs_f64())) {
             Some(time) => format!("follows once they have been ready for {time}"),
-            None => format!("waits for `{}`", command(["promote", id])),
+            None => format!("waits for `{}`", command(["promote", app.id.as_str()])),
         };
-        let count = counted(count, "new instance");
+        let count = counted(rollout.canaries, "new instance");
         plan.say(format!("Starts with canaries: {count}. The rest {then}."));
     }
-    say_deadline(plan, definition);
+    say_deadline(plan, app);
 }
 
-pub(super) fn say_deadline(plan: &mut Plan, definition: &Value) {
-    let rollout = &definition["rollout"];
-    if let Some(time) = rollout["deadlineSeconds"].as_f64().map(seconds) {
-        let then = if rollout["autoRevert"] == false {
-            "the remaining old instances keep running"
-        } else {
+pub(super) fn say_deadline(plan: &mut Plan, app: &App) {
+    if let Some(time) = app.rollout.deadline.map(|time| seconds(time.as_secs_f64())) {
+        let then = if app.rollout.auto_revert {
             "the app is rolled back to the last working version"
+        } else {
+            "the remaining old instances keep running"
         };
         plan.say(format!(
             "Fails if {time} pass without another new instance becoming ready. Then {then}."

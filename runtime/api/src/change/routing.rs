@@ -4,7 +4,6 @@
 use super::differences::different_keys;
 use super::{NAMED, Plan};
 use crate::query::start;
-use crate::schedulers::routing::is_on_network;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -63,20 +62,6 @@ fn effects(old: &Value, new: &Value) -> Vec<String> {
     effects
 }
 
-/// Whether `old` has only the `container` that the scheduler adds to an app on the cluster network,
-/// and `new` gets it too.
-pub(super) fn has_implied_container(old: &Value, new: &Value) -> bool {
-    let container = &old["container"];
-    let mut mappings = container["portMappings"].as_array().into_iter().flatten();
-    is_on_network(old)
-        && is_on_network(new)
-        && new["container"].is_null()
-        && container["type"] == "MESOS"
-        && container["docker"].is_null()
-        && container["volumes"][0].is_null()
-        && mappings.all(|mapping| mapping["hostPort"].is_null())
-}
-
 /// Describes how the `publish` of the definition `new` differs from that of `old`.
 pub(super) fn say_published(plan: &mut Plan, old: &Value, new: &Value) {
     let effects = effects(&old["publish"], &new["publish"]);
@@ -92,16 +77,6 @@ pub(super) fn say_published(plan: &mut Plan, old: &Value, new: &Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_container_that_the_network_implies_is_not_removed() {
-        let new = json!({ "networks": [{ "mode": "container" }] });
-        let mut old = new.clone();
-        old["container"] = json!({ "type": "MESOS", "portMappings": [], "volumes": [] });
-        assert!(has_implied_container(&old, &new));
-        old["container"]["docker"] = json!({ "image": "nginx" });
-        assert!(!has_implied_container(&old, &new));
-    }
 
     #[test]
     fn redirects_and_prefixes_are_compared() {

@@ -5,10 +5,11 @@ use crate::answer::Refusal;
 use crate::link::encoded;
 use crate::query::start;
 use crate::schedulers::rollout::seconds;
-use crate::schedulers::volumes::{Volume, Volumes, persistent};
+use crate::schedulers::volumes::{Volume, Volumes};
 use crate::schedulers::{Call, Connection, Stop, absolute, counted};
 use crate::time::Moment;
 use serde_json::{Value, json};
+use tepui_services::App;
 
 /// The maximum number of volumes that one change can delete. Each needs a separate request.
 const DELETED_MAX: usize = 100;
@@ -114,30 +115,28 @@ pub(super) fn say_fate(plan: &mut Plan, to: &mut Connection<'_>, wipe: bool) -> 
 }
 
 /// Describes the effects of resizing an app that has volumes.
-pub(super) fn say_resizing(plan: &mut Plan, old: &Value, new: &Value) {
-    let sizes = |app: &Value| {
-        let volumes = persistent(app).into_iter().map(|one| one["size"].as_f64());
-        let own = [("cpus", 1.0), ("mem", 128.0), ("disk", 0.0)];
-        let own = own.map(|(key, default)| app[key].as_f64().or(Some(default)));
-        own.into_iter().chain(volumes).collect::<Vec<_>>()
-    };
-    if !persistent(old).is_empty() && sizes(old) != sizes(new) {
+pub(super) fn say_resizing(plan: &mut Plan, old: &App, new: &App) {
+    let [before, after] = [old, new].map(|app| {
+        let volumes = app.persistent_volumes().into_iter();
+        Vec::from_iter(volumes.map(|(_, volume)| volume.size_mib))
+    });
+    let amounts = |app: &App| [app.cpus, app.mem, app.disk];
+    if !before.is_empty() && (before != after || amounts(old) != amounts(new)) {
         plan.say(
             "Each instance is resized on its agent, and keeps its volumes. The extra resources \
              are reserved before it stops; if they are not available, it keeps running unchanged.",
         );
     }
-    if persistent(old).len() < persistent(new).len() {
+    if before.len() < after.len() {
         plan.say(
             "Each instance gets a new, empty volume. Once that exists, it cannot be removed from \
              the app, even by a rollback.",
         );
     }
-    if persistent(old).len() > persistent(new).len() {
+    if before.len() > after.len() {
         plan.say("A volume that was added later stays, with its data, if any instance has it.");
     }
-    let mut both = persistent(old).into_iter().zip(persistent(new));
-    if both.any(|(old, new)| new["size"].as_f64() < old["size"].as_f64()) {
+    if before.iter().zip(&after).any(|(old, new)| new < old) {
         plan.say("A volume that has grown keeps its size.");
     }
 }

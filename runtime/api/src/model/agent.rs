@@ -37,6 +37,19 @@ pub enum AgentState {
 }
 
 impl AgentState {
+    #[must_use]
+    pub const fn family(self) -> super::Family {
+        match self {
+            AgentState::InUse => super::Family::Running,
+            AgentState::DiskFull | AgentState::Draining => super::Family::Ending,
+            AgentState::Unlisted
+            | AgentState::Drained
+            | AgentState::Deactivated
+            | AgentState::Down => super::Family::Over,
+            _ => super::Family::Unseen,
+        }
+    }
+
     pub const ALL: [AgentState; 11] = [
         AgentState::InUse,
         AgentState::DiskFull,

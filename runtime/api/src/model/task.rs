@@ -48,6 +48,21 @@ pub enum Family {
     Unseen,
 }
 
+impl Family {
+    /// The name of this group of states, which the web UI uses as a CSS class.
+    #[must_use]
+    pub const fn class(self) -> &'static str {
+        match self {
+            Family::Coming => "coming",
+            Family::Running => "running",
+            Family::Ending => "ending",
+            Family::Over => "over",
+            Family::Bad => "bad",
+            Family::Unseen => "unseen",
+        }
+    }
+}
+
 impl TaskState {
     pub const ALL: [TaskState; 14] = [
         TaskState::Staging,

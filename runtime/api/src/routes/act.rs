@@ -17,7 +17,7 @@ pub struct ActRequest {
     /// The preview's `expect`, or empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expect: String,
-    /// What the user has typed. An API client identifies the object by its id, and need not send it.
+    /// What the user has typed. An API client need not send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub typed: Option<String>,
 }

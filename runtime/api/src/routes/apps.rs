@@ -7,10 +7,10 @@ use crate::log::{Cursor, Log, Reader, Tasks};
 use crate::model::Task;
 use crate::query::start;
 use crate::rights::{Object, Verb};
-use crate::schedulers::volumes::{Volumes, apps_with_alerts, persistent};
+use crate::schedulers::volumes::{Volumes, persistent};
 use crate::schedulers::{
     self, Api, AppDetail, AppsWithAlerts, Connection, Deployment, ListedDefinition, Notices, Rows,
-    Scheduler, Wanted, absolute, routing,
+    Scheduler, Wanted, absolute, apps_with_alerts, routing,
 };
 use serde::Serialize;
 use tepui_usage_history::{AppUsage, Range};

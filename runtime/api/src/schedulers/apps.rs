@@ -3,6 +3,8 @@
 use super::connection::unreadable;
 use super::definitions::definition;
 use super::deployments::{DEPLOYMENTS, Deployment};
+use super::report::report;
+use super::{AppsWithAlerts, DataWarning, RoutingAlert, VolumeAlert};
 use super::{Autoscale, Container, FailedDeployment, Rollout, Volume, pods, routing};
 use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
@@ -19,6 +21,9 @@ const INSTANCES_MAX: usize = 100;
 
 /// The maximum number of versions in an app's detail view.
 const LISTED_MAX: usize = 50;
+
+/// The maximum number of alerts read from a response.
+const ALERTS_MAX: usize = 1_000;
 
 /// The maximum number of ports, and of containers, listed for one instance.
 const ENDPOINTS_MAX: usize = 8;
@@ -48,40 +53,41 @@ pub struct App {
     pub progress: Progress,
 }
 
-/// How closely an app's running instances match its definition.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Progress {
-    /// `running`, `deploying`, `waiting`, `delayed`, `degraded` or `suspended`.
-    pub status: String,
-    pub why: Option<String>,
-    /// The problems with the app's network, routes and certificates, with which `why` ends.
-    /// Lists of apps omit them.
-    #[serde(alias = "notReachable", skip_serializing_if = "Option::is_none")]
-    pub not_reachable: Option<String>,
-    #[serde(alias = "everyAgent")]
-    pub every_agent: bool,
-    /// Instances of the current definition that are healthy and ready.
-    pub serving: u32,
-    /// Instances of an earlier definition.
-    pub outdated: u32,
-    /// Instances whose agent is disconnected or missing. They do not count as ready.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub unknown: u32,
-    /// The names of the secrets that the app uses.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub secrets: Vec<String>,
-    /// The names of the secrets with the app's certificates.
-    #[serde(alias = "certificateSecrets", skip_serializing_if = "Vec::is_empty")]
-    pub certificate_secrets: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rollout: Option<Rollout>,
-    #[serde(rename = "setback", skip_serializing_if = "Option::is_none")]
-    pub failed_deployment: Option<FailedDeployment>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub autoscale: Option<Autoscale>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub pod: bool,
+report! {
+    /// How closely an app's running instances match its definition.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Progress {
+        /// `running`, `deploying`, `waiting`, `delayed`, `degraded` or `suspended`.
+        pub status: String => "status",
+        pub why: Option<String> => "why",
+        /// The problems with the app's network, routes and certificates, with which `why` ends.
+        /// Lists of apps omit them.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub not_reachable: Option<String> => "notReachable" if some,
+        pub every_agent: bool => "everyAgent",
+        /// Instances of the current definition that are healthy and ready.
+        pub serving: u32 => "serving",
+        /// Instances of an earlier definition.
+        pub outdated: u32 => "outdated",
+        /// Instances whose agent is disconnected or missing. They do not count as ready.
+        #[serde(skip_serializing_if = "is_zero")]
+        pub unknown: u32 => "unknown" if set,
+        /// The names of the secrets that the app uses.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub secrets: Vec<String> => "secrets" if any,
+        /// The names of the secrets with the app's certificates.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub certificate_secrets: Vec<String> => "certificateSecrets" if any,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub rollout: Option<Rollout> => "rollout" if some,
+        #[serde(rename = "setback", skip_serializing_if = "Option::is_none")]
+        pub failed_deployment: Option<FailedDeployment> => "setback" if some,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub autoscale: Option<Autoscale> => "autoscale" if some,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub pod: bool,
+    }
 }
 
 const fn is_zero(count: &u32) -> bool {
@@ -194,11 +200,13 @@ impl App {
     }
 }
 
-/// A warning that an app is valid but probably does not do what its author intended.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Hint {
-    pub app: String,
-    pub text: String,
+report! {
+    /// A warning that an app is valid but probably does not do what its author intended.
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    pub struct Hint {
+        pub app: String => "app",
+        pub text: String => "text",
+    }
 }
 
 /// A task of an app.
@@ -227,34 +235,40 @@ pub struct Check {
     pub last_failure_cause: Option<String>,
 }
 
-/// An instance's readiness, health and endpoints.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Service {
-    pub outdated: bool,
-    pub ready: bool,
-    /// `None` without health checks, or before their first result.
-    pub healthy: Option<bool>,
-    /// The addresses of this instance, as `host:port`, one for each of its ports.
-    pub endpoints: Vec<String>,
-    /// The containers of a pod instance. Empty for an app.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub containers: Vec<Container>,
-    /// Set if the app has `stableIdentity`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub identity: Option<InstanceIdentity>,
+report! {
+    /// An instance's readiness, health and endpoints.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Service {
+        pub outdated: bool => "outdated",
+        pub ready: bool => "ready",
+        /// `None` without health checks, or before their first result.
+        pub healthy: Option<bool> => "healthy",
+        /// The addresses of this instance, as `host:port`, one for each of its ports.
+        pub endpoints: Vec<String> => "endpoints",
+        /// The containers of a pod instance. Empty for an app.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub containers: Vec<Container> => "containers" if any,
+        /// Set if the app has `stableIdentity`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub identity: Option<InstanceIdentity> => "identity" if some,
+        /// Why the scheduler is stopping the instance, if it is.
+        #[serde(skip)]
+        pub kill_cause: Option<String> => "killCause",
+    }
 }
 
-/// The number and the names that an instance keeps through restarts.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct InstanceIdentity {
-    pub number: u32,
-    /// The name with the number, such as `db-0`.
-    pub name: String,
-    /// `None` if the app is not on the cluster network.
-    #[serde(alias = "dnsName")]
-    pub dns_name: Option<String>,
+report! {
+    /// The number and the names that an instance keeps through restarts.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct InstanceIdentity {
+        pub number: u32 => "number",
+        /// The name with the number, such as `db-0`.
+        pub name: String => "name",
+        /// `None` if the app is not on the cluster network.
+        pub dns_name: Option<String> => "dnsName" if some,
+    }
 }
 
 pub(crate) fn status(state: &str, healthy: Option<bool>) -> String {
@@ -358,19 +372,37 @@ fn silent_agents(to: &Connection<'_>) -> String {
     ids.join(",")
 }
 
-pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<App>, Stop> {
+report! {
+    /// The key `tepui` of a list of apps. All but `counts` concern all apps, not only those listed,
+    /// and are written only if the request filters by status.
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct AppsReport {
+        /// The number of apps with each status.
+        pub counts: BTreeMap<String, u32> => "counts",
+        pub hints: Option<Vec<Hint>> => "hints" if some,
+        pub failing: Option<Vec<String>> => "failing" if some,
+        pub volume_alerts: Option<Vec<VolumeAlert>> => "volumeAlerts" if some,
+        pub data_warnings: Option<Vec<DataWarning>> => "dataWarnings" if some,
+        pub routing_alerts: Option<Vec<RoutingAlert>> => "routingAlerts" if some,
+    }
+}
+
+fn at_most<T>(count: usize, items: Option<Vec<T>>) -> Vec<T> {
+    let mut items = items.unwrap_or_default();
+    items.truncate(count);
+    items
+}
+
+pub(crate) fn apps_with_alerts(
+    to: &mut Connection<'_>,
+    wanted: &Wanted<'_>,
+) -> Result<AppsWithAlerts, Stop> {
     #[derive(Deserialize)]
     struct Listed {
         apps: Vec<App>,
         #[serde(default)]
-        tepui: Counted,
-    }
-    #[derive(Default, Deserialize)]
-    #[serde(default)]
-    struct Counted {
-        counts: BTreeMap<String, u32>,
-        hints: Vec<Hint>,
-        failing: Option<Vec<String>>,
+        tepui: AppsReport,
     }
     let query = [
         ("id", wanted.name),
@@ -381,13 +413,18 @@ pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
         ("silentAgents", &silent_agents(to)),
     ];
     let [reply] = to.ask([Call::get(with_query("/v2/apps?embed=tepui", &query))])?;
-    let Listed { apps, mut tepui } = reply.read()?;
-    tepui.hints.truncate(LISTED_MAX);
-    Ok(Rows {
-        counts: tepui.counts,
-        hints: tepui.hints,
-        failing: tepui.failing.filter(|ids| ids.len() <= super::ROWS_MAX),
-        ..wanted.rows(to.scheduler(), apps, reply.total.unwrap_or(0))
+    let Listed { apps, tepui } = reply.read()?;
+    Ok(AppsWithAlerts {
+        rows: Rows {
+            counts: tepui.counts,
+            hints: at_most(LISTED_MAX, tepui.hints),
+            failing: tepui.failing.filter(|ids| ids.len() <= super::ROWS_MAX),
+            ..wanted.rows(to.scheduler(), apps, reply.total.unwrap_or(0))
+        },
+        volume_alerts: at_most(ALERTS_MAX, tepui.volume_alerts),
+        data_warnings: at_most(ALERTS_MAX, tepui.data_warnings),
+        routing_alerts: at_most(ALERTS_MAX, tepui.routing_alerts),
+        balancers: None,
     })
 }
 
@@ -476,11 +513,15 @@ pub(crate) fn definition_at(
     Ok(definition(found(reply)?.ok_or_else(|| unknown(id))?))
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct History {
-    never_served: Vec<String>,
-    rollback_to: Option<String>,
+report! {
+    /// The key `tepui` of the list of an app's versions.
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct History {
+        /// The versions of which no instance ever became ready.
+        pub never_served: Vec<String> => "neverServed",
+        pub rollback_to: Option<String> => "rollbackTo",
+    }
 }
 
 /// Parses the scheduler's list of an app's versions. Returns the versions, newest first, and a

@@ -1,5 +1,6 @@
 //! Builds the calendar that shows when jobs have run and when they will run.
 
+use super::report::report;
 use super::{Connection, Run, Scheduler, Stop, counted};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -12,29 +13,33 @@ const JOBS_MAX: usize = 100;
 /// share one mark.
 pub const SLOTS: u64 = 336;
 
-/// The jobs that have runs in a given period.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Calendar {
-    pub scheduler: Scheduler,
-    pub from: Moment,
-    pub to: Moment,
-    pub jobs: Vec<CalendarRow>,
-    /// Whether more jobs have runs in this period than are listed.
-    pub more: bool,
+report! {
+    /// The jobs that have runs in a given period.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Calendar {
+        pub scheduler: Scheduler,
+        pub from: Moment,
+        pub to: Moment,
+        pub jobs: Vec<CalendarRow> => "jobs",
+        /// Whether more jobs have runs in this period than are listed.
+        pub more: bool => "more",
+    }
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct CalendarRow {
-    pub name: String,
-    /// The scheduled times that are still to come.
-    pub due: Vec<Moment>,
-    /// Whether the job has more scheduled times than `due` lists.
-    pub more: bool,
-    /// The active runs.
-    pub runs: Vec<Run>,
-    pub results: Vec<Run>,
+report! {
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct CalendarRow {
+        pub name: String => "name",
+        /// The scheduled times that are still to come.
+        pub due: Vec<Moment> => "due",
+        /// Whether the job has more scheduled times than `due` lists.
+        pub more: bool => "more",
+        /// The active runs.
+        pub runs: Vec<Run> => "runs",
+        pub results: Vec<Run> => "results",
+    }
 }
 
 impl CalendarRow {

@@ -1,7 +1,7 @@
 //! Converts the schedulers' responses back to definitions, in the form that users write.
 
-use super::{Api, Call, Connection, Rows, Stop, Wanted, pods};
-use serde::Serialize;
+use super::{Api, Call, Connection, Progress, Rows, Stop, Wanted, pods};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tepui_documents::REDUNDANT_APP_KEYS;
 use tepui_formats::options;
@@ -98,10 +98,16 @@ fn lift_options(app: &mut Value) {
     }
 }
 
+/// The number of instances in the definition of an autoscaled app, from the scheduler's response.
+pub(crate) fn defined_instances(app: &Value) -> Option<u32> {
+    let progress = Progress::deserialize(&app["tepui"]).ok()?;
+    progress.autoscale?.defined_instances
+}
+
 /// Reduces an app to what a user would write: no status, and each setting in only one form. With
 /// two forms, editing one would contradict the other.
 pub(crate) fn definition(mut app: Value) -> Value {
-    let defined = app.pointer("/tepui/autoscale/definedInstances").cloned();
+    let defined = defined_instances(&app);
     if let Some(pod) = app.pointer_mut("/tepui/spec") {
         app = pod.take();
     }
@@ -110,7 +116,7 @@ pub(crate) fn definition(mut app: Value) -> Value {
     // the app.
     let at = pods::instances_at(&app);
     if let Some((defined, instances)) = defined.zip(app.pointer_mut(at)) {
-        *instances = defined;
+        *instances = defined.into();
     }
     let has_mappings = app.pointer("/container/portMappings").is_some();
     let docker = app.pointer_mut("/container/docker");

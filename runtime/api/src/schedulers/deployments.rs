@@ -1,9 +1,11 @@
 //! Deployments that are under way, from Marathon's API.
 
-use super::{App, Connection, Progress, Rollout, Rows, Stop};
+use super::report::report;
+use super::{App, Connection, Notices, Progress, Rollout, Rows, Stop};
 use crate::query::start;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tepui_workload::Defaults;
 
 pub(crate) const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
 
@@ -60,46 +62,94 @@ fn as_for_apps<'de, D: serde::Deserializer<'de>>(from: D) -> Result<String, D::E
     Ok(String::deserialize(from)?.replace("Pod", "Application"))
 }
 
-/// The apps of a deployment's current step.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Step {
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub paused: bool,
-    pub apps: Vec<StepApp>,
+report! {
+    /// The apps of a deployment's current step.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Step {
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub paused: bool => "paused",
+        pub apps: Vec<StepApp> => "apps",
+    }
 }
 
-/// The progress of one app in a step.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct StepApp {
-    pub id: String,
-    pub instances: u32,
-    #[serde(alias = "everyAgent")]
-    pub every_agent: bool,
-    pub serving: u32,
-    pub outdated: u32,
-    /// The app's status word, with the same values as [`Progress::status`].
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub status: String,
-    pub why: Option<String>,
+report! {
+    /// The progress of one app in a step.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct StepApp {
+        pub id: String => "id",
+        pub instances: u32 => "instances",
+        #[serde(flatten, serialize_with = "StepProgress::of")]
+        pub progress: Progress = inline,
+        #[serde(skip)]
+        pub notices: Notices = inline,
+    }
+}
+
+/// The part of an app's [`Progress`] that `/tepui/v1` shows for a step.
+#[derive(Serialize)]
+struct StepProgress<'a> {
+    every_agent: bool,
+    serving: u32,
+    outdated: u32,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    status: &'a str,
+    why: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub rollout: Option<Rollout>,
+    rollout: Option<&'a Rollout>,
+}
+
+impl StepProgress<'_> {
+    fn of<S: serde::Serializer>(progress: &Progress, to: S) -> Result<S::Ok, S::Error> {
+        let shown = StepProgress {
+            every_agent: progress.every_agent,
+            serving: progress.serving,
+            outdated: progress.outdated,
+            status: &progress.status,
+            why: progress.why.as_deref(),
+            rollout: progress.rollout.as_ref(),
+        };
+        shown.serialize(to)
+    }
+}
+
+report! {
+    /// The key `tepui` of the response to a change of apps, and the response to a check of a job.
+    /// A scheduler of release 0.3.0 reports no `defaults`.
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct ChangeReport {
+        /// Warnings about settings that are valid, but probably unintended.
+        pub hints: Vec<String> => "hints",
+        /// For a dry run: the release whose defaults the cluster has, unless that is 0.3.
+        pub defaults: Option<String> => "defaults" if some,
+        /// Whether the deployment begins paused.
+        pub paused: bool => "paused" if set,
+        pub unchanged: bool => "unchanged" if set,
+        /// Only for a pod, whose response is its definition.
+        pub version: Option<String> => "version" if some,
+        pub deployment_id: Option<String> => "deploymentId" if some,
+    }
+}
+
+impl ChangeReport {
+    /// The defaults with which the scheduler reads definitions.
+    pub(crate) const fn cluster_defaults(&self) -> Defaults {
+        match self.defaults {
+            Some(_) => Defaults::NEWEST,
+            None => Defaults::V0_3,
+        }
+    }
 }
 
 impl StepApp {
     /// Formats the app's number of ready instances, such as `2 of 3 ready`. See [`App::summary`].
     #[must_use]
     pub fn summary(&self) -> String {
-        let progress = Progress {
-            every_agent: self.every_agent,
-            serving: self.serving,
-            outdated: self.outdated,
-            ..Progress::default()
-        };
         let app = App {
             instances: self.instances,
-            progress,
+            progress: self.progress.clone(),
             ..App::default()
         };
         app.summary()
@@ -120,7 +170,11 @@ impl Deployment {
     /// Whether an app of its current step is in this phase of a rollout.
     #[must_use]
     pub fn has_phase(&self, phase: &str) -> bool {
-        let mut rollouts = self.current.apps.iter().flat_map(|app| &app.rollout);
+        let mut rollouts = self
+            .current
+            .apps
+            .iter()
+            .flat_map(|app| &app.progress.rollout);
         rollouts.any(|rollout| rollout.phase == phase)
     }
 
@@ -154,7 +208,9 @@ impl Deployment {
             }
         }
         self.apps.truncate(LISTED_MAX);
-        self.current.apps.sort_by_key(|app| app.why.is_none());
+        self.current
+            .apps
+            .sort_by_key(|app| app.progress.why.is_none());
         self.current.apps.truncate(LISTED_MAX);
         self
     }

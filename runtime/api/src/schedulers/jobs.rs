@@ -1,5 +1,6 @@
 //! Jobs and their runs, from Chronos' API.
 
+use super::report::report;
 use super::{Call, Connection, Rows, Scheduler, Stop, Wanted, with_query};
 use crate::answer::Refusal;
 use crate::link::encoded;
@@ -15,50 +16,56 @@ const LISTED_MAX: usize = 50;
 /// The maximum number of attempts listed for one run. The latest attempts are kept.
 const ATTEMPTS_MAX: usize = 5;
 
-/// A job in a list.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Job {
-    pub name: String,
-    pub description: String,
-    /// Its last result: `fresh`, `success` or `failure`.
-    pub status: String,
-    /// The job's activity: `idle`, `queued`, or a count such as `2 running`.
-    pub state: String,
-    pub disabled: bool,
-    pub schedule: String,
-    #[serde(alias = "scheduleTimeZone")]
-    pub zone: String,
-    pub parents: Vec<String>,
-    /// Which results of its parent jobs start this job: `success`, `failure` or `any`.
-    pub on: String,
-    /// The time of the next run, with the UTC offset of the job's time zone. [`instant`] parses it.
-    #[serde(alias = "nextRun")]
-    pub next_run: Option<String>,
-    #[serde(alias = "lastRun")]
-    pub last_run: Option<Run>,
-    pub waiting: Vec<Waiting>,
-    pub totals: Totals,
-    /// The names of the secrets that the job uses.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub secrets: Vec<String>,
+report! {
+    /// A job in a list.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Job {
+        pub name: String => "name",
+        pub description: String => "description",
+        /// Its last result: `fresh`, `success` or `failure`.
+        pub status: String => "status",
+        /// The job's activity: `idle`, `queued`, or a count such as `2 running`.
+        pub state: String => "state",
+        pub disabled: bool => "disabled",
+        pub schedule: String => "schedule",
+        pub zone: String => "scheduleTimeZone",
+        pub parents: Vec<String> => "parents",
+        /// Which results of its parent jobs start this job: `success`, `failure` or `any`.
+        pub on: String => "on",
+        /// The time of the next run, with the UTC offset of the job's time zone. [`instant`]
+        /// parses it.
+        pub next_run: Option<String> => "nextRun",
+        pub last_run: Option<Run> => "lastRun",
+        pub waiting: Vec<Waiting> => "waiting",
+        pub totals: Totals => "totals",
+        /// The names of the secrets that the job uses.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub secrets: Vec<String> => "secrets" if any,
+        #[serde(skip)]
+        pub owner: String => "owner",
+    }
 }
 
-/// What a job or one of its runs waits for.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Waiting {
-    pub reason: String,
-    pub text: String,
+report! {
+    /// What a job or one of its runs waits for.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Waiting {
+        pub reason: String => "reason",
+        pub text: String => "text",
+    }
 }
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Totals {
-    pub succeeded: u64,
-    pub failed: u64,
-    pub missed: u64,
-    pub skipped: u64,
+report! {
+    #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Totals {
+        pub succeeded: u64 => "succeeded",
+        pub failed: u64 => "failed",
+        pub missed: u64 => "missed",
+        pub skipped: u64 => "skipped",
+    }
 }
 
 impl Job {
@@ -153,43 +160,81 @@ fn in_words(schedule: &str) -> String {
     }
 }
 
-/// An active or finished run.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Run {
-    pub id: Value,
-    pub due: Moment,
-    /// What started the run: `schedule`, `catchUp`, `parents` or `manual`.
-    pub cause: String,
-    /// The phase of an active run, such as `queued`, or the outcome of a finished one, such as
-    /// `failed`.
-    #[serde(alias = "phase", alias = "outcome")]
-    pub status: String,
-    /// Why the run was missed or skipped.
-    pub why: Option<String>,
-    /// How many scheduled times in a row were missed or skipped.
-    pub count: u64,
-    pub attempts: Vec<Attempt>,
+report! {
+    /// An active or finished run.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Run {
+        pub id: Value => "id",
+        pub due: Moment => "due",
+        /// What started the run: `schedule`, `catchUp`, `parents` or `manual`.
+        pub cause: String => "cause",
+        /// The phase of an active run, such as `queued`, or the outcome of a finished one, such as
+        /// `failed`.
+        pub status: String => "phase" if is_active => "outcome" if is_finished,
+        /// Why the run was missed or skipped.
+        pub why: Option<String> => "why" if is_finished,
+        /// How many scheduled times in a row were missed or skipped.
+        pub count: u64 => "count" if is_finished,
+        pub attempts: Vec<Attempt> => "attempts" if lists_attempts,
+        /// When the run finished. Like the following fields, only the scheduler has it.
+        #[serde(skip)]
+        pub at: Option<Moment> => "at" if some,
+        #[serde(skip)]
+        pub last_due: Option<Moment> => "lastDue" if some,
+        #[serde(skip)]
+        pub arguments: Value => "arguments" if is_active,
+        #[serde(skip)]
+        pub failures: u32 => "failures" if is_active,
+        #[serde(skip)]
+        pub preemptions: u32 => "preemptions" if is_active,
+        #[serde(skip)]
+        pub killed: bool => "killed" if is_active,
+        #[serde(skip)]
+        pub omits_attempts: bool,
+    }
 }
 
-/// One task of a run.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Attempt {
-    #[serde(alias = "taskId")]
-    pub task_id: String,
-    /// The attempt's number within its run, counted from 1. It is zero if the attempt was read as
-    /// part of a list.
-    pub number: usize,
-    pub launched: Option<Moment>,
-    pub hostname: String,
-    pub seconds: Option<f64>,
-    pub ending: Option<String>,
-    pub exit: Option<i32>,
-    pub message: Option<String>,
+report! {
+    /// One task of a run.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Attempt {
+        pub task_id: String => "taskId",
+        /// The attempt's number within its run, counted from 1. It is zero if the attempt was read
+        /// as
+        /// part of a list.
+        pub number: usize,
+        pub launched: Option<Moment> => "launched",
+        pub hostname: String => "hostname",
+        pub seconds: Option<f64> => "seconds" as float,
+        pub ending: Option<String> => "ending",
+        pub exit: Option<i32> => "exit",
+        pub message: Option<String> => "message",
+        #[serde(skip)]
+        pub agent_id: String => "agentId",
+        #[serde(skip)]
+        pub started: Option<Moment> => "started",
+        #[serde(skip)]
+        pub ended: Option<Moment> => "ended",
+        #[serde(skip)]
+        pub elements: Value => "elements",
+    }
 }
 
 impl Run {
+    const fn is_active(&self) -> bool {
+        self.at.is_none()
+    }
+
+    const fn is_finished(&self) -> bool {
+        self.at.is_some()
+    }
+
+    const fn lists_attempts(&self) -> bool {
+        !self.omits_attempts
+    }
+
     /// Explains the run's status. Empty for a run that succeeded on the first attempt.
     #[must_use]
     pub fn note(&self) -> String {
@@ -226,18 +271,21 @@ fn took(seconds: f64) -> String {
     }
 }
 
-/// How long the runs that succeeded took, in seconds.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Durations {
-    pub count: u64,
-    pub median: f64,
-    #[serde(alias = "75thPercentile")]
-    pub p75: f64,
-    #[serde(alias = "95thPercentile")]
-    pub p95: f64,
-    #[serde(alias = "99thPercentile")]
-    pub p99: f64,
+report! {
+    /// How long the runs that succeeded took, in seconds.
+    #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Durations {
+        pub count: u64 => "count",
+        pub median: f64 => "median" as float,
+        pub p75: f64 => "75thPercentile" as float,
+        pub p95: f64 => "95thPercentile" as float,
+        pub p99: f64 => "99thPercentile" as float,
+        #[serde(skip)]
+        pub p98: f64 => "98thPercentile" as float,
+        #[serde(skip)]
+        pub mean: f64 => "mean" as float,
+    }
 }
 
 impl Durations {
@@ -252,24 +300,23 @@ impl Durations {
     }
 }
 
-/// Everything about one job.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct JobDetail {
-    pub scheduler: Scheduler,
-    #[serde(flatten)]
-    pub row: Job,
-    #[serde(alias = "nextRuns")]
-    pub next_runs: Vec<String>,
-    pub children: Vec<String>,
-    /// The active runs.
-    pub runs: Vec<Run>,
-    /// The runs that have ended, the newest first.
-    pub history: Vec<Run>,
-    #[serde(alias = "histogram")]
-    pub durations: Durations,
-    #[serde(alias = "job")]
-    pub definition: Value,
+report! {
+    /// Everything about one job.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct JobDetail {
+        pub scheduler: Scheduler,
+        #[serde(flatten)]
+        pub row: Job = inline,
+        pub next_runs: Vec<String> => "nextRuns",
+        pub children: Vec<String> => "children",
+        /// The active runs.
+        pub runs: Vec<Run> => "runs",
+        /// The runs that have ended, the newest first.
+        pub history: Vec<Run> => "history",
+        pub durations: Durations => "histogram",
+        pub definition: Value => "job",
+    }
 }
 
 /// Reads a time in UTC, or with an offset as in `2026-12-18T02:30:00.000+01:00`.

@@ -2,8 +2,8 @@
 //!
 //! The master does not interpret the schedulers' stored state. Any process that can reach the
 //! master can register as such a scheduler, so responses are untrusted: they are parsed into the
-//! types of this module, and every list is bounded. A field has an alias if the scheduler's name
-//! for it differs from its name in `/tepui/v1`.
+//! types of this module, and every list is bounded. The schedulers write Tepui's own keys and
+//! routes with the same types: see [`Report`]. For a key of Marathon, a field has an alias.
 
 pub(crate) mod apps;
 mod calendar;
@@ -13,26 +13,33 @@ pub(crate) mod deployments;
 pub mod editor;
 mod graph;
 pub(crate) mod jobs;
+pub mod network;
 mod notices;
 pub(crate) mod pods;
 pub mod queue;
+pub(crate) mod report;
 pub(crate) mod rollout;
 pub(crate) mod routing;
 mod settings;
+pub mod storage;
 mod survey;
 pub mod usage;
 pub(crate) mod versions;
 pub mod volumes;
 
-pub use apps::{App, AppDetail, Failure, Hint, Instance, Progress, app};
+pub use apps::{
+    App, AppDetail, AppsReport, Failure, Hint, History, Instance, InstanceIdentity, Progress,
+    Service, app,
+};
 pub use calendar::{Calendar, CalendarRow, SLOTS};
 pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
 pub use definitions::ListedDefinition;
-pub use deployments::{Deployment, StepApp};
+pub use deployments::{ChangeReport, Deployment, Step, StepApp};
 pub use graph::Graph;
-pub use jobs::{Attempt, Job, JobDetail, Run, instant};
+pub use jobs::{Attempt, Durations, Job, JobDetail, Run, Totals, Waiting, instant};
 pub use notices::{ForcedStop, Notices};
 pub use pods::Container;
+pub use report::Report;
 pub use rollout::{Autoscale, FailedDeployment, Rollout};
 pub use routing::{
     CERTIFICATE_PROBLEM, Certificate, Domains, NETWORK_PROBLEM, Published, ROUTE_NOT_SERVED,
@@ -49,7 +56,7 @@ pub use volumes::{
 
 pub(crate) use crate::answer::Stop;
 pub(crate) use crate::text::counted;
-pub(crate) use apps::{absolute, apps, definition_at};
+pub(crate) use apps::{absolute, apps_with_alerts, definition_at};
 pub(crate) use calendar::calendar;
 pub(crate) use definitions::definitions;
 pub(crate) use deployments::deployments;

@@ -2,6 +2,7 @@
 
 use super::apps::{found, path, unknown};
 use super::connection::unreadable;
+use super::report::report;
 use super::{Call, Connection, Stop};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -9,30 +10,38 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of uncovered volumes that are read.
 const UNCOVERED_MAX: usize = 16;
 
-/// The notices about one app. A scheduler has only those since it became the leader.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Notices {
-    /// The last stop of a task that needed SIGKILL.
-    #[serde(alias = "forcedStop")]
-    pub forced_stop: Option<ForcedStop>,
-    /// The paths that the app's image declares as `VOLUME`, and that no volume covers.
-    #[serde(alias = "uncoveredVolumes")]
-    pub uncovered_volumes: Vec<String>,
+report! {
+    /// The notices about one app. A scheduler has only those since it became the leader.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Notices {
+        /// The last stop of a task that needed SIGKILL.
+        pub forced_stop: Option<ForcedStop> => "forcedStop" if some,
+        /// The paths that the app's image declares as `VOLUME`, and that no volume covers.
+        pub uncovered_volumes: Vec<String> => "uncoveredVolumes" if has_volumes,
+        /// Whether an agent has reported on the current definition's image.
+        #[serde(skip)]
+        pub is_image_known: bool,
+    }
 }
 
-/// A task that got SIGKILL, because it did not exit within its grace period.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ForcedStop {
-    #[serde(alias = "taskId")]
-    pub task_id: String,
-    pub host: String,
-    #[serde(alias = "timestamp")]
-    pub at: Moment,
-    /// The deployment that was changing the app at that time.
-    #[serde(alias = "deploymentId")]
-    pub deployment_id: Option<String>,
+report! {
+    /// A task that got SIGKILL, because it did not exit within its grace period.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct ForcedStop {
+        pub task_id: String => "taskId",
+        pub host: String => "host",
+        pub at: Moment => "timestamp",
+        /// The deployment that was changing the app at that time.
+        pub deployment_id: Option<String> => "deploymentId" if some,
+    }
+}
+
+impl Notices {
+    const fn has_volumes(&self) -> bool {
+        self.is_image_known
+    }
 }
 
 pub(crate) fn notices(to: &mut Connection<'_>, id: &str) -> Result<Notices, Stop> {

@@ -3,23 +3,25 @@
 
 use super::Call;
 use super::apps::path;
+use super::report::report;
 use crate::link::encoded;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tepui_documents::Kind;
 
-/// One container of a pod instance. Each container is a separate task, with its own output and
-/// files.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Container {
-    pub name: String,
-    #[serde(alias = "taskId")]
-    pub task_id: String,
-    /// The state of the container's task, by its name in Mesos, such as `TASK_RUNNING`.
-    pub state: String,
-    pub healthy: Option<bool>,
-    pub message: Option<String>,
+report! {
+    /// One container of a pod instance. Each container is a separate task, with its own output and
+    /// files.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Container {
+        pub name: String => "name",
+        pub task_id: String => "taskId",
+        /// The state of the container's task, by its name in Mesos, such as `TASK_RUNNING`.
+        pub state: String => "state",
+        pub healthy: Option<bool> => "healthy",
+        pub message: Option<String> => "message",
+    }
 }
 
 impl Container {
@@ -49,23 +51,4 @@ pub(crate) fn instances_at(definition: &Value) -> &'static str {
         true => "/scaling/instances",
         false => "/instances",
     }
-}
-
-/// Extracts the settings that a preview needs, under the keys that an app would use.
-pub(crate) fn as_app(definition: &Value) -> Value {
-    if !is_pod(definition) {
-        return definition.clone();
-    }
-    let sum = |key: &str, of_executor: f64| {
-        let containers = definition["containers"].as_array().into_iter().flatten();
-        let each = containers.filter_map(|one| one["resources"][key].as_f64());
-        let executor = definition["executorResources"][key].as_f64();
-        each.sum::<f64>() + executor.unwrap_or(of_executor)
-    };
-    json!({
-        "cpus": sum("cpus", 0.1), "mem": sum("mem", 32.0), "disk": sum("disk", 10.0),
-        "instances": definition["scaling"]["instances"],
-        "upgradeStrategy": definition["scheduling"]["upgrade"],
-        "rollout": definition["rollout"], "volumes": definition["volumes"],
-    })
 }

@@ -1,5 +1,6 @@
 //! Submissions and their members, from the queue of `tepui cron`.
 
+use super::report::report;
 use super::settings::{Setting, of_job};
 use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
@@ -61,15 +62,17 @@ impl fmt::Display for Address {
     }
 }
 
-/// How many members of a submission are in each state.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Counts {
-    pub waiting: u32,
-    pub running: u32,
-    pub succeeded: u32,
-    pub failed: u32,
-    pub cancelled: u32,
+report! {
+    /// How many members of a submission are in each state.
+    #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Counts {
+        pub waiting: u32 => "waiting",
+        pub running: u32 => "running",
+        pub succeeded: u32 => "succeeded",
+        pub failed: u32 => "failed",
+        pub cancelled: u32 => "cancelled",
+    }
 }
 
 impl Counts {
@@ -100,33 +103,32 @@ impl Counts {
     }
 }
 
-/// A submission in a list.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Submission {
-    pub id: u64,
-    pub name: String,
-    pub submitter: String,
-    /// `waiting`, `running`, `succeeded`, `failed` or `cancelled`.
-    pub status: String,
-    #[serde(alias = "isArray")]
-    pub is_array: bool,
-    /// On how many hosts each member runs.
-    pub hosts: u32,
-    pub counts: Counts,
-    pub submitted: Moment,
-    pub started: Option<Moment>,
-    pub finished: Option<Moment>,
-    /// Its place among the submissions that could start now, from 1.
-    pub position: Option<usize>,
-    /// Why its waiting members do not start.
-    pub why: Option<String>,
-    #[serde(alias = "expectedStart")]
-    pub expected_start: Option<Moment>,
-    #[serde(alias = "neverFits")]
-    pub never_fits: bool,
-    /// The names of the secrets that its members receive.
-    pub secrets: Vec<String>,
+report! {
+    /// A submission in a list.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Submission {
+        pub id: u64 => "id",
+        pub name: String => "name",
+        pub submitter: String => "submitter",
+        /// `waiting`, `running`, `succeeded`, `failed` or `cancelled`.
+        pub status: String => "status",
+        pub is_array: bool => "isArray",
+        /// On how many hosts each member runs.
+        pub hosts: u32 => "hosts",
+        pub counts: Counts => "counts",
+        pub submitted: Moment => "submitted",
+        pub started: Option<Moment> => "started",
+        pub finished: Option<Moment> => "finished",
+        /// Its place among the submissions that could start now, from 1.
+        pub position: Option<usize> => "position",
+        /// Why its waiting members do not start.
+        pub why: Option<String> => "why",
+        pub expected_start: Option<Moment> => "expectedStart",
+        pub never_fits: bool => "neverFits",
+        /// The names of the secrets that its members receive.
+        pub secrets: Vec<String> => "secrets",
+    }
 }
 
 impl Submission {
@@ -160,25 +162,26 @@ impl Submission {
     }
 }
 
-/// One member, with its latest attempt.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Member {
-    pub index: u32,
-    pub status: String,
-    pub attempts: u32,
-    /// The task that runs the command.
-    #[serde(alias = "taskId")]
-    pub task_id: Option<String>,
-    pub hostnames: Vec<String>,
-    pub started: Option<Moment>,
-    pub ended: Option<Moment>,
-    /// How the attempt ended, such as `timed out` or `preempted`.
-    pub ending: Option<String>,
-    pub exit: Option<i32>,
-    pub message: Option<String>,
-    /// Whether it fills a gap, and may be stopped for the first submission.
-    pub evictable: bool,
+report! {
+    /// One member, with its latest attempt.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Member {
+        pub index: u32 => "index",
+        pub status: String => "status",
+        pub attempts: u32 => "attempts",
+        /// The task that runs the command.
+        pub task_id: Option<String> => "taskId",
+        pub hostnames: Vec<String> => "hostnames",
+        pub started: Option<Moment> => "started",
+        pub ended: Option<Moment> => "ended",
+        /// How the attempt ended, such as `timed out` or `preempted`.
+        pub ending: Option<String> => "ending",
+        pub exit: Option<i32> => "exit",
+        pub message: Option<String> => "message",
+        /// Whether it fills a gap, and may be stopped for the first submission.
+        pub evictable: bool => "evictable",
+    }
 }
 
 impl Member {
@@ -219,18 +222,20 @@ impl Member {
     }
 }
 
-/// Everything about one submission.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct SubmissionDetail {
-    pub scheduler: Scheduler,
-    #[serde(flatten)]
-    pub row: Submission,
-    /// All members of a small array. Of a large one, some that failed and some that run.
-    pub members: Vec<Member>,
-    /// The indices of the `failed` and of the `cancelled` members, as in `3,7-9`.
-    pub indices: BTreeMap<String, String>,
-    pub definition: Value,
+report! {
+    /// Everything about one submission.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct SubmissionDetail {
+        pub scheduler: Scheduler,
+        #[serde(flatten)]
+        pub row: Submission = inline,
+        /// All members of a small array. Of a large one, some that failed and some that run.
+        pub members: Vec<Member> => "members",
+        /// The indices of the `failed` and of the `cancelled` members, as in `3,7-9`.
+        pub indices: BTreeMap<String, String> => "indices",
+        pub definition: Value => "definition",
+    }
 }
 
 impl SubmissionDetail {
@@ -289,18 +294,18 @@ fn exact_span(seconds: f64) -> String {
     }
 }
 
-/// What one user has used. The user with the least usage goes first.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct User {
-    pub name: String,
-    /// The past usage, which decays.
-    #[serde(alias = "cpuSeconds")]
-    pub cpu_seconds: f64,
-    #[serde(alias = "runningCpus")]
-    pub running_cpus: f64,
-    /// How many unfinished submissions the user has.
-    pub submissions: usize,
+report! {
+    /// What one user has used. The user with the least usage goes first.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct User {
+        pub name: String => "name",
+        /// The past usage, which decays.
+        pub cpu_seconds: f64 => "cpuSeconds" as float,
+        pub running_cpus: f64 => "runningCpus" as float,
+        /// How many unfinished submissions the user has.
+        pub submissions: usize => "submissions",
+    }
 }
 
 impl User {
@@ -319,6 +324,30 @@ pub struct Queue {
     pub users: Vec<User>,
 }
 
+report! {
+    /// The scheduler's response to `GET /scheduler/queue`.
+    #[derive(Debug, Deserialize)]
+    pub struct Listed {
+        pub total: usize => "total",
+        pub counts: BTreeMap<String, u32> => "counts",
+        pub submissions: Vec<Submission> => "submissions",
+        pub users: Vec<User> => "users",
+    }
+}
+
+report! {
+    /// The scheduler's response to the dry run of a submission. The amounts are those of one task.
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct Checked {
+        pub members: u64 => "members",
+        pub cpus: f64 => "cpus" as float,
+        pub mem: f64 => "mem" as float,
+        pub gpus: u32 => "gpus",
+        pub hints: Vec<String> => "hints",
+    }
+}
+
 /// Fails if `reply`, to a request for [`PATH`] itself, shows that the scheduler has no queue.
 pub(crate) fn check_release(reply: &Reply) -> Result<(), Refusal> {
     if reply.status == 404 {
@@ -334,13 +363,6 @@ pub(crate) fn list(
     wanted: &Wanted<'_>,
     submitter: &str,
 ) -> Result<Queue, Stop> {
-    #[derive(Deserialize)]
-    struct Listed {
-        total: usize,
-        counts: BTreeMap<String, u32>,
-        submissions: Vec<Submission>,
-        users: Vec<User>,
-    }
     let query = [
         ("name", wanted.name),
         ("status", wanted.status),

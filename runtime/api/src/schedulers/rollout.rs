@@ -1,6 +1,7 @@
 //! A scheduler's reports about an app's rolling update, last failed deployment and autoscaling.
 
 use super::counted;
+use super::report::report;
 use crate::text::{cpus, ended, percent};
 use crate::time::{Moment, SECOND, span};
 use serde::{Deserialize, Serialize};
@@ -16,20 +17,19 @@ pub(crate) fn seconds(seconds: f64) -> String {
     }
 }
 
-/// The progress of an app's rolling update.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Rollout {
-    /// `canaries`, `awaitingPromotion`, `paused`, `rolling` or `returning`.
-    pub phase: String,
-    pub canaries: u32,
-    #[serde(alias = "canariesServing")]
-    pub canaries_serving: u32,
-    /// The number of seconds until the rollout's deadline.
-    #[serde(alias = "secondsLeft")]
-    pub seconds_left: Option<f64>,
-    #[serde(alias = "promotesInSeconds")]
-    pub promotes_in_seconds: Option<f64>,
+report! {
+    /// The progress of an app's rolling update.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Rollout {
+        /// `canaries`, `awaitingPromotion`, `paused`, `rolling` or `returning`.
+        pub phase: String => "phase",
+        pub canaries: u32 => "canaries",
+        pub canaries_serving: u32 => "canariesServing",
+        /// The number of seconds until the rollout's deadline.
+        pub seconds_left: Option<f64> => "secondsLeft",
+        pub promotes_in_seconds: Option<f64> => "promotesInSeconds",
+    }
 }
 
 impl Rollout {
@@ -64,28 +64,26 @@ impl Rollout {
     }
 }
 
-/// The last deployment of an app that did not succeed.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct FailedDeployment {
-    #[serde(alias = "deploymentId")]
-    pub deployment_id: String,
-    pub version: String,
-    /// `failed`, `reverted`, `cancelled` or `superseded`.
-    pub outcome: String,
-    pub reason: Option<String>,
-    pub at: Moment,
-    #[serde(alias = "revertedTo")]
-    pub reverted_to: Option<String>,
-    /// The deployment that rolls this one back, or that superseded it.
-    #[serde(alias = "successorId")]
-    pub successor_id: Option<String>,
-    /// Whether the app has not been changed since this deployment.
-    #[serde(alias = "isCurrent")]
-    pub is_current: bool,
-    /// A warning that stays set until the secret that caused the failure is corrected.
-    #[serde(alias = "secretWarning", skip_serializing_if = "Option::is_none")]
-    pub secret_warning: Option<String>,
+report! {
+    /// The last deployment of an app that did not succeed.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct FailedDeployment {
+        pub deployment_id: String => "deploymentId",
+        pub version: String => "version",
+        /// `failed`, `reverted`, `cancelled` or `superseded`.
+        pub outcome: String => "outcome",
+        pub reason: Option<String> => "reason",
+        pub at: Moment => "at",
+        pub reverted_to: Option<String> => "revertedTo",
+        /// The deployment that rolls this one back, or that superseded it.
+        pub successor_id: Option<String> => "successorId",
+        /// Whether the app has not been changed since this deployment.
+        pub is_current: bool => "isCurrent",
+        /// A warning that stays set until the secret that caused the failure is corrected.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub secret_warning: Option<String> => "secretWarning" if some,
+    }
 }
 
 impl FailedDeployment {
@@ -137,18 +135,22 @@ impl FailedDeployment {
     }
 }
 
-/// The state of an autoscaled app.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Autoscale {
-    pub instances: u32,
-    pub sleeping: bool,
-    /// The measured CPU usage, as a fraction of the app's `cpus`.
-    pub cpu: Option<f64>,
-    /// The request rate of all instances together.
-    #[serde(alias = "requestsPerSecond")]
-    pub requests_per_second: Option<f64>,
-    pub why: Option<String>,
+report! {
+    /// The state of an autoscaled app.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Autoscale {
+        pub instances: u32 => "instances",
+        pub sleeping: bool => "sleeping",
+        /// The measured CPU usage, as a fraction of the app's `cpus`.
+        pub cpu: Option<f64> => "cpu",
+        /// The request rate of all instances together.
+        pub requests_per_second: Option<f64> => "requestsPerSecond",
+        pub why: Option<String> => "why",
+        /// The number in the definition, which `instances` overrides.
+        #[serde(skip_serializing)]
+        pub defined_instances: Option<u32> => "definedInstances",
+    }
 }
 
 impl Autoscale {

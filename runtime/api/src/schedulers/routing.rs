@@ -1,6 +1,7 @@
 //! How traffic reaches apps: their names on the cluster network, their URLs, and the scheduler's
 //! alerts about both.
 
+use super::report::report;
 use super::{Api, AppDetail, AppsWithAlerts, Call, Connection, Stop, counted};
 use crate::faults::Fault;
 use crate::link;
@@ -8,7 +9,6 @@ use crate::query::start;
 use crate::text::shortened;
 use crate::time::Moment;
 use crate::view::Overview;
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -29,14 +29,16 @@ const URLS_MAX: usize = 20;
 /// The fragment of an app's page that shows its alerts.
 const ANCHOR: &str = "#traffic";
 
-/// A problem with the cluster network, a route or a certificate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RoutingAlert {
-    pub kind: RoutingAlertKind,
-    /// The affected app. `None` for a problem of a host.
-    #[serde(default)]
-    pub app: Option<String>,
-    pub text: String,
+report! {
+    /// A problem with the cluster network, a route or a certificate.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub struct RoutingAlert {
+        pub kind: RoutingAlertKind => "kind",
+        /// The affected app. `None` for a problem of a host.
+        #[serde(default)]
+        pub app: Option<String> => "app",
+        pub text: String => "text",
+    }
 }
 
 /// What a [`RoutingAlert`] concerns.
@@ -51,46 +53,52 @@ pub enum RoutingAlertKind {
     Unknown,
 }
 
-/// One entry of an app's `publish`, as the scheduler lists it in `/v2/domains`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all(deserialize = "camelCase"))]
-pub struct Published {
-    /// The domain followed by the path, or a text such as `port 5432`.
-    pub address: String,
-    pub domain: Option<String>,
-    pub path: Option<String>,
-    pub tcp_port: Option<u16>,
-    pub app: String,
-    /// False if the address belongs to another app.
-    pub served: bool,
-    /// `auto`, `none` or `secret`.
-    pub tls: Option<String>,
-    pub secret: Option<String>,
-    pub certificate: Option<Certificate>,
-    /// The domain to which requests are redirected.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub redirect: Option<String>,
-    /// Whether `path` is removed from each request.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub strip_prefix: bool,
+report! {
+    /// One entry of an app's `publish`, as the scheduler lists it in `/v2/domains`.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Published {
+        /// The domain followed by the path, or a text such as `port 5432`.
+        pub address: String => "address",
+        pub domain: Option<String> => "domain",
+        pub path: Option<String> => "path",
+        pub tcp_port: Option<u16> => "tcpPort",
+        pub app: String => "app",
+        /// False if the address belongs to another app.
+        pub served: bool => "served",
+        /// `auto`, `none` or `secret`.
+        pub tls: Option<String> => "tls",
+        pub secret: Option<String> => "secret",
+        pub certificate: Option<Certificate> => "certificate",
+        /// The domain to which requests are redirected.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub redirect: Option<String> => "redirect" if some,
+        /// Whether `path` is removed from each request.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub strip_prefix: bool => "stripPrefix" if set,
+    }
 }
 
-/// The state of a domain's certificate.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all(deserialize = "camelCase"))]
-pub struct Certificate {
-    pub from: Option<Moment>,
-    pub until: Option<Moment>,
-    pub renew_at: Option<Moment>,
-    /// Why the last order failed.
-    pub error: Option<String>,
-    pub next_attempt: Option<Moment>,
+report! {
+    /// The state of a domain's certificate.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Certificate {
+        pub from: Option<Moment> => "from",
+        pub until: Option<Moment> => "until",
+        pub renew_at: Option<Moment> => "renewAt",
+        /// Why the last order failed.
+        pub error: Option<String> => "error",
+        pub next_attempt: Option<Moment> => "nextAttempt",
+    }
 }
 
-/// The scheduler's response to `GET /v2/domains`.
-#[derive(Clone, Debug, Deserialize)]
-pub struct Domains {
-    pub domains: Vec<Published>,
+report! {
+    /// The scheduler's response to `GET /v2/domains`.
+    #[derive(Clone, Debug, Deserialize)]
+    pub struct Domains {
+        pub domains: Vec<Published> => "domains",
+    }
 }
 
 impl Published {
@@ -158,12 +166,8 @@ pub(crate) fn add_urls(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<
 
 /// The number of registered load balancers. `None` if the scheduler does not tell the caller.
 pub(crate) fn count_balancers(to: &mut Connection<'_>) -> Result<Option<usize>, Stop> {
-    #[derive(Deserialize)]
-    struct Listed {
-        balancers: Vec<IgnoredAny>,
-    }
     let [reply] = to.ask([Call::get("/v2/balancers".to_string())])?;
-    let listed = reply.read::<Listed>().ok();
+    let listed = reply.read::<super::network::Balancers>().ok();
     Ok(listed.map(|listed| listed.balancers.len()))
 }
 

@@ -4,10 +4,10 @@
 use super::routing::{self, RoutingAlert};
 use super::volumes::{
     BACKUP_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
-    VolumeAlert, apps_with_alerts,
+    VolumeAlert,
 };
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
-use super::{counted, instant, jobs};
+use super::{apps_with_alerts, counted, instant, jobs};
 use crate::answer::{Context, Refusal};
 use crate::faults::notes::APP_HINT;
 use crate::faults::{

@@ -90,7 +90,7 @@ pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -
 /// string values are not shown, because they can be long or secret.
 fn changes(old: &Value, new: &Value) -> String {
     let keys = different_keys(old, new).into_iter();
-    let all: Vec<_> = keys.flat_map(|key| below(key, [old, new], true)).collect();
+    let all: Vec<_> = keys.flat_map(|key| below(key, [old, new])).collect();
     let each = all.iter().take(NAMED).map(|one| {
         let numbers = one.old.as_f64().zip(one.new.as_f64());
         match numbers {

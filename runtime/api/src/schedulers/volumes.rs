@@ -1,15 +1,13 @@
 //! The persistent volumes of apps, including destroyed apps.
 
-use super::{App, Call, Connection, RoutingAlert, Rows, Stop, Wanted};
+use super::report::report;
+use super::{App, Call, Connection, RoutingAlert, Rows, Stop, storage};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The maximum number of volumes on one page.
 const LISTED_MAX: usize = 100;
-
-/// The maximum number of alerts read from a response.
-const ALERTS_MAX: usize = 1_000;
 
 /// The ids of the faults that the web UI reports for problems with volumes and their data.
 pub const VOLUME_MISSING: &str = "volume_missing";
@@ -19,32 +17,52 @@ pub const DATA_CONFLICT: &str = "data_conflict";
 pub const BACKUP_PROBLEM: &str = "backup_problem";
 
 /// The volumes of a scheduler.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Clone, Debug, Default)]
 pub struct Volumes {
     /// How long the volumes of a destroyed app are kept.
     pub keep_seconds: f64,
-    /// Whether the retained volumes of destroyed apps are deleted early when an app needs their
-    /// space. `None` for a scheduler of release 0.2.0, which always deletes them early.
+    /// See [`storage::Listed::reclaims_early`].
     pub reclaims_early: Option<bool>,
     pub volumes: Vec<Volume>,
 }
 
-/// All persistent volumes of one app instance, described as one unit.
+impl From<storage::Listed> for Volumes {
+    fn from(listed: storage::Listed) -> Volumes {
+        let path = |path: storage::Mounted| VolumePath {
+            container_path: path.container_path,
+            size_mib: path.size_mib.into(),
+            used_mib: path.used_mib.map(|used| used as f64),
+            missing: path.missing,
+        };
+        let volume = |one: storage::Volume| Volume {
+            id: one.id,
+            app: one.app_id,
+            state: one.state,
+            agent_id: one.agent_id,
+            host: one.host,
+            kept_since: one.kept_since,
+            kept_until: one.kept_until,
+            paths: one.paths.into_iter().map(path).collect(),
+        };
+        Volumes {
+            keep_seconds: listed.keep_seconds as f64,
+            reclaims_early: listed.reclaims_early,
+            volumes: listed.volumes.into_iter().map(volume).collect(),
+        }
+    }
+}
+
+/// All persistent volumes of one app instance, as `/tepui/v1` shows them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Volume {
     pub id: String,
-    #[serde(alias = "appId")]
     pub app: String,
     /// `used`, `idle`, `kept`, `replaced`, `lost`, `unknown`, `creating` or `spare`.
     pub state: String,
-    #[serde(alias = "agentId")]
     pub agent_id: String,
     pub host: Option<String>,
-    #[serde(alias = "keptSince")]
     pub kept_since: Option<Moment>,
-    #[serde(alias = "keptUntil")]
     pub kept_until: Option<Moment>,
     pub paths: Vec<VolumePath>,
 }
@@ -53,12 +71,9 @@ pub struct Volume {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VolumePath {
-    #[serde(alias = "containerPath")]
     pub container_path: String,
-    #[serde(alias = "sizeMiB")]
     pub size_mib: f64,
     /// The space used, in MiB. `None` until the agent has measured it.
-    #[serde(alias = "usedMiB")]
     pub used_mib: Option<f64>,
     /// Why the directory's data is missing, if it is.
     pub missing: Option<String>,
@@ -76,27 +91,32 @@ impl VolumePath {
     }
 }
 
-/// An alert about an app's volume that needs an operator's attention.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct VolumeAlert {
-    pub app: String,
-    /// Whether the volume's data is missing. If false, the alert means that the volume is nearly
-    /// full.
-    pub missing: bool,
-    pub text: String,
+report! {
+    /// An alert about an app's volume that needs an operator's attention.
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    pub struct VolumeAlert {
+        pub app: String => "app",
+        /// Whether the volume's data is missing. If false, the alert means that the volume is
+        /// nearly
+        /// full.
+        pub missing: bool => "missing",
+        pub text: String => "text",
+    }
 }
 
-/// A problem with an app's data that needs a decision or a repair by an operator.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct DataWarning {
-    pub app: String,
-    /// Whether the problem prevents an instance from running.
-    pub critical: bool,
-    /// Whether the problem is that backups are not made.
-    #[serde(default)]
-    pub backups: bool,
-    pub since: Moment,
-    pub text: String,
+report! {
+    /// A problem with an app's data that needs a decision or a repair by an operator.
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    pub struct DataWarning {
+        pub app: String => "app",
+        /// Whether the problem prevents an instance from running.
+        pub critical: bool => "critical",
+        /// Whether the problem is that backups are not made.
+        #[serde(default)]
+        pub backups: bool => "backups",
+        pub since: Moment => "since",
+        pub text: String => "text",
+    }
 }
 
 impl DataWarning {
@@ -130,42 +150,6 @@ pub struct AppsWithAlerts {
     pub balancers: Option<usize>,
 }
 
-pub(crate) fn apps_with_alerts(
-    to: &mut Connection<'_>,
-    wanted: &Wanted<'_>,
-) -> Result<AppsWithAlerts, Stop> {
-    #[derive(Default, Deserialize)]
-    #[serde(default)]
-    struct Listed {
-        tepui: Additions,
-    }
-    #[derive(Default, Deserialize)]
-    #[serde(default, rename_all = "camelCase")]
-    struct Additions {
-        volume_alerts: Vec<VolumeAlert>,
-        data_warnings: Vec<DataWarning>,
-        routing_alerts: Vec<RoutingAlert>,
-    }
-    let reply = to.peek();
-    let rows = super::apps(to, wanted)?;
-    let mut additions = Additions::default();
-    if !wanted.status.is_empty()
-        && let Some(reply) = reply
-    {
-        additions = reply.read::<Listed>()?.tepui;
-        additions.volume_alerts.truncate(ALERTS_MAX);
-        additions.data_warnings.truncate(ALERTS_MAX);
-        additions.routing_alerts.truncate(ALERTS_MAX);
-    }
-    Ok(AppsWithAlerts {
-        rows,
-        volume_alerts: additions.volume_alerts,
-        data_warnings: additions.data_warnings,
-        routing_alerts: additions.routing_alerts,
-        balancers: None,
-    })
-}
-
 impl Volume {
     /// Describes the volume for display, such as `data (39 of 100 MiB used) on host-7`.
     #[must_use]
@@ -193,7 +177,7 @@ impl Volumes {
         // Earlier releases lack this route, and keep no volumes.
         match reply.status {
             404 => Ok(Volumes::default()),
-            _ => Ok(reply.read()?),
+            _ => Ok(reply.read::<storage::Listed>()?.into()),
         }
     }
 

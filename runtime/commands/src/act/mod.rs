@@ -18,9 +18,8 @@ use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::{command, json_line, plain};
 use clap::Args;
-use serde::{Deserialize, Serialize};
 use tepui_api::act::{Act, Preview};
-use tepui_api::routes::act::{ActDone, ActRequest};
+use tepui_api::routes::act::{ActDone as Done, ActRequest};
 
 /// Flags shared by all commands that change the cluster.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -68,7 +67,7 @@ pub fn change(session: &mut Session<'_, '_>, act: &Act, consent: Consent) -> Res
     if !approve(session, &preview, consent)? {
         return Ok(false);
     }
-    let done: ActDone = send(session, act, &preview.expect, false)?;
+    let done: Done = send(session, act, &preview.expect, false)?;
     if consent.json {
         let json = serde_json::to_string(&done).unwrap_or_default();
         session.say(format_args!("{}", json_line(&json)))?;

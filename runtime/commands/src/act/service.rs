@@ -46,7 +46,7 @@ pub struct Service {
 #[derive(Debug)]
 pub struct Response {
     address: String,
-    status: u16,
+    pub status: u16,
     pub body: Bytes,
 }
 

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
+use tepui_api::schedulers::ChangeReport;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
@@ -50,12 +51,12 @@ pub async fn answer(
             if post.job.secrets.names().into_iter().all(sees) {
                 check_secrets(api, std::slice::from_ref(&post), &hints).await?;
             }
-            let mut checked = json!({ "hints": hints.list() });
             let defaults = api.settings.defaults.release;
-            if defaults.has_0_4() {
-                checked["defaults"] = json!(defaults.to_string());
-            }
-            return Ok(write::json(&checked));
+            return Ok(write::report(&ChangeReport {
+                hints: hints.list(),
+                defaults: defaults.has_0_4().then(|| defaults.to_string()),
+                ..ChangeReport::default()
+            }));
         }
         Change::Delete(name) => Request::Delete {
             name: JobName::new(name)?,

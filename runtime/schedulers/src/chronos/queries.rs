@@ -10,11 +10,13 @@ use crate::chronos::{Api, changes};
 use crate::instance::Parameters;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_api::schedulers::{self, Report};
 use tepui_core::access::Action;
 use tepui_core::time::{Now, Wall};
+use tepui_formats::marathon::write::object;
 use tepui_jobs::{Calendar, Error, JobName, JobStatus, Jobs, Schedule, format_utc, parse_time};
 
 /// The cost of examining one job, expressed as bytes of JSON parsed, for [`aside`].
@@ -36,7 +38,7 @@ pub async fn answer(api: &Api, query: Query, asked: &Parameters) -> Result<Respo
         Query::Job(name) => write::json(&write::job(&*one(api, &name).await?, &user)),
         Query::JobStatistics(name) => {
             let limit = api.settings.history_limit;
-            write::json(&statistics::of_job(&*one(api, &name).await?, limit))
+            write::bytes(statistics::of_job(&*one(api, &name).await?, limit))
         }
         Query::Ranking(measure) => {
             let jobs = all(api).await?;
@@ -148,7 +150,7 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
         format_utc(now)
     );
     Ok(list::json(&open, page, "]}", |(one, waiting)| {
-        status::row(one, waiting)
+        write::item(&status::row(one, waiting))
     }))
 }
 
@@ -164,10 +166,15 @@ async fn detail(api: &Api, name: &str, asked: &Parameters) -> Result<Response, R
     let (one, waiting, mut children) = api.instance.read(read).await?.map_err(unknown)?;
     children.retain(|child| sees(&api.caller, child));
     let mut detail = status::detail(&one, &waiting, next);
-    detail["job"] = write::job(&one, api.user());
-    detail["children"] = json!(children);
-    detail["frameworkId"] = json!(api.instance.status().framework_id);
-    Ok(write::json(&detail))
+    detail.definition = write::job(&one, api.user());
+    detail.children = children.iter().map(ToString::to_string).collect();
+    Ok(write::bytes(object(|json| {
+        detail.write(json);
+        json.put("runsLeft", one.runs_left());
+        json.put("zoneRules", one.zone_rules());
+        json.values("missingParents", one.missing_parents());
+        json.put("frameworkId", &api.instance.status().framework_id);
+    })))
 }
 
 fn time(asked: &Parameters, key: &str, default: Wall) -> Result<Wall, String> {
@@ -185,9 +192,11 @@ async fn calendar(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
         let mut rows = jobs
             .iter()
             .filter_map(|one| status::between(one, from..to, each));
-        let shown: Vec<Value> = rows.by_ref().take(limit).collect();
-        let more = rows.next().is_some();
-        Ok(write::json(&json!({ "jobs": shown, "more": more })))
+        Ok(write::report(&schedulers::Calendar {
+            jobs: rows.by_ref().take(limit).collect(),
+            more: rows.next().is_some(),
+            ..schedulers::Calendar::default()
+        }))
     })
     .await
 }

@@ -49,36 +49,6 @@ pub fn sign(state: impl Signed) -> Safe<Sign> {
     Safe(state.sign())
 }
 
-impl Family {
-    /// The CSS class for this group of task states.
-    #[must_use]
-    pub const fn class(self) -> &'static str {
-        match self {
-            Family::Coming => "coming",
-            Family::Running => "running",
-            Family::Ending => "ending",
-            Family::Over => "over",
-            Family::Bad => "bad",
-            Family::Unseen => "unseen",
-        }
-    }
-}
-
-impl AgentState {
-    #[must_use]
-    pub const fn family(self) -> Family {
-        match self {
-            AgentState::InUse => Family::Running,
-            AgentState::DiskFull | AgentState::Draining => Family::Ending,
-            AgentState::Unlisted
-            | AgentState::Drained
-            | AgentState::Deactivated
-            | AgentState::Down => Family::Over,
-            _ => Family::Unseen,
-        }
-    }
-}
-
 impl Signed for TaskState {
     fn sign(&self) -> Sign {
         let shape = match self {

@@ -76,9 +76,7 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
             false => button("Mark as preemptible…", Verb::UpdateQuotas, "preemptible"),
         },
     ];
-    let frame = context
-        .frame("more", name)
-        .below("Roles", h::link::to(&["roles"]));
+    let frame = Frame::new(context, "more", name).below("Roles", h::link::to(&["roles"]));
     page(&Page {
         frame,
         view: &view,

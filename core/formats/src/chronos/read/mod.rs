@@ -9,7 +9,6 @@ mod secrets;
 
 pub use hints::add_hints;
 pub use job::{Defaults, post};
-pub(crate) use options::move_command;
 pub(crate) use secrets::problem as secrets_problem;
 
 use super::{BodyError, Error};

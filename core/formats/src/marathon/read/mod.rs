@@ -26,11 +26,11 @@ pub(crate) use checks::{HEALTH_PROTOCOLS, IMAGE_CHECK, shell_line};
 pub(crate) use container::DISK_KINDS;
 pub use field::{Field, Problems};
 pub use foreign::{Lenient, Shown, lenient, shown};
-pub(crate) use naming::{ALIASES_LABEL, IDENTITY_LABEL, apply as apply_naming};
+pub(crate) use naming::{ALIASES_LABEL, IDENTITY_LABEL};
 pub(crate) use network::INTERNAL_LABEL;
-pub(crate) use routing::{
-    ALL_GROUPS, ALLOW_FROM_LABEL, PUBLISH_LABEL, TIMEOUTS_LABEL, apply as apply_routing,
-};
+#[cfg(test)]
+pub(crate) use routing::apply as apply_routing;
+pub(crate) use routing::{ALL_GROUPS, ALLOW_FROM_LABEL, PUBLISH_LABEL, TIMEOUTS_LABEL};
 pub use update::{AppPatch, AppUpdate, app_update};
 
 use alloc::format;

@@ -8,11 +8,11 @@ use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::plain;
 use clap::{Args, Subcommand};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use tepui_api::schedulers::network::Account;
 
 const PATH: &str = "/v2/acme";
 
@@ -69,33 +69,6 @@ struct Enable {
     skip_self_check: bool,
     #[command(flatten)]
     consent: Consent,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all(deserialize = "camelCase"))]
-struct Account {
-    enabled: bool,
-    directory: Option<String>,
-    email: Option<String>,
-    skip_self_check: Option<bool>,
-}
-
-impl Account {
-    fn describe(&self) -> String {
-        if !self.enabled {
-            return "Automatic certificates are disabled. Enable them with: tepui acme enable"
-                .into();
-        }
-        let directory = self.directory.as_deref().unwrap_or_default();
-        let mut text = format!("Published domains get their certificates from {directory}.");
-        if let Some(email) = &self.email {
-            text += &format!(" The contact is {email}.");
-        }
-        if self.skip_self_check == Some(true) {
-            text += " The self-check is skipped.";
-        }
-        text + " `tepui domains` shows the certificates."
-    }
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {

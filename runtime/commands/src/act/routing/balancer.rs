@@ -12,11 +12,11 @@ use crate::session::{Session, encoded};
 use crate::table::Cell;
 use crate::text::{Tone, command};
 use clap::{Args, Subcommand};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::ops::ControlFlow;
 use tepui_api::schedulers::RoutingAlertKind;
+use tepui_api::schedulers::network::{Balancers, MarkedHost};
 use tepui_api::time::SECOND;
 use tepui_api::view::AgentRow;
 
@@ -84,99 +84,37 @@ struct Add {
     consent: Consent,
 }
 
-/// The scheduler's response to `GET /v2/balancers`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Balancers {
-    balancers: Vec<Registered>,
-    hosts: Vec<MarkedHost>,
-}
-
-/// A running `tepui haproxy`.
-#[derive(Debug, Deserialize)]
-struct Registered {
-    /// The host's name, a slash, and what distinguishes the load balancers on one host.
-    name: String,
-    /// What is no problem but worth knowing, such as the features that an old HAProxy lacks.
-    #[serde(default)]
-    notes: Vec<String>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all(deserialize = "camelCase"))]
-struct MarkedHost {
-    name: String,
-    host_id: Option<String>,
-    agent_id: Option<String>,
-    ip: Option<String>,
-    http_port: u16,
-    https_port: u16,
-    trusted_proxies: Vec<String>,
-}
-
-impl Registered {
-    fn host(&self) -> &str {
-        self.name.split('/').next().unwrap_or_default()
+/// A sentence for each setting that is reset, because `new` does not repeat its flag.
+fn settings_missing_in(old: &MarkedHost, new: &MarkedHost) -> Vec<String> {
+    let mut lost = Vec::new();
+    let ip = old.addresses();
+    if new.ip.is_none() && !ip.starts_with("all") {
+        lost.push(format!("Without --ip {ip}, it listens on all addresses."));
     }
+    if new.trusted_proxies.is_empty() && !old.trusted_proxies.is_empty() {
+        let proxies = old.trusted_proxies.join(",");
+        lost.push(format!(
+            "Without --trusted_proxies {proxies}, it trusts no proxy."
+        ));
+    }
+    lost
 }
 
-impl Balancers {
-    fn is_registered(&self, host: &MarkedHost) -> bool {
-        self.balancers.iter().any(|one| one.host() == host.name)
-    }
-}
-
-impl MarkedHost {
-    fn is_named(&self, name: &str) -> bool {
-        let mut ids = self.host_id.iter().chain(&self.agent_id);
-        self.name == name || ids.any(|id| id == name)
-    }
-
-    /// The addresses on which the load balancer listens.
-    fn addresses(&self) -> &str {
-        match self.ip.as_deref() {
-            None | Some("0.0.0.0") => "all IPv4",
-            Some("::") => "all",
-            Some(ip) => ip,
+fn request_for(host: &MarkedHost) -> Value {
+    let mut body = json!({
+        "name": host.name, "httpPort": host.http_port, "httpsPort": host.https_port,
+        "trustedProxies": host.trusted_proxies,
+    });
+    for (key, value) in [
+        ("hostId", &host.host_id),
+        ("agentId", &host.agent_id),
+        ("ip", &host.ip),
+    ] {
+        if let Some(value) = value {
+            body[key] = json!(value);
         }
     }
-
-    /// A sentence for each setting that is reset, because `new` does not repeat its flag.
-    fn settings_missing_in(&self, new: &MarkedHost) -> Vec<String> {
-        let mut lost = Vec::new();
-        let ip = self.addresses();
-        if new.ip.is_none() && !ip.starts_with("all") {
-            lost.push(format!("Without --ip {ip}, it listens on all addresses."));
-        }
-        if new.trusted_proxies.is_empty() && !self.trusted_proxies.is_empty() {
-            let proxies = self.trusted_proxies.join(",");
-            lost.push(format!(
-                "Without --trusted_proxies {proxies}, it trusts no proxy."
-            ));
-        }
-        lost
-    }
-
-    fn is_same_host(&self, other: &MarkedHost) -> bool {
-        self.host_id == other.host_id && (self.host_id.is_some() || self.agent_id == other.agent_id)
-    }
-
-    fn request(&self) -> Value {
-        let mut body = json!({
-            "name": self.name, "httpPort": self.http_port, "httpsPort": self.https_port,
-            "trustedProxies": self.trusted_proxies,
-        });
-        for (key, value) in [
-            ("hostId", &self.host_id),
-            ("agentId", &self.agent_id),
-            ("ip", &self.ip),
-        ] {
-            if let Some(value) = value {
-                body[key] = json!(value);
-            }
-        }
-        body
-    }
+    body
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
@@ -305,7 +243,7 @@ fn add(
             "The host may view all apps, and read their certificates with the private keys.",
         ],
     );
-    let resets = previous.map_or_else(Vec::new, |old| old.settings_missing_in(&host));
+    let resets = previous.map_or_else(Vec::new, |old| settings_missing_in(old, &host));
     preview.effects.extend_from_slice(&resets);
     if !consents_to_addition(session, &preview, flags.consent)? {
         return Ok(());
@@ -314,7 +252,12 @@ fn add(
     if previous.is_some() {
         of_others.retain(|text| !text.contains(&format!(" {name} ")));
     }
-    service.call(session, "PUT", &format!("{PATH}/hosts"), &host.request())?;
+    service.call(
+        session,
+        "PUT",
+        &format!("{PATH}/hosts"),
+        &request_for(&host),
+    )?;
     if flags.wait.no_wait {
         let text = format!("Marked {name} as a load balancer.");
         return done(session, flags.consent, &text);

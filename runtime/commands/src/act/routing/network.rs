@@ -11,12 +11,12 @@ use crate::session::{Session, encoded};
 use crate::table::Cell;
 use crate::text::{Tone, counted, plain};
 use clap::{Args, Subcommand};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
 use tepui_api::query::LIMIT_MAX;
+use tepui_api::schedulers::network::Network;
 use tepui_api::time::SECOND;
 use tepui_api::view::AgentRow;
 use tepui_network::{Subnet, Tunnel};
@@ -95,84 +95,25 @@ struct Enable {
     consent: Consent,
 }
 
-/// The scheduler's description of the network.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all(deserialize = "camelCase"))]
-struct Network {
-    enabled: bool,
-    tunnel: Option<String>,
-    subnet: Option<String>,
-    port: Option<u16>,
-    mtu: Option<u16>,
-    name_server: Option<String>,
-    hosts: Vec<Host>,
-    apps: Vec<App>,
-    problems: Vec<String>,
+/// Fails if apps use the network's addresses. The scheduler checks this too, but only after a
+/// prompt, and never in a dry run.
+fn require_unused(network: &Network, change: &str) -> Result<(), Failure> {
+    if network.apps.is_empty() {
+        return Ok(());
+    }
+    let ids: Vec<String> = network.apps.iter().map(|app| app.id.clone()).collect();
+    Err(failed(format!(
+        "cannot {change} while apps use it: {}. Delete them, or move them to another network",
+        some_of(&ids)
+    )))
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all(deserialize = "camelCase"))]
-struct Host {
-    name: String,
-    agent_id: String,
-    address: String,
-    subnet: String,
-    instances: usize,
-    polling: bool,
-    problem: Option<String>,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all(deserialize = "camelCase"))]
-struct App {
-    id: String,
-    name: String,
-    address: String,
-    instances: usize,
-    ready: usize,
-    allow_from: Vec<String>,
-}
-
-impl Network {
-    fn is_wireguard(&self) -> bool {
-        self.tunnel.as_deref() == Some("wireguard")
-    }
-
-    /// The settings, as in `10.60.0.0/14 over WireGuard, UDP port 51871, MTU 1370`.
-    fn settings(&self) -> String {
-        let tunnel = if self.is_wireguard() {
-            "WireGuard"
-        } else {
-            "VXLAN (unencrypted)"
-        };
-        format!(
-            "{} over {tunnel}, UDP port {}, MTU {}",
-            self.subnet.as_deref().unwrap_or_default(),
-            self.port.unwrap_or_default(),
-            self.mtu.unwrap_or_default()
-        )
-    }
-
-    /// Fails if apps use the network's addresses. The scheduler checks this too, but only after a
-    /// prompt, and never in a dry run.
-    fn require_unused(&self, change: &str) -> Result<(), Failure> {
-        if self.apps.is_empty() {
-            return Ok(());
-        }
-        let ids: Vec<String> = self.apps.iter().map(|app| app.id.clone()).collect();
-        Err(failed(format!(
-            "cannot {change} while apps use it: {}. Delete them, or move them to another network",
-            some_of(&ids)
-        )))
-    }
-
-    /// The names of those `agents` whose hosts do not report to the scheduler.
-    fn missing(&self, agents: &[AgentRow]) -> Vec<String> {
-        let polling = self.hosts.iter().filter(|host| host.polling);
-        let ids: BTreeSet<&str> = polling.map(|host| host.agent_id.as_str()).collect();
-        let missing = agents.iter().filter(|one| !ids.contains(&*one.agent_id));
-        missing.map(|agent| agent.hostname.to_string()).collect()
-    }
+/// The names of those `agents` whose hosts do not report to the scheduler.
+fn missing_hosts(network: &Network, agents: &[AgentRow]) -> Vec<String> {
+    let polling = network.hosts.iter().filter(|host| host.polling);
+    let ids: BTreeSet<&str> = polling.map(|host| host.agent_id.as_str()).collect();
+    let missing = agents.iter().filter(|one| !ids.contains(&*one.agent_id));
+    missing.map(|agent| agent.hostname.to_string()).collect()
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
@@ -190,7 +131,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
                     "The cluster network is already disabled.",
                 );
             }
-            network.require_unused("disable the cluster network")?;
+            require_unused(&network, "disable the cluster network")?;
             let effect = "Every host removes its tunnel. Jobs on it lose their connections.";
             let preview = preview("Disable the cluster network?".into(), &[effect]);
             if !consents(session, &preview, *consent)? {
@@ -291,7 +232,7 @@ impl Enable {
         if subnet.is_none() || subnet == current.subnet {
             return Ok(());
         }
-        current.require_unused("change the subnet of the cluster network")
+        require_unused(current, "change the subnet of the cluster network")
     }
 
     /// Whether the hosts must replace a tunnel that apps use.
@@ -365,7 +306,7 @@ fn until_settled(
     let settled = until(session, end, |session| {
         let agents = connected_agents(session)?;
         let network: Network = service.get(session, PATH)?;
-        let missing = network.missing(&agents);
+        let missing = missing_hosts(&network, &agents);
         let count = agents.len() - missing.len();
         let line = format!("{count} of {} reported.", counted(agents.len(), "hosts"));
         if line != progress || network.problems != problems {
@@ -422,6 +363,7 @@ fn verdict(network: &Network) -> Result<usize, Failure> {
 mod tests {
     use super::*;
     use clap::FromArgMatches;
+    use tepui_api::schedulers::network::App;
 
     fn network(tunnel: &str, problem: Option<&str>) -> Network {
         let json = json!({

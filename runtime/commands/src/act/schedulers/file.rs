@@ -202,8 +202,7 @@ impl Definition {
         }
         // The scheduler decides: it accepts some updates that would be invalid for a new app. Any
         // other failure is reported when the change is sent again.
-        let dry_run = json!({ "force": true, "dry_run": true });
-        match send::<Planned>(session, &self.change, of, dry_run) {
+        match send::<Planned>(session, &self.change, of, super::dry_run(true)) {
             Err(failure) if failure.code == code::FAILED => problems,
             _ => Vec::new(),
         }

@@ -312,16 +312,20 @@ fn dry_run(force: bool) -> ChangeOptions {
     }
 }
 
+/// The body of a request for a change.
+fn request(change: &Change, of: &Scheduler, mut options: ChangeOptions) -> String {
+    options.framework = of.framework.clone().unwrap_or_default();
+    let change = change.clone();
+    serde_json::to_string(&ChangeRequest { change, options }).expect("keys are strings")
+}
+
 fn send<T: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     change: &Change,
     of: &Scheduler,
-    mut options: ChangeOptions,
+    options: ChangeOptions,
 ) -> Result<T, Failure> {
-    options.framework = of.framework.clone().unwrap_or_default();
-    let change = change.clone();
-    let body = serde_json::to_string(&ChangeRequest { change, options }).expect("keys are strings");
-    let answer = session.post("change", &body);
+    let answer = session.post("change", &request(change, of, options));
     answer.map_err(|failure| match failure.code {
         // This is not a usage error: the scheduler rejected the change.
         code::USAGE => Failure::new(code::FAILED, failure.message),

@@ -16,6 +16,7 @@ use crate::world::Request;
 use clap::Args;
 use serde_json::{Value, json};
 use tepui_api::change::{Change, Done};
+use tepui_api::routes::change::ChangeOptions;
 use tepui_api::schedulers::Run;
 use tepui_api::time::SECOND;
 use tepui_formats::short::{Kind, expand};
@@ -102,12 +103,17 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         crate::act::agree(session, &planned, consent)?;
     }
     session.around.world.catch_interrupts();
-    send::<Done>(session, &create, of, json!({}))?;
+    send::<Done>(session, &create, of, ChangeOptions::default())?;
     let ended = match start(session, of, &job)? {
         Ok(done) => follow(session, flags, &job, &done)?,
         Err(failure) => Err(failure),
     };
-    if let Err(failure) = send::<Done>(session, &Change::DeleteJob { job }, of, json!({})) {
+    if let Err(failure) = send::<Done>(
+        session,
+        &Change::DeleteJob { job },
+        of,
+        ChangeOptions::default(),
+    ) {
         session.hint(format_args!("The job was not removed: {}", failure.message));
     }
     ended
@@ -183,7 +189,7 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
         if !is_stopped && session.around.world.interrupts() > 0 {
             let abort = Change::Abort { job: job.into() };
             // After a failure, the next poll tries again.
-            is_stopped = send::<Done>(session, &abort, of, json!({})).is_ok();
+            is_stopped = send::<Done>(session, &abort, of, ChangeOptions::default()).is_ok();
             if is_stopped {
                 let text = "Stopping the command. Interrupt again to exit without waiting.";
                 session.hint(format_args!("{text}"));

@@ -269,7 +269,11 @@ fn until_ended(
             .iter()
             .take(NAMED)
             .map(|app| {
-                let rollout = app.rollout.as_ref().filter(|one| one.phase != "rolling");
+                let rollout = app
+                    .progress
+                    .rollout
+                    .as_ref()
+                    .filter(|one| one.phase != "rolling");
                 let stage = rollout.map(|rollout| format!(" ({})", rollout.stage()));
                 format!("{}: {}{}", app.id, app.summary(), stage.unwrap_or_default())
             })
@@ -279,16 +283,20 @@ fn until_ended(
             0 | 1 => apps,
             count => format!("Step {} of {count}. {apps}", one.step),
         };
-        let why = one.current.apps.iter().find_map(|app| app.why.as_deref());
+        let why = one
+            .current
+            .apps
+            .iter()
+            .find_map(|app| app.progress.why.as_deref());
         watch.show(session, progress, why);
         let delayed = one
             .current
             .apps
             .iter()
-            .filter(|app| app.status == "delayed");
+            .filter(|app| app.progress.status == "delayed");
         watch.crashed.extend(delayed.map(|app| app.id.clone()));
         let mut apps = one.current.apps.iter();
-        let held = apps.find(|app| app.rollout.iter().any(Rollout::needs_promotion));
+        let held = apps.find(|app| app.progress.rollout.iter().any(Rollout::needs_promotion));
         // Keep waiting while other apps in this step are still progressing, because their canaries
         // can still fail the deployment.
         let is_progressing = one.has_phase("canaries") || one.has_phase("rolling");

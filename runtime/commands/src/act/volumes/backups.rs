@@ -1,7 +1,7 @@
 //! The scheduler's list of backups, and the subcommands that only read it.
 
+use super::is_chosen;
 use super::transfer::{Endpoint, save_to_file};
-use super::{is_chosen, place};
 use crate::act::service::{Service, absolute, failed};
 use crate::failure::Failure;
 use crate::find::short;
@@ -9,13 +9,13 @@ use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, bytes, command, counted, json_line};
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use tepui_api::schedulers::storage::{BackupStatus, SHORT_ID};
 use tepui_api::time::{Moment, span};
 
-/// How many characters of an id the table shows. Commands accept any unique start of an id.
-const SHORT_ID: usize = 8;
+pub use tepui_api::schedulers::storage::Backup;
 
 /// Flags of `tepui volumes backups`.
 #[derive(Clone, Debug, Args)]
@@ -39,58 +39,10 @@ pub struct Save {
     force: bool,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all(deserialize = "camelCase"))]
-pub struct Backup {
-    pub id: String,
-    pub app_id: String,
-    pub volume_id: String,
-    pub agent_id: String,
-    host: String,
-    agent_port: u16,
-    pub taken_at: Moment,
-    pub bytes: u64,
-    /// `scheduled`, `manual` or `found`.
-    pub origin: String,
-    /// `available`, `unknown`, `unreachable`, `missing` or `deleting`.
-    pub state: String,
-}
-
-/// The state of the backups of one attached volume.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Status {
-    pub id: String,
-    pub app_id: String,
-    pub newest_backup: Option<String>,
-    pub requested: bool,
-    pub failure: Option<String>,
-}
-
 #[derive(Debug, Deserialize)]
 pub struct Backups {
     pub backups: Vec<Backup>,
-    pub volumes: Vec<Status>,
-}
-
-impl Backup {
-    pub fn short_id(&self) -> String {
-        self.id.chars().take(SHORT_ID).collect()
-    }
-
-    pub fn place(&self) -> String {
-        place(&self.host, Some(self.agent_port))
-    }
-
-    fn is_deleted(&self) -> bool {
-        self.state == "deleting"
-    }
-
-    /// When the backup was taken, and how long ago that is.
-    pub fn age(&self, now: Moment) -> String {
-        let age = span(now.since(self.taken_at));
-        format!("{} UTC, {age} old", self.taken_at.near(now))
-    }
+    pub volumes: Vec<BackupStatus>,
 }
 
 impl Backups {
@@ -378,7 +330,7 @@ mod tests {
     fn the_backups_of_one_volume_do_not_stand_for_those_of_another() {
         let all = Backups {
             backups: vec![backup("new", "db.2", "a"), backup("old", "db.1", "b")],
-            volumes: vec![Status {
+            volumes: vec![BackupStatus {
                 id: "db.2".into(),
                 app_id: "/db".into(),
                 newest_backup: Some("new".into()),

@@ -24,6 +24,7 @@ use std::ops::ControlFlow::{Break, Continue};
 use tepui_api::act::Preview;
 use tepui_api::model::AgentState;
 use tepui_api::schedulers::App;
+use tepui_api::schedulers::storage::Listed;
 use waiter::Waiter;
 
 const DAY_SECONDS: u64 = 24 * 3600;
@@ -64,27 +65,14 @@ fn ids<'v>(volumes: &[&'v Volume]) -> Vec<&'v str> {
     volumes.iter().map(|one| one.id.as_str()).collect()
 }
 
-impl Volume {
-    /// Whether the volume was created for a restore or move, and is not attached yet.
-    fn is_spare(&self) -> bool {
-        matches!(&*self.state, "creating" | "spare")
-    }
-
-    /// Whether the volume has data but is not attached to an instance. Unknown states, which later
-    /// releases may add, count as `kept`.
-    fn is_kept(&self) -> bool {
-        !self.is_attached() && !self.is_spare()
-    }
-}
-
 /// Describes how long a replaced volume is retained, given the response to `GET /v2/volumes`. The
 /// text follows the volume's name.
-fn retention(listed: &Value) -> String {
-    let days = listed["keepSeconds"].as_u64().unwrap_or(0) / DAY_SECONDS;
+fn retention(listed: &Listed) -> String {
+    let days = listed.keep_seconds / DAY_SECONDS;
     let time = counted(days.max(1) as usize, "days");
     // An older scheduler lacks this field, and always deletes retained volumes early when their
     // space is needed.
-    let exception = match listed["reclaimsEarly"].as_bool() {
+    let exception = match listed.reclaims_early {
         Some(false) => "",
         Some(true) | None => ", but is deleted earlier if an app needs its disk space",
     };
@@ -117,7 +105,7 @@ impl<'c> Changer<'c, '_, '_> {
     }
 
     fn how_it_is_kept(&mut self) -> Result<String, Failure> {
-        Ok(retention(&self.call("GET", "/v2/volumes", &Value::Null)?))
+        Ok(retention(&self.service.get(self.session, "/v2/volumes")?))
     }
 
     /// Describes the volumes that will be replaced, for the confirmation prompt.
@@ -276,6 +264,7 @@ mod tests {
 
     #[test]
     fn a_confirmation_promises_a_keep_time_only_if_it_holds() {
+        let retention = |json: &Value| retention(&Listed::deserialize(json).unwrap());
         let early = "is kept for 1 day, but is deleted earlier if an app needs its disk space. ";
         assert!(retention(&json!({ "keepSeconds": 0 })).starts_with(early));
         assert!(retention(&json!({ "keepSeconds": 60, "reclaimsEarly": true })).starts_with(early));

@@ -16,12 +16,11 @@ use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, clock, command, json_line, mib};
 use clap::{Args, Subcommand};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use tepui_api::query::LIMIT_MAX;
-use tepui_api::time::Moment;
+use tepui_api::schedulers::storage::{Deletion, Listed, Volume};
 use tepui_api::view::AgentRow;
 
 /// How many volumes the preview of a host's removal names for each scheduler.
@@ -148,83 +147,6 @@ struct Steps {
     consent: Consent,
 }
 
-/// All volumes of one instance, as the scheduler reports them.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all(deserialize = "camelCase"))]
-struct Volume {
-    id: String,
-    app_id: String,
-    /// The instance's number, if its app has an identity.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    number: Option<u32>,
-    /// `used`, `idle`, `kept`, `replaced`, `lost`, `unknown`, `creating` or `spare`.
-    state: String,
-    agent_id: String,
-    host: Option<String>,
-    agent_port: Option<u16>,
-    role: String,
-    task_id: Option<String>,
-    kept_since: Option<Moment>,
-    kept_until: Option<Moment>,
-    paths: Vec<Mounted>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all(deserialize = "camelCase"))]
-struct Mounted {
-    container_path: String,
-    #[serde(rename(deserialize = "sizeMiB"))]
-    size_mib: u32,
-    persistence_id: String,
-    /// The space used. `None` until the agent has measured it.
-    #[serde(rename(deserialize = "usedMiB"))]
-    used_mib: Option<u64>,
-    /// Why the volume's data is missing, if it is.
-    missing: Option<String>,
-}
-
-impl Volume {
-    /// Whether the volume belongs to an instance of its app.
-    fn is_attached(&self) -> bool {
-        matches!(&*self.state, "used" | "idle")
-    }
-
-    /// The total usage of the volume's paths, and how full the fullest is, as in `39M (8%)`.
-    fn used(&self) -> String {
-        if self.paths.iter().any(|path| path.missing.is_some()) {
-            return String::from("missing");
-        }
-        let mut sum = 0;
-        let mut percent = 0;
-        for path in &self.paths {
-            let Some(used) = path.used_mib else {
-                return String::from("-");
-            };
-            // Clamp the value, because an agent's numbers are untrusted and their sum must not
-            // overflow.
-            let used = used.min(u32::MAX.into()) as i64;
-            sum += used;
-            percent = percent.max(used * 100 / i64::from(path.size_mib.max(1)));
-        }
-        format!("{} ({percent}%)", mib(sum * 1000))
-    }
-
-    /// The agent's name, in a form that commands accept.
-    fn place(&self) -> String {
-        match &self.host {
-            Some(host) => place(host, self.agent_port),
-            None => self.agent_id.clone(),
-        }
-    }
-}
-
-fn place(host: &str, port: Option<u16>) -> String {
-    match port {
-        Some(5051) | None => host.to_owned(),
-        Some(port) => format!("{host}:{port}"),
-    }
-}
-
 /// The names of hosts by the ids of their agents, for a table on a terminal. Scripts get addresses,
 /// and so does a user who may not list the agents.
 fn host_names(session: &mut Session<'_, '_>) -> BTreeMap<String, String> {
@@ -238,20 +160,24 @@ fn host_names(session: &mut Session<'_, '_>) -> BTreeMap<String, String> {
     agents.into_iter().filter_map(named).collect()
 }
 
-/// A volume whose deletion is pending on its agent.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Deletion {
-    id: String,
-    app_id: String,
-    host: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Listed {
-    volumes: Vec<Volume>,
-    #[serde(default)]
-    deleting: Vec<Deletion>,
+/// The total usage of the volume's paths, and how full the fullest is, as in `39M (8%)`.
+fn used(volume: &Volume) -> String {
+    if volume.paths.iter().any(|path| path.missing.is_some()) {
+        return String::from("missing");
+    }
+    let mut sum = 0;
+    let mut percent = 0;
+    for path in &volume.paths {
+        let Some(used) = path.used_mib else {
+            return String::from("-");
+        };
+        // Clamp the value, because an agent's numbers are untrusted and their sum must not
+        // overflow.
+        let used = used.min(u32::MAX.into()) as i64;
+        sum += used;
+        percent = percent.max(used * 100 / i64::from(path.size_mib.max(1)));
+    }
+    format!("{} ({percent}%)", mib(sum * 1000))
 }
 
 /// Whether an app matches the app or group on the command line.
@@ -386,6 +312,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let Listed {
         volumes: all,
         deleting,
+        ..
     } = service.get(session, "/v2/volumes")?;
     let Some(verb) = &flags.verb else {
         list(session, all, flags)?;
@@ -491,7 +418,7 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
             one.state.clone(),
             name.unwrap_or_else(|| one.place()),
             mib(size * 1000),
-            one.used(),
+            used(one),
             until,
         ];
         texts.extend(has_numbers.then_some(number));

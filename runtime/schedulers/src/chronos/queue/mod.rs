@@ -10,16 +10,17 @@ mod write;
 
 use super::error::{Refusal, aside};
 use super::parameters::{parameter, switch};
-use super::write::json as respond;
+use super::write::{json as respond, report};
 use super::{Api, changes};
 use crate::hints::Hints;
 use crate::instance::Parameters;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_api::schedulers::queue::{Checked, Listed};
 use tepui_core::access::{Action, Object, Verb};
 use tepui_core::time::Now;
 use tepui_jobs::Jobs;
@@ -125,14 +126,13 @@ async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Re
     warn_of_missing_secrets(api, &submission, &hints).await?;
     if is_dry_run {
         let needs = &submission.template.needs;
-        let checked = json!({
-            "members": submission.indices().len(),
-            "cpus": needs.cpus.to_f64(),
-            "mem": needs.mem.to_f64(),
-            "gpus": needs.gpus,
-            "hints": hints.list(),
-        });
-        return Ok(respond(&checked));
+        return Ok(report(&Checked {
+            members: submission.indices().len(),
+            cpus: needs.cpus.to_f64(),
+            mem: needs.mem.to_f64(),
+            gpus: needs.gpus,
+            hints: hints.list(),
+        }));
     }
     let name = submission.name.clone();
     let done = ask(api, Request::Submit(Arc::new(submission))).await?;
@@ -221,7 +221,7 @@ async fn list(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     let caller = api.caller.clone();
     let read = move |jobs: &Jobs, now: Now| {
         let queue = jobs.queue();
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut counts: BTreeMap<String, u32> = BTreeMap::new();
         let mut chosen = Vec::new();
         for summary in queue.summaries().rev() {
             let Submission { name, owner, .. } = &*summary.submission;
@@ -230,7 +230,7 @@ async fn list(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
                 continue;
             }
             let state = summary.counts.state();
-            *counts.entry(state.name()).or_default() += 1;
+            *counts.entry(state.name().into()).or_default() += 1;
             if states.is_empty() || states.contains(&state) {
                 chosen.push(summary);
             }
@@ -251,12 +251,12 @@ async fn list(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     };
     let (total, counts, rows, mut users) = api.instance.read(read).await?;
     users.sort_by(|one, other| other.usage.total_cmp(&one.usage));
-    Ok(respond(&json!({
-        "total": total,
-        "counts": counts,
-        "submissions": Value::from_iter(rows.iter().map(write::row)),
-        "users": Value::from_iter(users.iter().take(LISTED).map(write::user)),
-    })))
+    Ok(report(&Listed {
+        total,
+        counts,
+        submissions: rows.iter().map(write::row).collect(),
+        users: users.iter().take(LISTED).map(write::user).collect(),
+    }))
 }
 
 /// Reads a list of states that are separated by commas.
@@ -310,7 +310,7 @@ async fn show(api: &Api, id: SubmissionId, asked: &Parameters) -> Result<Respons
         })
     };
     let detail = api.instance.read(read).await??;
-    Ok(respond(&write::detail(&detail, api.user())))
+    Ok(report(&write::detail(&detail, api.user())))
 }
 
 /// The members of a large array that a user most likely looks for: those that failed or run.

@@ -1,8 +1,8 @@
 //! Formats submissions, members and users as JSON.
 
 use serde_json::{Value, json};
-use tepui_core::time::Wall;
-use tepui_jobs::format_utc;
+use tepui_api::schedulers::queue as api;
+use tepui_api::time::Moment;
 use tepui_queue::{
     Indices, MemberState, MemberStatus, Submission, Summary, Template, UserStatus, Wait,
 };
@@ -27,10 +27,6 @@ pub struct Detail {
     pub indices: Vec<(MemberState, Indices)>,
 }
 
-fn time(at: Option<Wall>) -> Option<String> {
-    at.map(format_utc)
-}
-
 fn ranges(indices: &Indices) -> String {
     let mut text = indices.to_string();
     if text.len() > RANGES_BYTES_MAX {
@@ -40,36 +36,50 @@ fn ranges(indices: &Indices) -> String {
     text
 }
 
-pub fn row(row: &Row) -> Value {
+pub fn row(row: &Row) -> api::Submission {
     let summary = &row.summary;
     let submission = &summary.submission;
-    json!({
-        "id": summary.id,
-        "name": submission.name,
-        "submitter": submission.owner,
-        "status": summary.counts.state().name(),
-        "isArray": submission.array.is_some(),
-        "hosts": submission.hosts,
-        "counts": summary.counts,
-        "submitted": format_utc(summary.submitted),
-        "started": time(summary.started),
-        "finished": time(summary.finished),
-        "position": row.position,
-        "why": row.wait.as_ref().map(Wait::to_string),
-        "expectedStart": time(row.wait.as_ref().and_then(Wait::expected_start)),
-        "neverFits": summary.never_fits,
-        "secrets": submission.template.spec.secrets.names(),
-    })
+    let secrets = submission.template.spec.secrets.names().into_iter();
+    let counts = summary.counts;
+    api::Submission {
+        id: summary.id,
+        name: submission.name.to_string(),
+        submitter: submission.owner.clone(),
+        status: counts.state().name().into(),
+        is_array: submission.array.is_some(),
+        hosts: submission.hosts,
+        counts: api::Counts {
+            waiting: counts.waiting,
+            running: counts.running,
+            succeeded: counts.succeeded,
+            failed: counts.failed,
+            cancelled: counts.cancelled,
+        },
+        submitted: summary.submitted.into(),
+        started: summary.started.map(Moment::from),
+        finished: summary.finished.map(Moment::from),
+        position: row.position,
+        why: row.wait.as_ref().map(Wait::to_string),
+        expected_start: row
+            .wait
+            .as_ref()
+            .and_then(Wait::expected_start)
+            .map(Moment::from),
+        never_fits: summary.never_fits,
+        secrets: Vec::from_iter(secrets.map(String::from)),
+    }
 }
 
-pub fn detail(detail: &Detail, default_user: &str) -> Value {
-    let mut shown = row(&detail.row);
-    shown["definition"] = definition(&detail.row.summary.submission, default_user);
-    shown["members"] = detail.members.iter().map(member).collect();
+pub fn detail(detail: &Detail, default_user: &str) -> api::SubmissionDetail {
     let indices = detail.indices.iter();
-    let indices = indices.map(|(state, indices)| (state.name(), ranges(indices)));
-    shown["indices"] = Value::from_iter(indices);
-    shown
+    let indices = indices.map(|(state, indices)| (state.name().into(), ranges(indices)));
+    api::SubmissionDetail {
+        row: row(&detail.row),
+        members: detail.members.iter().map(member).collect(),
+        indices: indices.collect(),
+        definition: definition(&detail.row.summary.submission, default_user),
+        ..api::SubmissionDetail::default()
+    }
 }
 
 /// The main settings, under the keys with which they are posted.
@@ -104,28 +114,28 @@ fn definition(submission: &Submission, default_user: &str) -> Value {
     })
 }
 
-fn member(member: &MemberStatus) -> Value {
+fn member(member: &MemberStatus) -> api::Member {
     let end = member.end.as_ref();
-    json!({
-        "index": member.index,
-        "status": member.state.name(),
-        "attempts": member.attempts,
-        "taskId": member.task_ids.first(),
-        "hostnames": Vec::from_iter(member.hostnames.iter().take(HOSTS_MAX)),
-        "started": time(member.started),
-        "ended": time(end.map(|end| end.at)),
-        "ending": end.map(|end| end.how.name()),
-        "exit": end.and_then(|end| end.exit),
-        "message": end.map(|end| &end.message),
-        "evictable": member.is_evictable,
-    })
+    api::Member {
+        index: member.index,
+        status: member.state.name().into(),
+        attempts: member.attempts,
+        task_id: member.task_ids.first().map(ToString::to_string),
+        hostnames: member.hostnames.iter().take(HOSTS_MAX).cloned().collect(),
+        started: member.started.map(Moment::from),
+        ended: end.map(|end| end.at.into()),
+        ending: end.map(|end| end.how.name().into()),
+        exit: end.and_then(|end| end.exit),
+        message: end.map(|end| end.message.clone()),
+        evictable: member.is_evictable,
+    }
 }
 
-pub fn user(user: &UserStatus) -> Value {
-    json!({
-        "name": user.name,
-        "cpuSeconds": user.usage.round(),
-        "runningCpus": user.running_cpus,
-        "submissions": user.submissions,
-    })
+pub fn user(user: &UserStatus) -> api::User {
+    api::User {
+        name: user.name.clone(),
+        cpu_seconds: user.usage.round(),
+        running_cpus: user.running_cpus,
+        submissions: user.submissions,
+    }
 }

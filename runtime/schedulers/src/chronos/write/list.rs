@@ -6,8 +6,8 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{StreamExt, iter};
-use serde_json::Value;
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::iter::{once, repeat_with};
 
 /// The target size of a chunk. A shorter response is sent whole, with a length, and can be
@@ -15,11 +15,11 @@ use std::iter::{once, repeat_with};
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// Streams `open`, then the items separated by commas, then `close`.
-pub fn json<T: Send + 'static>(
+pub fn json<T: Send + 'static, J: Display>(
     open: &str,
     items: Vec<T>,
     close: &str,
-    format: impl Fn(&T) -> Value + Send + 'static,
+    format: impl Fn(&T) -> J + Send + 'static,
 ) -> Response {
     let items = items.into_iter().enumerate().map(move |(index, item)| {
         let comma = if index == 0 { "" } else { "," };

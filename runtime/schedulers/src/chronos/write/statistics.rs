@@ -6,32 +6,39 @@ use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_api::schedulers::{Durations, Report};
 use tepui_core::time::Wall;
+use tepui_formats::marathon::write::object;
 use tepui_jobs::{Attempt, Ending, Job, JobStatus, Statistics, format_utc};
 
 /// What Chronos shows for a time or a duration that does not exist yet.
 const ABSENT: &str = "N/A";
 
-pub fn histogram(times: &Statistics) -> Value {
-    json!({
-        "75thPercentile": times.p75.as_secs_f64(),
-        "95thPercentile": times.p95.as_secs_f64(),
-        "98thPercentile": times.p98.as_secs_f64(),
-        "99thPercentile": times.p99.as_secs_f64(),
-        "median": times.median.as_secs_f64(),
-        "mean": times.mean.as_secs_f64(),
-        "count": times.count,
-    })
+pub fn histogram(times: &Statistics) -> Durations {
+    Durations {
+        count: times.count as u64,
+        median: times.median.as_secs_f64(),
+        p75: times.p75.as_secs_f64(),
+        p95: times.p95.as_secs_f64(),
+        p98: times.p98.as_secs_f64(),
+        p99: times.p99.as_secs_f64(),
+        mean: times.mean.as_secs_f64(),
+    }
 }
 
 /// The answer of `/job/stat/NAME`, with the newest `limit` tasks.
-pub fn of_job(status: &JobStatus, limit: usize) -> Value {
+pub fn of_job(status: &JobStatus, limit: usize) -> Vec<u8> {
     let open = status.runs().iter().rev().map(|run| &run.attempts);
     let runs = open.chain(status.history().map(|record| &record.attempts));
     let attempts = runs.flat_map(|attempts| attempts.iter().rev()).take(limit);
-    json!({
-        "histogram": histogram(&status.statistics()),
-        "taskStatHistory": Value::from_iter(attempts.map(|one| task(status.job(), one))),
+    object(|json| {
+        json.object("histogram", |json| {
+            histogram(&status.statistics()).write(json)
+        });
+        json.values(
+            "taskStatHistory",
+            attempts.map(|one| task(status.job(), one)),
+        );
     })
 }
 

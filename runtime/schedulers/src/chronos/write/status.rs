@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 use std::ops::Range;
+use tepui_api::schedulers as api;
+use tepui_api::time::Moment;
 use tepui_core::time::Wall;
 use tepui_jobs::{
     Activity, Attempt, Cause, Ending, JobStatus, LastResult, Outcome, Phase, Record, Run, Waiting,
-    format_utc,
 };
 
 pub fn last_result(status: &JobStatus) -> &'static str {
@@ -36,18 +37,21 @@ pub fn next_runs(status: &JobStatus) -> impl Iterator<Item = String> {
     calendar.flat_map(|calendar| status.next_runs().map(|due| calendar.format(due)))
 }
 
-/// An entry of `/jobs/summary`.
-pub fn summary(status: &JobStatus) -> Value {
-    let job = status.job();
-    let state = match status.activity() {
+fn state(status: &JobStatus) -> String {
+    match status.activity() {
         Activity::Idle => String::from("idle"),
         Activity::Queued => String::from("queued"),
         Activity::Running(count) => format!("{count} running"),
-    };
+    }
+}
+
+/// An entry of `/jobs/summary`.
+pub fn summary(status: &JobStatus) -> Value {
+    let job = status.job();
     json!({
         "name": job.name,
         "status": last_result(status),
-        "state": state,
+        "state": state(status),
         "schedule": status.schedule_text().unwrap_or_default(),
         "parents": job.trigger.parents().collect::<Vec<_>>(),
         "disabled": job.disabled,
@@ -55,46 +59,49 @@ pub fn summary(status: &JobStatus) -> Value {
 }
 
 /// An entry of `/status`.
-pub fn row(status: &JobStatus, waiting: &[Waiting]) -> Value {
+pub fn row(status: &JobStatus, waiting: &[Waiting]) -> api::Job {
     let job = status.job();
     let totals = status.totals();
-    let mut row = summary(status);
-    row["description"] = json!(job.description);
-    row["on"] = json!(on(status));
-    row["owner"] = json!(job.owner);
-    row["scheduleTimeZone"] = json!(job.trigger.schedule().map_or("", |one| one.zone()));
-    row["nextRun"] = json!(next_runs(status).next());
-    row["lastRun"] = json!(status.history().next().map(|last| record(last)));
-    row["waiting"] = waiting.iter().map(wait).collect();
-    if !job.secrets.is_empty() {
-        row["secrets"] = json!(job.secrets.names());
+    api::Job {
+        name: job.name.to_string(),
+        description: job.description.clone(),
+        status: last_result(status).into(),
+        state: state(status),
+        disabled: job.disabled,
+        schedule: status.schedule_text().unwrap_or_default(),
+        zone: job.trigger.schedule().map_or("", |one| one.zone()).into(),
+        parents: job.trigger.parents().map(ToString::to_string).collect(),
+        on: on(status).into(),
+        next_run: next_runs(status).next(),
+        last_run: status.history().next().map(|last| record(last)),
+        waiting: waiting.iter().map(wait).collect(),
+        totals: api::Totals {
+            succeeded: totals.succeeded,
+            failed: totals.failed,
+            missed: totals.missed,
+            skipped: totals.skipped,
+        },
+        secrets: job.secrets.names().into_iter().map(String::from).collect(),
+        owner: job.owner.clone(),
     }
-    row["totals"] = json!({
-        "succeeded": totals.succeeded,
-        "failed": totals.failed,
-        "missed": totals.missed,
-        "skipped": totals.skipped,
-    });
-    row
 }
 
-/// Builds the response of `/status/NAME` for a job. `next` is the number of upcoming scheduled
-/// times to include.
-pub fn detail(status: &JobStatus, waiting: &[Waiting], next: usize) -> Value {
-    let mut detail = row(status, waiting);
-    detail["nextRuns"] = next_runs(status).take(next).collect();
-    detail["runsLeft"] = json!(status.runs_left());
-    detail["zoneRules"] = json!(status.zone_rules());
-    detail["missingParents"] = json!(status.missing_parents().collect::<Vec<_>>());
-    detail["runs"] = status.runs().iter().map(run).collect();
-    detail["history"] = status.history().map(|one| record(one)).collect();
-    detail["histogram"] = super::statistics::histogram(&status.statistics());
-    detail
+/// Reports a job for `/status/NAME`, without its children and its definition. `next` is the number
+/// of upcoming scheduled times to include.
+pub fn detail(status: &JobStatus, waiting: &[Waiting], next: usize) -> api::JobDetail {
+    api::JobDetail {
+        row: row(status, waiting),
+        next_runs: next_runs(status).take(next).collect(),
+        runs: status.runs().iter().map(run).collect(),
+        history: status.history().map(|one| record(one)).collect(),
+        durations: super::statistics::histogram(&status.statistics()),
+        ..api::JobDetail::default()
+    }
 }
 
 /// Formats a job's entry in `/calendar`, with at most `most` scheduled times. Returns `None` if the
 /// job has no runs or scheduled times in `range`.
-pub fn between(status: &JobStatus, range: Range<Wall>, most: usize) -> Option<Value> {
+pub fn between(status: &JobStatus, range: Range<Wall>, most: usize) -> Option<api::CalendarRow> {
     let next = status
         .next_run()
         .filter(|next| *next < range.end && !status.job().disabled);
@@ -104,23 +111,27 @@ pub fn between(status: &JobStatus, range: Range<Wall>, most: usize) -> Option<Va
         .into_iter()
         .flat_map(|(calendar, next)| calendar.due_times(next.max(range.start)))
         .take_while(|due| *due < range.end);
-    let due: Vec<String> = coming.by_ref().take(most).map(format_utc).collect();
+    let due: Vec<Moment> = coming.by_ref().take(most).map(Moment::from).collect();
     let past = status
         .history()
         .rev()
         .filter(|one| one.due < range.end && one.last_due >= range.start);
-    let results: Vec<Value> = past.map(|one| result(one)).collect();
+    let results: Vec<api::Run> = past.map(|one| result(one)).collect();
     let open = status.runs().iter().filter(|one| range.contains(&one.due));
-    let runs: Vec<Value> = open.map(run).collect();
+    let runs: Vec<api::Run> = open.map(run).collect();
     let is_empty = due.is_empty() && results.is_empty() && runs.is_empty();
-    let name = &status.job().name;
+    let name = status.job().name.to_string();
     let more = coming.next().is_some();
-    (!is_empty).then(
-        || json!({ "name": name, "due": due, "more": more, "runs": runs, "results": results }),
-    )
+    (!is_empty).then_some(api::CalendarRow {
+        name,
+        due,
+        more,
+        runs,
+        results,
+    })
 }
 
-fn wait(waiting: &Waiting) -> Value {
+fn wait(waiting: &Waiting) -> api::Waiting {
     let reason = match waiting {
         Waiting::Disabled => "disabled",
         Waiting::UsedUp => "usedUp",
@@ -136,7 +147,10 @@ fn wait(waiting: &Waiting) -> Value {
         Waiting::Agent { .. } => "agent",
         Waiting::Report { .. } => "report",
     };
-    json!({ "reason": reason, "text": waiting.to_string() })
+    api::Waiting {
+        reason: reason.into(),
+        text: waiting.to_string(),
+    }
 }
 
 fn cause(cause: Cause) -> &'static str {
@@ -148,7 +162,7 @@ fn cause(cause: Cause) -> &'static str {
     }
 }
 
-fn run(run: &Run) -> Value {
+fn run(run: &Run) -> api::Run {
     let phase = match run.phase {
         Phase::Queued { .. } => "queued",
         Phase::Launched => "launched",
@@ -156,46 +170,51 @@ fn run(run: &Run) -> Value {
         Phase::Unreachable => "unreachable",
         Phase::AwaitingReport => "awaitingReport",
     };
-    json!({
-        "id": run.id,
-        "due": format_utc(run.due),
-        "cause": cause(run.cause),
-        "phase": phase,
-        "arguments": run.arguments,
-        "failures": run.failures,
-        "preemptions": run.preemptions,
-        "killed": run.is_killed,
-        "attempts": Value::from_iter(run.attempts.iter().map(attempt)),
-    })
+    api::Run {
+        id: json!(run.id),
+        due: run.due.into(),
+        cause: cause(run.cause).into(),
+        status: phase.into(),
+        arguments: json!(run.arguments),
+        failures: run.failures,
+        preemptions: run.preemptions,
+        killed: run.is_killed,
+        attempts: run.attempts.iter().map(attempt).collect(),
+        ..api::Run::default()
+    }
 }
 
 /// Formats a finished run, without its attempts.
-fn result(record: &Record) -> Value {
+fn result(record: &Record) -> api::Run {
     let (outcome, why) = match &record.outcome {
         Outcome::Succeeded => ("succeeded", None),
         Outcome::Failed => ("failed", None),
         Outcome::Missed(why) => ("missed", Some(why.to_string())),
         Outcome::Skipped(why) => ("skipped", Some(why.to_string())),
     };
-    json!({
-        "id": record.id,
-        "due": format_utc(record.due),
-        "lastDue": format_utc(record.last_due),
-        "count": record.count,
-        "cause": cause(record.cause),
-        "outcome": outcome,
-        "why": why,
-        "at": format_utc(record.at),
-    })
+    api::Run {
+        id: json!(record.id),
+        due: record.due.into(),
+        last_due: Some(record.last_due.into()),
+        count: record.count,
+        cause: cause(record.cause).into(),
+        status: outcome.into(),
+        why,
+        at: Some(record.at.into()),
+        omits_attempts: true,
+        ..api::Run::default()
+    }
 }
 
-fn record(record: &Record) -> Value {
-    let mut shown = result(record);
-    shown["attempts"] = record.attempts.iter().map(attempt).collect();
-    shown
+fn record(record: &Record) -> api::Run {
+    api::Run {
+        attempts: record.attempts.iter().map(attempt).collect(),
+        omits_attempts: false,
+        ..result(record)
+    }
 }
 
-fn attempt(attempt: &Attempt) -> Value {
+fn attempt(attempt: &Attempt) -> api::Attempt {
     let end = attempt.end.as_ref();
     let ending = end.map(|end| match end.how {
         Ending::Succeeded => "succeeded",
@@ -205,17 +224,18 @@ fn attempt(attempt: &Attempt) -> Value {
         Ending::Lost => "lost",
         Ending::Preempted => "preempted",
     });
-    json!({
-        "taskId": attempt.task_id.as_str(),
-        "agentId": attempt.agent_id.as_str(),
-        "hostname": attempt.hostname,
-        "launched": format_utc(attempt.launched),
-        "started": attempt.started.map(format_utc),
-        "ended": end.map(|end| format_utc(end.at)),
-        "seconds": attempt.duration().map(|duration| duration.as_secs_f64()),
-        "ending": ending,
-        "exit": end.and_then(|end| end.exit),
-        "message": end.map(|end| &end.message),
-        "elements": attempt.elements,
-    })
+    api::Attempt {
+        task_id: attempt.task_id.to_string(),
+        agent_id: attempt.agent_id.to_string(),
+        number: 0,
+        hostname: attempt.hostname.clone(),
+        launched: Some(attempt.launched.into()),
+        started: attempt.started.map(Moment::from),
+        ended: end.map(|end| end.at.into()),
+        seconds: attempt.duration().map(|duration| duration.as_secs_f64()),
+        ending: ending.map(String::from),
+        exit: end.and_then(|end| end.exit),
+        message: end.map(|end| end.message.clone()),
+        elements: json!(attempt.elements),
+    }
 }

@@ -6,6 +6,7 @@ use crate::marathon::write::task::condition;
 use crate::marathon::write::{Object, Timestamp, app, backup, deployment, task, volume};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use tepui_api::schedulers::Report;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
@@ -93,10 +94,12 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
                 json.put("master", &master.address);
             });
         }
-        Event::VolumeDeleted(one) => to.send(VOLUME_DELETED, |json| volume::deletion(json, one)),
-        Event::BackupMade(one) => to.send(BACKUP_MADE, |json| backup::backup(json, one)),
+        Event::VolumeDeleted(one) => {
+            to.send(VOLUME_DELETED, |json| volume::deletion(one).write(json))
+        }
+        Event::BackupMade(one) => to.send(BACKUP_MADE, |json| backup::backup(one).write(json)),
         Event::BackupDeleted(one, cause) => to.send(BACKUP_DELETED, |json| {
-            backup::backup(json, one);
+            backup::backup(one).write(json);
             json.put("cause", cause.name());
         }),
         Event::RoutesChanged(id) => to.send(ROUTES_CHANGED, |json| {

@@ -3,10 +3,11 @@
 use super::call::{Answer, Call};
 use crate::acme::{self, Enrollment};
 use crate::marathon::error::Error;
-use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use tepui_api::schedulers::Report;
+use tepui_api::schedulers::network::Account;
 use tepui_formats::marathon::read::Problems;
 use tepui_services::{Acme, RoutingRequest};
 
@@ -19,13 +20,13 @@ const KEYS: [&str; 5] = [
 ];
 
 fn describe(acme: Option<&Acme>) -> Response {
-    let body = json!({
-        "enabled": acme.is_some(),
-        "directory": acme.map(|acme| &acme.directory),
-        "email": acme.and_then(|acme| acme.email.as_ref()),
-        "skipSelfCheck": acme.is_some_and(|acme| acme.skips_self_check),
-    });
-    Json(body).into_response()
+    let account = Account {
+        enabled: acme.is_some(),
+        directory: acme.map(|acme| acme.directory.clone()),
+        email: acme.and_then(|acme| acme.email.clone()),
+        skip_self_check: Some(acme.is_some_and(|acme| acme.skips_self_check)),
+    };
+    super::call::json(account.to_json())
 }
 
 fn read_enrollment(body: &Value) -> Result<Enrollment, tepui_formats::marathon::Error> {

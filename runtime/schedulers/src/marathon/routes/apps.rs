@@ -6,14 +6,14 @@ use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::request::{Embed, Query, Selector};
 use crate::marathon::write::adaptive::has_failed_deployment;
-use crate::marathon::write::alerts::Alerts;
-use crate::marathon::write::hints::Advice;
+use crate::marathon::write::alerts;
+use crate::marathon::write::hints;
 use crate::marathon::write::routing::all_alerts;
 use crate::marathon::write::silent::SilentAgents;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_api::schedulers::{AppsReport, History, Report};
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::{self, Problems};
 use tepui_process::access::Caller;
@@ -94,17 +94,19 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let silent = SilentAgents::of(&call.query);
     aside(context.size(&apps), move || {
         context.add_alerts(&measured, &apps);
-        let alerts = status
-            .is_some()
-            .then(|| Alerts::of(&measured, &apps, warnings, routing));
+        let mut report = AppsReport::default();
+        if status.is_some() {
+            report = alerts::report(&measured, &apps, warnings, routing);
+        }
         apps.iter_mut().for_each(|view| silent.mark(view));
-        let advice = root.map(|root| Advice::of(&root, &apps, &context));
+        if let Some(root) = root {
+            hints::add(&mut report, &root, &apps, &context);
+        }
         apps.retain(|view| embed.shows(view) && filter.matches(&view.definition.app));
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         if embed.tepui {
             apps.retain(|view| {
                 let own = context.status(view);
-                *counts.entry(own).or_default() += 1;
+                *report.counts.entry(own.into()).or_default() += 1;
                 (status.as_ref()).is_none_or(|words| has_status(view, own, words))
             });
         }
@@ -112,15 +114,7 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
         let body = write::object(|json| {
             json.objects(key, page, |json, view| context.app(json, view));
             if embed.tepui {
-                json.object("tepui", |json| {
-                    json.put("counts", &counts);
-                    if let Some(advice) = &advice {
-                        advice.write(json);
-                    }
-                    if let Some(alerts) = &alerts {
-                        alerts.write(json);
-                    }
-                });
+                json.object("tepui", |json| report.write(json));
             }
         });
         let mut response = json(body);
@@ -280,11 +274,11 @@ pub async fn versions(call: &Call, id: &str) -> Answer {
     Ok(json(write::object(|json| {
         json.values("versions", versions);
         if let Some(history) = history {
-            json.object("tepui", |json| {
-                let never_ready = history.never_ready.into_iter().map(Timestamp::from);
-                json.values("neverServed", never_ready);
-                json.put("rollbackTo", history.rollback_to.map(Timestamp::from));
-            });
+            let history = History {
+                never_served: history.never_ready.iter().map(Version::to_string).collect(),
+                rollback_to: history.rollback_to.map(|version| version.to_string()),
+            };
+            json.object("tepui", |json| history.write(json));
         }
     })))
 }

@@ -7,6 +7,7 @@ use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use std::sync::Arc;
+use tepui_api::schedulers::Report;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::Problems;
 use tepui_services::{BackupRequest, Request};
@@ -18,8 +19,12 @@ pub async fn list(call: &Call) -> Answer {
     statuses.retain(|status| sees(&call.caller, &status.app));
     aside((backups.len() + statuses.len()) * 400, move || {
         json(write::object(|json| {
-            json.objects("backups", &backups, write::backup::view);
-            json.objects("volumes", &statuses, write::backup::status);
+            json.objects("backups", &backups, |json, one| {
+                write::backup::view(one).write(json)
+            });
+            json.objects("volumes", &statuses, |json, one| {
+                write::backup::status(one).write(json)
+            });
         }))
     })
     .await

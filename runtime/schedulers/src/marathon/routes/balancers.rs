@@ -4,10 +4,11 @@
 use super::call::{Answer, Call, json};
 use super::usage::read_requests;
 use crate::marathon::error::Error;
-use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::Value;
+use tepui_api::schedulers::Report;
+use tepui_api::schedulers::network::{Balancers, MarkedHost, Registered};
 use tepui_core::access::HostId;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::{BalancerHost, HostRef};
@@ -25,40 +26,32 @@ const SECONDS_MAX: f64 = 253_402_300_799.0;
 
 pub async fn list(call: &Call) -> Answer {
     let read = call.read(|services, _| {
-        let mut balancers = Vec::new();
+        let mut all = Balancers::default();
         for (name, unconfirmed) in services.balancers() {
-            let notes = services.balancer_notes(&name).to_vec();
-            balancers.push((name, unconfirmed, notes));
+            all.balancers.push(Registered {
+                notes: services.balancer_notes(&name).to_vec(),
+                name: name.to_string(),
+                unconfirmed_tasks: unconfirmed,
+            });
         }
-        (balancers, services.host_services().clone())
-    });
-    let (balancers, marked) = read.await?;
-    Ok(json(write::object(|json| {
-        json.objects(
-            "balancers",
-            &balancers,
-            |json, (name, unconfirmed, notes)| {
-                json.put("name", &**name);
-                json.put("unconfirmedTasks", unconfirmed);
-                if !notes.is_empty() {
-                    json.put("notes", notes);
-                }
-            },
-        );
-        json.objects("hosts", &marked.balancers, |json, (host, balancer)| {
+        for (host, balancer) in &services.host_services().balancers {
             let (host_id, agent_id) = match host {
                 HostRef::Certificate(_) => (Some(id_of(host)), None),
                 HostRef::Agent(_) => (None, Some(id_of(host))),
             };
-            json.put("name", &balancer.hostname);
-            json.put("hostId", host_id);
-            json.put("agentId", agent_id);
-            json.put("ip", &balancer.ip);
-            json.put("httpPort", balancer.http_port);
-            json.put("httpsPort", balancer.https_port);
-            json.put("trustedProxies", &balancer.trusted_proxies);
-        });
-    })))
+            all.hosts.push(MarkedHost {
+                name: balancer.hostname.clone(),
+                host_id,
+                agent_id,
+                ip: balancer.ip.clone(),
+                http_port: balancer.http_port,
+                https_port: balancer.https_port,
+                trusted_proxies: balancer.trusted_proxies.clone(),
+            });
+        }
+        all
+    });
+    Ok(json(read.await?.to_json()))
 }
 
 fn id_of(host: &HostRef) -> String {

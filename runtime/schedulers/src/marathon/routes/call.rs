@@ -16,6 +16,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tepui_api::schedulers::{ChangeReport, Report};
 use tepui_core::model::HostServices;
 use tepui_core::time::Now;
 use tepui_core::wire;
@@ -305,23 +306,22 @@ impl Call {
                 None => deployment::started(json, plan),
             }
             if self.embeds("tepui") {
-                json.object("tepui", |json| {
-                    json.put("hints", self.hints.list());
-                    if is_dry_run && self.defaults().has_0_4() {
-                        json.put("defaults", self.defaults().to_string());
-                    }
-                    if changed.is_paused {
-                        json.put("paused", true);
-                    }
-                    if changed.is_unchanged {
-                        json.put("unchanged", true);
-                    }
-                    // The response for a pod is the pod's definition, which has no field for the
-                    // deployment. So add the deployment's id and version here.
-                    if !is_dry_run && changed.apps.iter().any(|one| one.app.pod.is_some()) {
-                        deployment::started(json, plan);
-                    }
-                });
+                let mut report = ChangeReport {
+                    hints: self.hints.list(),
+                    paused: changed.is_paused,
+                    unchanged: changed.is_unchanged,
+                    ..ChangeReport::default()
+                };
+                if is_dry_run && self.defaults().has_0_4() {
+                    report.defaults = Some(self.defaults().to_string());
+                }
+                // The response for a pod is the pod's definition, which has no field for the
+                // deployment. So add the deployment's id and version here.
+                if !is_dry_run && changed.apps.iter().any(|one| one.app.pod.is_some()) {
+                    report.version = Some(plan.version.to_string());
+                    report.deployment_id = Some(plan.id.as_str().into());
+                }
+                json.object("tepui", |json| report.write(json));
             }
         }));
         self.hints.add_to(&mut response);

@@ -3,10 +3,11 @@
 use super::call::{Answer, Call, aside, existing, json};
 use super::rights::sees;
 use crate::marathon::request::Embed;
-use crate::marathon::write::status::Context;
+use crate::marathon::write::status::{Context, notices};
 use crate::marathon::write::{self, Object};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use tepui_api::schedulers::{Report, Step, StepApp};
 use tepui_core::access::Action;
 use tepui_services::{AppView, Change, Control, DeploymentId, DeploymentView, Request, Services};
 
@@ -51,10 +52,11 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
         let one = |json: &mut Object<'_>, (view, apps): (&DeploymentView, &Vec<AppView>)| {
             write::deployment::running(json, view, embed.tepui);
             if embed.tepui {
-                json.object("tepui", |json| {
-                    json.put("paused", view.is_paused);
-                    progress(json, &context, apps);
-                });
+                let step = Step {
+                    paused: view.is_paused,
+                    apps: apps.iter().map(|app| step_app(&context, app)).collect(),
+                };
+                json.object("tepui", |json| step.write(json));
             }
         };
         let mut all = views.iter().zip(&apps);
@@ -67,12 +69,13 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
     .await?
 }
 
-fn progress(json: &mut Object<'_>, context: &Context, apps: &[AppView]) {
-    json.objects("apps", apps, |json, view| {
-        json.put("id", view.definition.app.id.as_str());
-        json.put("instances", view.instances);
-        context.progress(json, view);
-    });
+fn step_app(context: &Context, view: &AppView) -> StepApp {
+    StepApp {
+        id: view.definition.app.id.to_string(),
+        instances: view.instances,
+        progress: context.progress(view),
+        notices: notices(view),
+    }
 }
 
 pub async fn cancel(call: &Call, id: &str) -> Answer {

@@ -3,12 +3,13 @@
 use super::call::{Answer, Call, aside, json};
 use super::rights::sees;
 use crate::marathon::write::routing::visible_secret;
-use crate::marathon::write::{self, Object, Timestamp};
 use std::collections::BTreeMap;
+use tepui_api::schedulers::{Certificate, Domains, Published, Report};
 use tepui_core::time::{Now, Wall};
 use tepui_process::access::Caller;
 use tepui_services::{
-    ACME_SECRET_PREFIX, CertificateOrder, PathId, Publication, Route, Services, Site, Tls, Validity,
+    ACME_SECRET_PREFIX, CertificateOrder, Listener, PathId, Publication, Route, Services, Site,
+    Tls, Validity,
 };
 
 /// One entry of an app's `publish`.
@@ -119,34 +120,44 @@ fn read(services: &Services, caller: &Caller) -> Vec<Listed> {
     all
 }
 
-fn write_domain(json: &mut Object<'_>, listed: &Listed, now: Now) {
-    json.put("address", listed.publication.address());
-    write::routing::listener(json, &listed.publication);
-    json.put("app", listed.app.as_str());
-    json.put("served", listed.is_served);
+fn published(listed: &Listed, now: Now) -> Published {
     let (tls, secret) = match &listed.source {
         Source::Automatic => ("auto", None),
         Source::Off => ("none", None),
         Source::Secret(name) => ("secret", name.as_deref()),
     };
-    json.put("tls", tls);
-    json.put("secret", secret);
-    let Some(order) = &listed.certificate else {
-        return json.null("certificate");
-    };
-    json.object("certificate", |json| {
-        json.put("from", order.validity.map(|one| Timestamp(one.from)));
-        json.put("until", order.validity.map(|one| Timestamp(one.until)));
+    let site = listed.publication.site();
+    Published {
+        address: listed.publication.address(),
+        domain: site.map(|site| site.domain.clone()),
+        path: site.and_then(|site| site.path.clone()),
+        tcp_port: match listed.publication.listener {
+            Listener::Tcp(port) => Some(port),
+            Listener::Domain(_) => None,
+        },
+        app: listed.app.to_string(),
+        served: listed.is_served,
+        tls: Some(tls.into()),
+        secret: secret.map(String::from),
+        certificate: listed
+            .certificate
+            .as_ref()
+            .map(|order| certificate(order, now)),
+        redirect: site.and_then(|site| site.redirect.clone()),
+        strip_prefix: site.is_some_and(|site| site.strips_prefix),
+    }
+}
+
+fn certificate(order: &CertificateOrder, now: Now) -> Certificate {
+    let is_waiting = order.error.is_some() && now.wall < order.not_before;
+    Certificate {
+        from: order.validity.map(|one| one.from.into()),
+        until: order.validity.map(|one| one.until.into()),
         // A change of the CA makes all certificates due, by setting a time long ago.
-        let renew_at = order.renew_at.map(|at| at.max(now.wall));
-        json.put("renewAt", renew_at.map(Timestamp));
-        json.put("error", &order.error);
-        if order.error.is_some() && now.wall < order.not_before {
-            json.put("nextAttempt", Timestamp(order.not_before));
-        } else {
-            json.null("nextAttempt");
-        }
-    });
+        renew_at: order.renew_at.map(|at| at.max(now.wall).into()),
+        error: order.error.clone(),
+        next_attempt: is_waiting.then(|| order.not_before.into()),
+    }
 }
 
 pub async fn list(call: &Call) -> Answer {
@@ -155,9 +166,8 @@ pub async fn list(call: &Call) -> Answer {
     let (mut all, now) = reading.await?;
     aside(300 * all.len(), move || {
         all.sort_by_cached_key(|listed| listed.publication.address());
-        json(write::object(|json| {
-            json.objects("domains", &all, |json, one| write_domain(json, one, now));
-        }))
+        let domains = all.iter().map(|one| published(one, now)).collect();
+        json(Domains { domains }.to_json())
     })
     .await
 }

@@ -5,105 +5,73 @@ use super::rights::sees;
 use crate::marathon::addresses::ipv4;
 use crate::marathon::error::Error;
 use crate::marathon::write::routing::all_alerts;
-use crate::marathon::write::{self, Object};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use serde_json::Value;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use tepui_api::schedulers::Report;
+use tepui_api::schedulers::network::{App, Host, Network};
 use tepui_core::access::{self, Action, HostId};
 use tepui_core::model::HostRef;
 use tepui_core::time::Now;
 use tepui_formats::marathon::{self, read::Problems};
-use tepui_network::{AppEntry, Poll, Settings, Subnet, Tunnel};
+use tepui_network::{Poll, Settings, Subnet, Tunnel};
 use tepui_process::access::{Caller, How};
-use tepui_services::{
-    NetworkHost, PathId, Problem, Request, RoutingAlertKind, RoutingRequest, Services,
-};
+use tepui_services::{PathId, Problem, Request, RoutingAlertKind, RoutingRequest, Services};
 
 /// Enough for a host that lists all others as unresponsive, in the largest network.
 const POLL_BYTES_MAX: usize = 512 << 10;
 
-/// What a caller may see of the network.
-struct Overview {
-    settings: Option<Settings>,
-    hosts: Vec<NetworkHost>,
-    apps: Vec<ListedApp>,
-    problems: Vec<String>,
-}
-
-struct ListedApp {
-    id: Arc<str>,
-    entry: AppEntry,
-    instances: usize,
-    ready: usize,
-}
-
-impl Overview {
-    fn read(services: &Services, now: Now, caller: &Caller) -> Overview {
-        let view = services.network();
-        let is_visible = |id: &str| caller.may(Action::ViewApps, &access::Object::app(id));
-        let mut hosts = services.network_hosts(now);
-        if !caller.sees_all() {
-            for host in &mut hosts {
-                let instances = view.instances_on(host.subnet);
-                host.instances = instances.filter(|(_, one)| is_visible(&one.app)).count();
-            }
-        }
-        let mut apps = Vec::new();
-        for (id, entry) in view.apps().iter().filter(|(id, _)| is_visible(id)) {
-            apps.push(ListedApp {
-                id: Arc::clone(id),
-                entry: entry.clone(),
-                instances: view.instances_of(id).count(),
-                ready: view
-                    .instances_of(id)
-                    .filter(|(_, one)| one.is_ready)
-                    .count(),
-            });
-        }
-        Overview {
-            settings: view.settings().copied(),
-            hosts,
-            apps,
-            problems: Vec::new(),
+/// What a caller may see of the network, without its problems.
+fn overview(services: &Services, now: Now, caller: &Caller) -> Network {
+    let view = services.network();
+    let is_visible = |id: &str| caller.may(Action::ViewApps, &access::Object::app(id));
+    let mut hosts = services.network_hosts(now);
+    if !caller.sees_all() {
+        for host in &mut hosts {
+            let instances = view.instances_on(host.subnet);
+            host.instances = instances.filter(|(_, one)| is_visible(&one.app)).count();
         }
     }
-
-    fn write(&self, json: &mut Object<'_>) {
-        let settings = self.settings;
-        json.put("enabled", settings.is_some());
-        json.put("tunnel", settings.map(|one| one.tunnel.name()));
-        json.put("subnet", settings.map(|one| one.subnet.to_string()));
-        json.put("port", settings.map(|one| one.port));
-        json.put("mtu", settings.map(|one| one.mtu));
-        let name_server: Option<Ipv4Addr> = settings.map(|one| one.name_server());
-        json.put("nameServer", name_server);
-        json.objects("hosts", &self.hosts, |json, host| {
-            json.put("name", &host.hostname);
-            json.put("agentId", host.agent_id.as_str());
-            json.put("address", &host.address);
-            json.put("subnet", host.subnet.to_string());
-            json.put("instances", host.instances);
-            json.put("polling", host.is_polling);
-            json.put("problem", &host.problem);
+    let hosts = hosts.into_iter().map(|host| Host {
+        name: host.hostname,
+        agent_id: host.agent_id.to_string(),
+        address: host.address,
+        subnet: host.subnet.to_string(),
+        instances: host.instances,
+        polling: host.is_polling,
+        problem: host.problem,
+    });
+    let mut apps = Vec::new();
+    for (id, entry) in view.apps().iter().filter(|(id, _)| is_visible(id)) {
+        let mut allow_from = Vec::from_iter(entry.allowed.iter().map(|zone| zone.as_str().into()));
+        if entry.is_open {
+            allow_from.push(String::from("*"));
+        }
+        apps.push(App {
+            id: id.to_string(),
+            name: full_name(id),
+            address: entry.address().to_string(),
+            instances: view.instances_of(id).count(),
+            ready: view
+                .instances_of(id)
+                .filter(|(_, one)| one.is_ready)
+                .count(),
+            allow_from,
         });
-        json.objects("apps", &self.apps, |json, app| {
-            json.put("id", &*app.id);
-            json.put("name", full_name(&app.id));
-            json.put("address", app.entry.address());
-            json.put("instances", app.instances);
-            json.put("ready", app.ready);
-            let mut allowed: Vec<&str> = Vec::new();
-            for zone in &app.entry.allowed {
-                allowed.push(zone.as_str());
-            }
-            if app.entry.is_open {
-                allowed.push("*");
-            }
-            json.put("allowFrom", allowed);
-        });
-        json.put("problems", &self.problems);
+    }
+    let settings = view.settings();
+    Network {
+        enabled: settings.is_some(),
+        tunnel: settings.map(|one| one.tunnel.name().into()),
+        subnet: settings.map(|one| one.subnet.to_string()),
+        port: settings.map(|one| one.port),
+        mtu: settings.map(|one| one.mtu),
+        name_server: settings.map(|one| one.name_server().to_string()),
+        hosts: hosts.collect(),
+        apps,
+        problems: Vec::new(),
     }
 }
 
@@ -117,7 +85,7 @@ pub async fn show(call: &Call) -> Answer {
     let caller = call.caller.clone();
     let unchecked = Arc::clone(&call.api.unchecked);
     let read = call.read(move |services, now| {
-        let mut overview = Overview::read(services, now, &caller);
+        let mut overview = overview(services, now, &caller);
         let alerts = all_alerts(services, now, &unchecked).into_iter();
         for alert in alerts.filter(|alert| alert.kind == RoutingAlertKind::Network) {
             match &alert.app {
@@ -132,7 +100,7 @@ pub async fn show(call: &Call) -> Answer {
     });
     let overview = read.await?;
     let size = 200 * (overview.hosts.len() + overview.apps.len());
-    let body = aside(size, move || write::object(|json| overview.write(json)));
+    let body = aside(size, move || overview.to_json());
     Ok(json(body.await?))
 }
 

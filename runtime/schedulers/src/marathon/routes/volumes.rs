@@ -5,17 +5,17 @@ use super::call::{Answer, Call, aside, existing, json};
 use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::volumes::{Measurements, Status};
-use crate::marathon::write::{self, Object, Timestamp};
+use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use std::sync::Arc;
+use tepui_api::schedulers::Report;
+use tepui_api::schedulers::storage::{Listed, Mounted, Volume};
 use tepui_core::access::Action;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::resources::Role;
 use tepui_formats::marathon::read::Problems;
-use tepui_services::{
-    Change, Reclaim, Reply, Request, Retention, StrayView, VolumeState, VolumeView,
-};
+use tepui_services::{Change, Reclaim, Reply, Request, Retention, VolumeState, VolumeView};
 
 pub async fn list(call: &Call) -> Answer {
     let all = call.read(|all, _| (all.volumes(), all.strays(), all.pending_deletions()));
@@ -26,28 +26,26 @@ pub async fn list(call: &Call) -> Answer {
     let config = call.api.settings.config.clone();
     let measured = call.api.volumes.latest();
     aside((views.len() + strays.len()) * 500, move || {
-        let rows = (views.iter().map(Row::Recorded)).chain(strays.iter().map(Row::Stray));
-        json(write::object(|json| {
-            json.put("keepSeconds", config.keep_volumes.as_secs());
-            json.put("reclaimsEarly", config.reclaim != Reclaim::Never);
-            json.objects("volumes", rows, |json, row| match row {
-                Row::Recorded(view) => volume(json, view, &config.role, &measured),
-                Row::Stray(view) => write::volume::stray(json, view),
-            });
-            json.objects("deleting", &deletions, |json, deletion| {
-                write::volume::deletion(json, deletion);
-            });
-        }))
+        let recorded = views
+            .iter()
+            .map(|view| volume(view, &config.role, &measured));
+        let listed = Listed {
+            keep_seconds: config.keep_volumes.as_secs(),
+            reclaims_early: Some(config.reclaim != Reclaim::Never),
+            volumes: recorded
+                .chain(strays.iter().map(write::volume::stray))
+                .collect(),
+            deleting: deletions
+                .iter()
+                .map(|one| write::volume::deletion(one))
+                .collect(),
+        };
+        json(listed.to_json())
     })
     .await
 }
 
-enum Row<'a> {
-    Recorded(&'a VolumeView),
-    Stray(&'a StrayView),
-}
-
-fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role, measured: &Measurements) {
+fn volume(view: &VolumeView, role: &Role, measured: &Measurements) -> Volume {
     let app = &view.definition.app;
     let agent = view.agent.as_deref();
     let state = match view.state {
@@ -60,33 +58,38 @@ fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role, measured: &Meas
         VolumeState::Spare if agent.is_none() => "creating",
         VolumeState::Spare => "spare",
     };
-    json.put("id", &*view.key);
-    json.put("appId", app.id.as_str());
-    json.put_some("number", view.number.filter(|_| app.naming.has_identity));
-    json.put("state", state);
-    json.put("agentId", view.agent_id.as_str());
-    json.put("host", agent.map(|agent| &agent.hostname));
-    json.put("agentPort", agent.map(|agent| agent.port));
-    json.put("role", app.role.as_ref().unwrap_or(role).as_str());
-    json.put("taskId", view.task_id.as_ref().map(TaskId::as_str));
-    json.put("keptSince", view.kept.map(|(since, _)| Timestamp(since)));
     let until = match (view.kept, view.retention) {
         (Some((_, until)), Retention::Timed) | (_, Retention::Unverified(Some(until))) => {
-            Some(Timestamp(until))
+            Some(until.into())
         }
         _ => None,
     };
-    json.put("keptUntil", until);
-    let paths = app.persistent_volumes().into_iter().enumerate();
-    json.objects("paths", paths, |json, (index, (path, space))| {
-        json.put("containerPath", path);
-        let granted = view.sizes.get(index).map(|size| size.to_f64() as u64);
-        json.put("sizeMiB", granted.unwrap_or(space.size_mib));
-        json.put("persistenceId", format!("{}.{index}", view.key));
+    let mut paths = Vec::new();
+    for (index, (container_path, space)) in app.persistent_volumes().into_iter().enumerate() {
+        let granted = view.sizes.get(index).map(|size| size.to_f64() as u32);
         let status = measured.status(view, index);
-        json.put("usedMiB", status.and_then(Status::used_mib));
-        json.put("missing", status.and_then(|status| status.missing.as_ref()));
-    });
+        paths.push(Mounted {
+            container_path,
+            size_mib: granted.unwrap_or(u32::try_from(space.size_mib).unwrap_or(u32::MAX)),
+            persistence_id: format!("{}.{index}", view.key),
+            used_mib: status.and_then(Status::used_mib),
+            missing: status.and_then(|status| status.missing.clone()),
+        });
+    }
+    Volume {
+        id: view.key.to_string(),
+        app_id: app.id.to_string(),
+        number: view.number.filter(|_| app.naming.has_identity),
+        state: state.into(),
+        agent_id: view.agent_id.to_string(),
+        host: agent.map(|agent| agent.hostname.clone()),
+        agent_port: agent.map(|agent| agent.port),
+        role: app.role.as_ref().unwrap_or(role).as_str().into(),
+        task_id: view.task_id.as_ref().map(TaskId::to_string),
+        kept_since: view.kept.map(|(since, _)| since.into()),
+        kept_until: until,
+        paths,
+    }
 }
 
 pub async fn create(call: &Call) -> Answer {

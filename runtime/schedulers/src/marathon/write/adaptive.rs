@@ -1,39 +1,23 @@
-//! Formats the state of `rollout` and `autoscale`.
+//! Reports the state of `rollout` and `autoscale`.
 
-use super::{Number, Object, Timestamp};
 use std::time::Duration;
-use tepui_services::{
-    AppView, DeploymentId, FailedDeployment, LoadView, Outcome, Phase, RolloutView,
-};
+use tepui_api::schedulers::{Autoscale, FailedDeployment, Rollout};
+use tepui_services::{AppView, LoadView, Outcome, Phase, RolloutView};
 
-/// Writes the rollout and autoscaling keys of an app's `tepui` object.
-pub fn status(
-    json: &mut Object<'_>,
-    view: &AppView,
-    rollout: Option<&RolloutView>,
-    load: Option<&LoadView>,
-) {
-    if let Some(rollout) = rollout {
-        json.object("rollout", |json| progress(json, rollout));
-    }
-    if let Some(last) = &view.failed_deployment {
-        json.object("setback", |json| failed_deployment(json, view, last));
-    }
-    let Some(load) = load else { return };
+pub fn autoscale(view: &AppView, load: &LoadView) -> Autoscale {
     let cpus = view.definition.app.cpus.milli() as f64;
-    let share = |milli: u64| Number((milli as f64 / cpus * 100.0).round() / 100.0);
-    json.object("autoscale", |json| {
-        json.put("instances", view.instances);
-        json.put("definedInstances", view.definition.app.instances);
-        json.put("sleeping", load.is_sleeping);
-        json.put("cpu", load.cpu_milli.map(share));
-        let rate = load.rate_milli.map(|milli| Number(milli as f64 / 1000.0));
-        json.put("requestsPerSecond", rate);
-        json.put("why", &load.sentence);
-    });
+    let share = |milli: u64| (milli as f64 / cpus * 100.0).round() / 100.0;
+    Autoscale {
+        instances: view.instances,
+        defined_instances: Some(view.definition.app.instances),
+        sleeping: load.is_sleeping,
+        cpu: load.cpu_milli.map(share),
+        requests_per_second: load.rate_milli.map(|milli| milli as f64 / 1000.0),
+        why: Some(load.sentence.clone()),
+    }
 }
 
-fn progress(json: &mut Object<'_>, view: &RolloutView) {
+pub fn rollout(view: &RolloutView) -> Rollout {
     let phase = match view.phase {
         Phase::Canaries => "canaries",
         Phase::AwaitingPromotion => "awaitingPromotion",
@@ -41,33 +25,35 @@ fn progress(json: &mut Object<'_>, view: &RolloutView) {
         Phase::Rolling => "rolling",
         Phase::RollingBack => "returning",
     };
-    let seconds = |time: Duration| Number(time.as_secs_f64().ceil());
-    json.put("phase", phase);
-    json.put("canaries", view.canaries);
-    json.put("canariesServing", view.canaries_ready);
-    json.put("secondsLeft", view.time_left.map(seconds));
-    json.put("promotesInSeconds", view.promotes_in.map(seconds));
+    let seconds = |time: Duration| time.as_secs_f64().ceil();
+    Rollout {
+        phase: phase.into(),
+        canaries: view.canaries as u32,
+        canaries_serving: view.canaries_ready as u32,
+        seconds_left: view.time_left.map(seconds),
+        promotes_in_seconds: view.promotes_in.map(seconds),
+    }
 }
 
-fn failed_deployment(json: &mut Object<'_>, view: &AppView, last: &FailedDeployment) {
-    let (outcome, to) = match last.outcome {
+pub fn failed_deployment(view: &AppView) -> Option<FailedDeployment> {
+    let last = view.failed_deployment.as_ref()?;
+    let (outcome, reverted_to) = match last.outcome {
         Outcome::Failed => ("failed", None),
-        Outcome::Reverted(to) => ("reverted", Some(Timestamp::from(to))),
+        Outcome::Reverted(to) => ("reverted", Some(to.to_string())),
         Outcome::Cancelled => ("cancelled", None),
         Outcome::Superseded => ("superseded", None),
     };
-    json.put("deploymentId", last.deployment.as_str());
-    json.put("version", Timestamp::from(last.version));
-    json.put("outcome", outcome);
-    json.put("reason", &last.why);
-    json.put("at", Timestamp(last.at));
-    json.put("revertedTo", to);
-    json.put(
-        "successorId",
-        last.successor.as_ref().map(DeploymentId::as_str),
-    );
-    json.put("isCurrent", last.is_current(view.definition.version));
-    json.put_some("secretWarning", view.secret_warning.as_ref());
+    Some(FailedDeployment {
+        deployment_id: last.deployment.as_str().into(),
+        version: last.version.to_string(),
+        outcome: outcome.into(),
+        reason: Some(last.why.clone()),
+        at: last.at.into(),
+        reverted_to,
+        successor_id: last.successor.as_ref().map(|id| id.as_str().into()),
+        is_current: last.is_current(view.definition.version),
+        secret_warning: view.secret_warning.clone(),
+    })
 }
 
 /// Whether the app has an unresolved failure. That is the case if its last deployment failed and

@@ -1,27 +1,29 @@
-//! Writes the JSON for backups of volumes.
+//! Reports backups of volumes.
 
-use super::{Object, Timestamp};
+use tepui_api::schedulers::storage;
 use tepui_services::{Availability, Backup, BackupOrigin, BackupStatus, BackupView};
 
-pub fn backup(json: &mut Object<'_>, backup: &Backup) {
-    json.put("id", &*backup.label.id);
-    json.put("appId", backup.app.as_str());
-    json.put("volumeId", &*backup.label.volume);
-    json.put("agentId", backup.agent.id.as_str());
-    json.put("host", &backup.agent.hostname);
-    json.put("agentPort", backup.agent.port);
-    json.put("takenAt", Timestamp(backup.label.taken_at));
-    json.put("bytes", backup.bytes);
+pub fn backup(backup: &Backup) -> storage::Backup {
     let origin = match backup.origin {
         BackupOrigin::Scheduled => "scheduled",
         BackupOrigin::Manual => "manual",
         BackupOrigin::Found => "found",
     };
-    json.put("origin", origin);
+    storage::Backup {
+        id: backup.label.id.to_string(),
+        app_id: backup.app.to_string(),
+        volume_id: backup.label.volume.to_string(),
+        agent_id: backup.agent.id.to_string(),
+        host: backup.agent.hostname.clone(),
+        agent_port: backup.agent.port,
+        taken_at: backup.label.taken_at.into(),
+        bytes: backup.bytes,
+        origin: origin.into(),
+        state: String::new(),
+    }
 }
 
-pub fn view(json: &mut Object<'_>, view: &BackupView) {
-    backup(json, &view.backup);
+pub fn view(view: &BackupView) -> storage::Backup {
     let state = match view.availability {
         _ if view.deletion.is_some() => "deleting",
         Availability::Unknown => "unknown",
@@ -29,13 +31,18 @@ pub fn view(json: &mut Object<'_>, view: &BackupView) {
         Availability::Unreachable => "unreachable",
         Availability::Missing => "missing",
     };
-    json.put("state", state);
+    storage::Backup {
+        state: state.into(),
+        ..backup(&view.backup)
+    }
 }
 
-pub fn status(json: &mut Object<'_>, status: &BackupStatus) {
-    json.put("id", &*status.volume);
-    json.put("appId", status.app.as_str());
-    json.put("newestBackup", status.newest.as_deref());
-    json.put("requested", status.is_requested);
-    json.put("failure", status.failure.as_ref());
+pub fn status(status: &BackupStatus) -> storage::BackupStatus {
+    storage::BackupStatus {
+        id: status.volume.to_string(),
+        app_id: status.app.to_string(),
+        newest_backup: status.newest.as_deref().map(String::from),
+        requested: status.is_requested,
+        failure: status.failure.clone(),
+    }
 }

@@ -1,9 +1,9 @@
 //! Writes the hints and the list of failing apps that `tepui status` needs. Both cover all apps,
 //! not only those listed.
 
-use super::Object;
 use super::status::Context;
 use std::collections::{BTreeMap, BTreeSet};
+use tepui_api::schedulers::{AppsReport, Hint};
 use tepui_services::{App, AppView, Group, PathId};
 
 const HINTS_MAX: usize = 50;
@@ -12,39 +12,21 @@ const HINTS_MAX: usize = 50;
 /// would mark the remaining apps as healthy.
 const FAILING_MAX: usize = 1_000;
 
-#[derive(Debug)]
-pub struct Advice {
-    /// Apps that are valid but probably do not do what their authors intended, each with a warning.
-    hints: Vec<(PathId, String)>,
-    failing: Vec<PathId>,
-}
-
-impl Advice {
-    /// Computes the hints. `root` and `apps` must be the scheduler's complete state.
-    pub fn of(root: &Group, apps: &[AppView], context: &Context) -> Advice {
-        let failing = apps
-            .iter()
-            .filter(|view| context.has_failed(view))
-            .map(|view| view.definition.app.id.clone());
-        let apps: Vec<&App> = apps.iter().map(|view| &*view.definition.app).collect();
-        let mut hints = unknown_dependencies(root, &apps);
-        hints.extend(shared_ports(&apps));
-        hints.truncate(HINTS_MAX);
-        Advice {
-            hints,
-            failing: failing.collect(),
-        }
+/// Adds the hints and the failing apps. `root` and `apps` must be the scheduler's complete state.
+pub fn add(report: &mut AppsReport, root: &Group, apps: &[AppView], context: &Context) {
+    let failing = apps.iter().filter(|view| context.has_failed(view));
+    let failing = Vec::from_iter(failing.map(|view| view.definition.app.id.to_string()));
+    if failing.len() <= FAILING_MAX {
+        report.failing = Some(failing);
     }
-
-    pub fn write(&self, json: &mut Object<'_>) {
-        json.objects("hints", &self.hints, |json, (app, text)| {
-            json.put("app", app.as_str());
-            json.put("text", text);
-        });
-        if self.failing.len() <= FAILING_MAX {
-            json.values("failing", self.failing.iter().map(PathId::as_str));
-        }
-    }
+    let apps: Vec<&App> = apps.iter().map(|view| &*view.definition.app).collect();
+    let mut hints = unknown_dependencies(root, &apps);
+    hints.extend(shared_ports(&apps));
+    let hints = hints.into_iter().take(HINTS_MAX).map(|(app, text)| Hint {
+        app: app.to_string(),
+        text,
+    });
+    report.hints = Some(hints.collect());
 }
 
 fn unknown_dependencies(root: &Group, apps: &[&App]) -> Vec<(PathId, String)> {

@@ -158,30 +158,22 @@ fn containers(json: &mut Object<'_>, task: &Task, pod: &Pod) {
     );
 }
 
-/// Writes the extra keys of a pod instance's `tepui` object, for responses that show the instance
-/// as a task.
-pub fn additions(json: &mut Object<'_>, task: &Task) {
+/// Reports the containers of a pod's instance. Empty for the task of an app.
+pub fn containers_of(task: &Task) -> Vec<tepui_api::schedulers::Container> {
     let Some(pod) = &task.definition.app.pod else {
-        return;
+        return Vec::new();
     };
-    let all = task.members().zip(&task.containers).enumerate();
-    json.objects(
-        "containers",
-        all,
-        |json, (index, ((own, task_id), status))| {
-            json.put("name", &own.name);
-            json.put("taskId", task_id.as_str());
-            json.put("state", task.container_state(status).name());
-            json.put(
-                "healthy",
-                health_of(task, pod, index).and_then(|health| health.alive),
-            );
-            json.put(
-                "message",
-                Some(&status.message).filter(|text| !text.is_empty()),
-            );
-        },
-    );
+    let mut containers = Vec::new();
+    for (index, ((own, task_id), status)) in task.members().zip(&task.containers).enumerate() {
+        containers.push(tepui_api::schedulers::Container {
+            name: own.name.clone(),
+            task_id: task_id.to_string(),
+            state: task.container_state(status).name().into(),
+            healthy: health_of(task, pod, index).and_then(|health| health.alive),
+            message: Some(status.message.clone()).filter(|text| !text.is_empty()),
+        });
+    }
+    containers
 }
 
 /// Writes Marathon's `Instance`, which is the response to a kill request.

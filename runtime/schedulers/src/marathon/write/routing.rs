@@ -10,8 +10,7 @@ use tepui_core::model::TaskState;
 use tepui_core::time::Now;
 use tepui_process::access::Caller;
 use tepui_services::{
-    ACME_SECRET_PREFIX, AppView, Listener, PathId, Publication, Route, RoutingAlert,
-    RoutingAlertKind, Services, Task, Tls,
+    ACME_SECRET_PREFIX, AppView, Listener, Publication, Route, RoutingAlert, Services, Task, Tls,
 };
 
 /// The value of an app's key `routing`.
@@ -115,7 +114,7 @@ fn servers(services: &Services, view: &AppView, route: &Route) -> Vec<Server> {
 }
 
 /// Writes `domain`, `path` and `tcpPort`, and `redirect` and `stripPrefix` if they are set.
-pub fn listener(json: &mut Object<'_>, publication: &Publication) {
+fn listener(json: &mut Object<'_>, publication: &Publication) {
     match &publication.listener {
         Listener::Domain(site) => {
             json.put("domain", &site.domain);
@@ -166,15 +165,4 @@ pub fn all_alerts(services: &Services, now: Now, unchecked: &Unchecked) -> Vec<R
     let mut alerts = services.routing_alerts(now);
     alerts.extend(unchecked.alerts(services));
     alerts
-}
-
-pub fn alert(json: &mut Object<'_>, alert: &RoutingAlert) {
-    let kind = match alert.kind {
-        RoutingAlertKind::Network => "network",
-        RoutingAlertKind::Route => "route",
-        RoutingAlertKind::Certificate => "certificate",
-    };
-    json.put("kind", kind);
-    json.put("app", alert.app.as_ref().map(PathId::as_str));
-    json.put("text", &alert.text);
 }

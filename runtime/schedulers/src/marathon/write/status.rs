@@ -6,12 +6,11 @@ use crate::marathon::probes::Unchecked;
 use crate::marathon::request::Embed;
 use crate::marathon::volumes::Measurements;
 use std::collections::BTreeMap;
+use tepui_api::schedulers::{ForcedStop, Notices, Progress, Report};
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
 use tepui_process::access::Caller;
-use tepui_services::{
-    AppView, DeploymentId, Failure, LoadView, PathId, RolloutView, Services, Task,
-};
+use tepui_services::{AppView, Failure, LoadView, PathId, RolloutView, Services, Task};
 
 /// How long a failure counts as recent. The masters use the same period.
 const LATELY_MILLIS: i64 = 10 * 60 * 1000;
@@ -204,7 +203,8 @@ impl Context {
         }
         if embed.tepui {
             json.object("tepui", |json| {
-                self.progress(json, view);
+                self.progress(view).write(json);
+                notices(view).write(json);
                 pod::additions(json, &view.definition);
             });
         }
@@ -234,52 +234,44 @@ impl Context {
         definition.app.instances > 0 && view.last_failure.as_deref().is_some_and(is_recent)
     }
 
-    /// Writes how closely an app's instances match its definition, and the reason for any
+    /// Reports how closely an app's instances match its definition, and the reason for any
     /// difference.
-    pub fn progress(&self, json: &mut Object<'_>, view: &AppView) {
+    pub fn progress(&self, view: &AppView) -> Progress {
         let app = &view.definition.app;
-        if !app.secrets.is_empty() {
-            json.put("secrets", app.secret_names());
-        }
-        let mut certificates: Vec<&str> = app.certificate_secrets().collect();
-        let automatic = self.acme_secrets.get(&app.id).into_iter().flatten();
-        certificates.extend(automatic.map(String::as_str));
+        let mut certificates = Vec::from_iter(app.certificate_secrets().map(String::from));
+        certificates.extend(
+            self.acme_secrets
+                .get(&app.id)
+                .into_iter()
+                .flatten()
+                .cloned(),
+        );
         certificates.sort_unstable();
         certificates.dedup();
-        if !certificates.is_empty() {
-            json.put("certificateSecrets", &certificates);
-        }
         let unsettled = self.unsettled.get(&app.id);
-        json.put("status", self.status(view));
         let why = unsettled.map(|unsettled| unsettled.why.as_str());
         let why = match (silent::why(view, why), &self.not_reachable) {
             (Some(why), Some(more)) => Some(format!("{why} {more}")),
             (None, Some(more)) => Some(more.clone()),
             (why, None) => why,
         };
-        json.put("why", why);
-        json.put_some("notReachable", self.not_reachable.as_ref());
-        let unknown = silent::unknown(view).count();
-        json.put_some("unknown", (unknown > 0).then_some(unknown));
-        if let Some(stop) = view.forced_stop() {
-            json.object("forcedStop", |json| {
-                json.put("taskId", stop.task_id.as_str());
-                json.put("host", &stop.host);
-                json.put("timestamp", Timestamp(stop.at));
-                let deployment = stop.deployment.as_ref();
-                json.put_some("deploymentId", deployment.map(DeploymentId::as_str));
-            });
-        }
-        json.put_some("uncoveredVolumes", view.uncovered_volumes());
-        json.put("everyAgent", app.every_agent);
         let current = view.tasks.values().filter(|task| !task.is_outdated);
-        json.put(
-            "serving",
-            current.clone().filter(|task| task.is_ready()).count(),
-        );
-        json.put("outdated", view.tasks.len() - current.count());
         let (rollout, load) = self.adaptive.get(&app.id).unwrap_or(&(None, None));
-        adaptive::status(json, view, rollout.as_ref(), load.as_ref());
+        Progress {
+            status: self.status(view).into(),
+            why,
+            not_reachable: self.not_reachable.clone(),
+            every_agent: app.every_agent,
+            serving: current.clone().filter(|task| task.is_ready()).count() as u32,
+            outdated: (view.tasks.len() - current.count()) as u32,
+            unknown: silent::unknown(view).count() as u32,
+            secrets: app.secret_names().into_iter().map(String::from).collect(),
+            certificate_secrets: certificates,
+            rollout: rollout.as_ref().map(adaptive::rollout),
+            failed_deployment: adaptive::failed_deployment(view),
+            autoscale: load.as_ref().map(|load| adaptive::autoscale(view, load)),
+            pod: app.pod.is_some(),
+        }
     }
 
     fn task_stats(&self, json: &mut Object<'_>, view: &AppView) {
@@ -334,6 +326,20 @@ impl Context {
                 json.put("medianSeconds", Number(*median as f64 / 1e3));
             });
         }
+    }
+}
+
+pub fn notices(view: &AppView) -> Notices {
+    let uncovered = view.uncovered_volumes();
+    Notices {
+        forced_stop: view.forced_stop().map(|stop| ForcedStop {
+            task_id: stop.task_id.to_string(),
+            host: stop.host.clone(),
+            at: stop.at.into(),
+            deployment_id: stop.deployment.as_ref().map(|id| id.as_str().into()),
+        }),
+        uncovered_volumes: uncovered.into_iter().flatten().cloned().collect(),
+        is_image_known: uncovered.is_some(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{Object, Timestamp, pod_status};
 use std::fmt::Write;
+use tepui_api::schedulers::{InstanceIdentity, Report, Service};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_formats::TaskIdParts;
@@ -38,7 +39,7 @@ pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool)
     check_result(json, task.check);
     local_volumes(json, task);
     if with_tepui {
-        json.object("tepui", |json| additions(json, task));
+        json.object("tepui", |json| service(task).write(json));
     }
 }
 
@@ -115,10 +116,7 @@ fn health(json: &mut Object<'_>, task: &Task, health: &Health) {
     json.put("instanceId", instance_of(task));
 }
 
-fn additions(json: &mut Object<'_>, task: &Task) {
-    json.put("outdated", task.is_outdated);
-    json.put("ready", task.passed_readiness_check);
-    json.put("healthy", task.is_healthy());
+fn service(task: &Task) -> Service {
     let cause = task.kill.map(|cause| match cause {
         KillCause::Requested => "requested",
         KillCause::Scaled => "scaled",
@@ -127,22 +125,24 @@ fn additions(json: &mut Object<'_>, task: &Task) {
         KillCause::Unhealthy => "unhealthy",
         KillCause::LaunchTimeout => "launchTimeout",
     });
-    json.put("killCause", cause);
     let app = &task.definition.app;
-    if let Some(number) = task.number.filter(|_| app.naming.has_identity) {
-        json.object("identity", |json| {
-            json.put("number", number);
-            json.put("name", app.instance_name(number));
-            json.put_some("dnsName", app.instance_dns_name(number));
-        });
+    let number = task.number.filter(|_| app.naming.has_identity);
+    let endpoints = (0..app.ports.len()).filter_map(|index| task.endpoint(index));
+    Service {
+        outdated: task.is_outdated,
+        ready: task.passed_readiness_check,
+        healthy: task.is_healthy(),
+        endpoints: endpoints
+            .map(|(host, port)| format!("{host}:{port}"))
+            .collect(),
+        containers: pod_status::containers_of(task),
+        identity: number.map(|number| InstanceIdentity {
+            number,
+            name: app.instance_name(number),
+            dns_name: app.instance_dns_name(number),
+        }),
+        kill_cause: cause.map(String::from),
     }
-    pod_status::additions(json, task);
-    let ports = 0..task.definition.app.ports.len();
-    let endpoints = ports.filter_map(|index| task.endpoint(index));
-    json.values(
-        "endpoints",
-        endpoints.map(|(host, port)| format!("{host}:{port}")),
-    );
 }
 
 pub fn readiness(json: &mut Object<'_>, result: &ReadinessResult) {

@@ -71,7 +71,7 @@ fn bar_of_app(app: &App) -> Safe<String> {
 
 /// Draws a deployment's progress bar. Old instances are not counted.
 fn bar_of_step(app: &StepApp) -> Safe<String> {
-    bar([app.serving, 0, 0], app.instances)
+    bar([app.progress.serving, 0, 0], app.instances)
 }
 
 impl ListPage<'_> {
@@ -161,7 +161,7 @@ impl Page<'_> {
             .deployment
             .iter()
             .flat_map(|one| &one.current.apps);
-        apps.any(|app| app.why.as_deref() == Some(why))
+        apps.any(|app| app.progress.why.as_deref() == Some(why))
     }
 
     fn task(&self, task_id: &str) -> Option<&Task> {

@@ -3,7 +3,7 @@
 use super::{follow, script};
 use crate::act::schedulers::once::{CommandFlags, job};
 use crate::act::schedulers::wait::Watch;
-use crate::act::schedulers::{Common, make, report, request, send, span};
+use crate::act::schedulers::{Common, dry_run, make, report, request, send, span};
 use crate::act::{Consent, agree};
 use crate::execute::variable;
 use crate::failure::{Failure, code};
@@ -14,6 +14,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_api::change::{Change, Done, Planned};
+use tepui_api::routes::change::ChangeOptions;
 use tepui_api::schedulers::queue::{Address, RUN_SCRIPT, SCRIPT};
 use tepui_http::secure;
 
@@ -98,16 +99,15 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags, common: &Common) -> Res
         return make(session, &change, common, false).map(drop);
     }
     let watch = Watch::new(session.now(), None);
-    let planned: Planned = watch.repeat_first(session, |at| {
-        send(at, &change, &common.of, json!({ "dry_run": true }))
-    })?;
+    let planned: Planned =
+        watch.repeat_first(session, |at| send(at, &change, &common.of, dry_run(false)))?;
     for hint in &planned.hints {
         session.hint(format_args!("{}", session.shown(hint)));
     }
     if session.target.is_protected {
         agree(session, &planned.preview, consent)?;
     }
-    let body = request(&change, &common.of, json!({}));
+    let body = request(&change, &common.of, ChangeOptions::default());
     // Because of the key, the work runs once even if an answer was lost.
     let sent = watch.repeat(session, |at| at.post("change", &body));
     let done: Done = sent.map_err(|failure| explained(session, failure, &key))?;

@@ -13,9 +13,11 @@ use crate::act::service::{advised, app_path, done, failed};
 use crate::failure::Failure;
 use crate::session::encoded;
 use crate::text::command;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
+use tepui_api::schedulers::App;
 use tepui_api::view::AgentRow;
 
 /// A validated request to restore a volume from an archive: the agent to restore to, and the
@@ -218,7 +220,7 @@ impl<'c> Changer<'c, '_, '_> {
         // still be running.
         let force = steps.force || leftovers.stopped.is_some();
         let definition = self.unlocked(app, force)?;
-        if !definition["tepui"]["autoscale"].is_null() {
+        if App::deserialize(&definition).is_ok_and(|app| app.progress.autoscale.is_some()) {
             // A request could wake an autoscaled app on its old volume during the move, and its
             // writes would not be copied.
             let stop = command(&["scale", app, "0"]);

@@ -1,0 +1,172 @@
+//! What the scheduler of apps reports under `/v2/volumes` and `/v2/backups`.
+
+use super::report::report;
+use crate::time::{Moment, span};
+use serde::{Deserialize, Serialize};
+
+report! {
+    /// All volumes of one instance, as the scheduler reports them.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Volume {
+        pub id: String => "id",
+        pub app_id: String => "appId",
+        /// The instance's number, if its app has an identity.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub number: Option<u32> => "number" if some,
+        /// `used`, `idle`, `kept`, `replaced`, `lost`, `unknown`, `creating` or `spare`.
+        pub state: String => "state",
+        pub agent_id: String => "agentId",
+        pub host: Option<String> => "host",
+        pub agent_port: Option<u16> => "agentPort",
+        pub role: String => "role",
+        pub task_id: Option<String> => "taskId",
+        pub kept_since: Option<Moment> => "keptSince",
+        pub kept_until: Option<Moment> => "keptUntil",
+        pub paths: Vec<Mounted> => "paths",
+    }
+}
+
+report! {
+    /// One directory of a [`Volume`].
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Mounted {
+        pub container_path: String => "containerPath",
+        pub size_mib: u32 => "sizeMiB",
+        pub persistence_id: String => "persistenceId",
+        /// The space used. `None` until the agent has measured it.
+        pub used_mib: Option<u64> => "usedMiB",
+        /// Why the volume's data is missing, if it is.
+        pub missing: Option<String> => "missing",
+    }
+}
+
+impl Volume {
+    /// Whether the volume was created for a restore or move, and is not attached yet.
+    #[must_use]
+    pub fn is_spare(&self) -> bool {
+        matches!(&*self.state, "creating" | "spare")
+    }
+
+    /// Whether the volume has data but is not attached to an instance. Unknown states, which later
+    /// releases may add, count as `kept`.
+    #[must_use]
+    pub fn is_kept(&self) -> bool {
+        !self.is_attached() && !self.is_spare()
+    }
+
+    /// Whether the volume belongs to an instance of its app.
+    #[must_use]
+    pub fn is_attached(&self) -> bool {
+        matches!(&*self.state, "used" | "idle")
+    }
+
+    /// The agent's name, in a form that commands accept.
+    #[must_use]
+    pub fn place(&self) -> String {
+        match &self.host {
+            Some(host) => place(host, self.agent_port),
+            None => self.agent_id.clone(),
+        }
+    }
+}
+
+fn place(host: &str, port: Option<u16>) -> String {
+    match port {
+        Some(5051) | None => host.to_owned(),
+        Some(port) => format!("{host}:{port}"),
+    }
+}
+
+report! {
+    /// A volume whose deletion is pending on its agent.
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct Deletion {
+        pub id: String => "id",
+        pub app_id: String => "appId",
+        pub host: Option<String> => "host",
+        #[serde(skip)]
+        pub agent_id: String => "agentId",
+        #[serde(skip)]
+        pub cause: String => "cause",
+        #[serde(skip)]
+        pub ordered_at: Moment => "orderedAt",
+    }
+}
+
+report! {
+    /// The response to `GET /v2/volumes`.
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct Listed {
+        /// How long the volumes of a destroyed app are kept.
+        pub keep_seconds: u64 => "keepSeconds",
+        /// Whether the retained volumes of destroyed apps are deleted early when an app needs their
+        /// space. `None` for a scheduler of release 0.2.0, which always deletes them early.
+        pub reclaims_early: Option<bool> => "reclaimsEarly",
+        pub volumes: Vec<Volume> => "volumes",
+        pub deleting: Vec<Deletion> => "deleting",
+    }
+}
+
+/// How many characters of an id the table shows. Commands accept any unique start of an id.
+pub const SHORT_ID: usize = 8;
+
+report! {
+    /// A backup of a volume. In events, it has no `state`.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Backup {
+        pub id: String => "id",
+        pub app_id: String => "appId",
+        pub volume_id: String => "volumeId",
+        pub agent_id: String => "agentId",
+        pub host: String => "host",
+        pub agent_port: u16 => "agentPort",
+        pub taken_at: Moment => "takenAt",
+        pub bytes: u64 => "bytes",
+        /// `scheduled`, `manual` or `found`.
+        pub origin: String => "origin",
+        /// `available`, `unknown`, `unreachable`, `missing` or `deleting`.
+        pub state: String => "state" if any,
+    }
+}
+
+impl Backup {
+    #[must_use]
+    pub fn short_id(&self) -> String {
+        self.id.chars().take(SHORT_ID).collect()
+    }
+
+    #[must_use]
+    pub fn place(&self) -> String {
+        place(&self.host, Some(self.agent_port))
+    }
+
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.state == "deleting"
+    }
+
+    /// When the backup was taken, and how long ago that is.
+    #[must_use]
+    pub fn age(&self, now: Moment) -> String {
+        let age = span(now.since(self.taken_at));
+        format!("{} UTC, {age} old", self.taken_at.near(now))
+    }
+}
+
+report! {
+    /// The state of the backups of one attached volume.
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct BackupStatus {
+        pub id: String => "id",
+        pub app_id: String => "appId",
+        pub newest_backup: Option<String> => "newestBackup",
+        pub requested: bool => "requested",
+        pub failure: Option<String> => "failure",
+    }
+}
