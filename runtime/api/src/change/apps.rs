@@ -193,7 +193,7 @@ fn say_settings(plan: &mut Plan, change: &Change, sides: &Sides) {
     let mut written = definition.clone();
     lift_labels(&mut written);
     set_instances(&mut written, new.instances);
-    let [old, new] = [&old, new].map(compare::settings);
+    let [old, new] = [&old, new].map(|app| compare::settings(app, &written));
     plan.say_differences([&old, &new], &written);
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tepui_core::time::Wall;
 use tepui_formats::marathon::read::{self, AppUpdate, Problems};
 use tepui_formats::{Hints, chronos};
-use tepui_services::{App, AppChange, Change};
+use tepui_services::{App, AppChange, Change, PathId};
 use tepui_workload::Defaults;
 
 /// Reads one app or pod. `None` if this release cannot read it.
@@ -28,8 +28,16 @@ pub(super) fn read_app(json: &Value, defaults: Defaults) -> Option<App> {
 
 /// Reads an app or a pod in a scheduler's response, with the number of instances that it defines.
 pub(super) fn stored_app(response: &Value) -> Option<App> {
-    let mut app = read_app(response, Defaults::NEWEST)?;
+    let mut app = read_app(response, Defaults::NEWEST).or_else(|| read_leniently(response))?;
     app.instances = defined_instances(response).unwrap_or(app.instances);
+    Some(app)
+}
+
+/// Reads a stored definition that breaks a rule of this release.
+fn read_leniently(response: &Value) -> Option<App> {
+    let mut app = read::lenient(&definition(response.clone())).app;
+    app.id = PathId::parse(response["id"].as_str()?).ok()?;
+    app.normalise();
     Some(app)
 }
 
@@ -65,9 +73,18 @@ pub(super) fn new_app(written: &Value, old: Option<&App>, defaults: Defaults) ->
     Some(new)
 }
 
-/// All settings of an app or a pod, each in one spelling.
-pub(super) fn settings(app: &App) -> Value {
-    definition(tepui_formats::write_app(app))
+/// All settings of an app or a pod, each in one spelling. That is the older one if `written`, the
+/// user's definition, has only that.
+pub(super) fn settings(app: &App, written: &Value) -> Value {
+    let all = tepui_formats::write_app(app);
+    let mut settings = definition(all.clone());
+    for (older, newer) in [("uris", "fetch"), ("ports", "portDefinitions")] {
+        if !written[older].is_null() && written[newer].is_null() {
+            settings[older] = all[older].clone();
+            settings[newer] = Value::Null;
+        }
+    }
+    settings
 }
 
 /// All settings of the job `stored`, and of the job that results if `written` replaces it.

@@ -17,6 +17,7 @@ use crate::act::Preview;
 use crate::answer::{Context, Refusal};
 use crate::query::start;
 use crate::rights::{Object, Verb};
+use crate::schedulers::editor::is_empty;
 use crate::schedulers::{Api, Call, ChangeReport, Connection, Scheduler, Stop, absolute};
 use differences::{Difference, below, different_keys};
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,9 @@ use tepui_formats::short::{self, Expanded};
 
 /// The maximum number of apps or keys listed individually.
 const NAMED: usize = 10;
+
+/// The settings whose keys the user chooses.
+const MAPS: [&str; 4] = ["env", "environment", "labels", "secrets"];
 
 const REPLACES: &str = "It already exists. Its whole definition is replaced, and omitted \
                         settings are reset to their defaults.";
@@ -435,7 +439,17 @@ impl Plan {
             .into_iter()
             .filter(|key| *key != "publish")
         {
-            for mut one in below(key, [old, new]) {
+            // `new` omits an empty map, but the user who has emptied it should see what it loses.
+            let is_map = MAPS.contains(&key.as_str()) && written[key].is_object();
+            let after = match &new[key] {
+                Value::Null if is_map && is_empty(&written[key]) => written,
+                _ => new,
+            };
+            for mut one in below(key, [old, after]) {
+                // This key comes and goes with the deadline, which has its own line.
+                if one.path == "rollout.autoRevert" && (one.old.is_null() || one.new.is_null()) {
+                    continue;
+                }
                 if one.path == *key && discriminant(&written[key]) == discriminant(one.new) {
                     one.new = &written[key];
                 }

@@ -23,7 +23,10 @@ fn changes(defaults: Defaults, old: &Value, new: &Value) -> Vec<String> {
     let old = compare::stored_app(&stored).unwrap();
     let written = app(new);
     let new = compare::new_app(&written, Some(&old), defaults).unwrap();
-    effects([&old, &new].map(compare::settings), &written)
+    effects(
+        [&old, &new].map(|app| compare::settings(app, &written)),
+        &written,
+    )
 }
 
 #[test]
