@@ -3,6 +3,9 @@
 use super::leader_page;
 use crate::{command_line, plain};
 use std::time::Duration;
+use tepui_api::ASKS_FOR_LABEL;
+use tepui_api::encoded;
+use tepui_api::view::{Cause, Why};
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::{Range, Ranges, Resource, Resources, Role, Value};
 use tepui_mesos::convert::framework;
@@ -11,9 +14,6 @@ use tepui_packing::fit::explain::why_waiting;
 use tepui_packing::input::Wanted;
 use tepui_process::cli::report;
 use tepui_process::net::find::Masters;
-use tepui_ui::ASKS_FOR_LABEL;
-use tepui_ui::encoded;
-use tepui_ui::view::{Cause, Why};
 
 /// How long tasks must have waited for an offer before the command prints why they are waiting.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);

@@ -4,6 +4,7 @@ use crate::described::{self, items};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
+use tepui_api::encoded;
 use tepui_commands::code;
 use tepui_commands::daily::Get;
 use tepui_export::Export;
@@ -11,7 +12,6 @@ use tepui_export::file::{self, FileError};
 use tepui_plan::input::files::{PAGE_BYTES_MAX, read_bytes};
 use tepui_process::cli::Failure;
 use tepui_services::export::Program;
-use tepui_ui::encoded;
 
 /// The number of definitions to request per page, and the maximum number of pages for one list.
 const PAGE: usize = 500;

@@ -6,6 +6,7 @@ use crate::cluster::{Cluster, Service};
 use crate::words::some;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tepui_api::text::counted;
 use tepui_capacity::Preempted;
 use tepui_commands::code;
 use tepui_core::ids::{AgentId, FrameworkId};
@@ -18,7 +19,6 @@ use tepui_services::placement::needs_by_default;
 use tepui_services::{App, PathId};
 use tepui_sim::machine::SimNode;
 use tepui_sim::world::World;
-use tepui_ui::text::counted;
 
 /// At most this many preemptible tasks are simulated, because each costs time in every run.
 const TASKS_MAX: usize = 2_000;

@@ -1,84 +1,45 @@
-//! URLs of pages. Names are percent-encoded, so that they cannot change the path.
+//! URLs for templates. They are percent-encoded, so they need no escaping.
 
-use crate::query::start;
 use askama::filters::Safe;
+use tepui_api::link;
+use tepui_api::view::TaskRow;
 
-/// Longer names are truncated in URLs, which breaks the link. Mesos limits ids to 255 bytes.
-const BYTES_MAX: usize = 2000;
+pub use tepui_api::link::{encoded, pair, term};
 
-/// Percent-encodes a name. A name that is too long for a URL is truncated first.
-#[must_use]
-pub fn encoded(text: &str) -> String {
-    crate::encoded(start(text, BYTES_MAX))
-}
-
-/// The URL of the page with these path segments, under `/ui`.
 #[must_use]
 pub fn to(parts: &[&str]) -> Safe<String> {
-    let mut path = String::from("/ui");
-    for part in parts {
-        path.push('/');
-        path.push_str(&encoded(part));
-    }
-    Safe(path)
+    Safe(link::to(parts))
 }
 
 #[must_use]
 pub fn task(framework_id: &str, task_id: &str) -> Safe<String> {
-    to(&["tasks", framework_id, task_id])
+    Safe(link::task(framework_id, task_id))
 }
 
 #[must_use]
 pub fn agent(id: &str) -> Safe<String> {
-    to(&["agents", id])
+    Safe(link::agent(id))
 }
 
 #[must_use]
 pub fn framework(id: &str) -> Safe<String> {
-    to(&["frameworks", id])
+    Safe(link::framework(id))
 }
 
 #[must_use]
 pub fn role(name: &str) -> Safe<String> {
-    to(&["roles", name])
+    Safe(link::role(name))
 }
 
-/// The URL of the list page `page`, with `filter` as its query unless the filter is empty.
 #[must_use]
 pub fn list(page: &str, filter: impl AsRef<str>) -> Safe<String> {
-    let filter = filter.as_ref();
-    let Safe(mut path) = to(&[page]);
-    if !filter.is_empty() {
-        path.push_str("?q=");
-        path.push_str(&encoded(filter));
-    }
-    Safe(path)
+    Safe(link::list(page, filter))
 }
 
-/// Builds a filter term that matches exactly this value.
+/// The page of the app, job, submission or framework that a task belongs to.
 #[must_use]
-pub fn term(field: &str, value: &str) -> String {
-    let value = value.replace('"', "");
-    // Shorten a long value, because filters also have a length limit. A prefix is enough to find
-    // the value.
-    if value.len() > 200 {
-        return format!("{field}:\"{}\"", start(&value, 200));
-    }
-    if value.contains(|c: char| c.is_whitespace() || ":=<>,".contains(c)) {
-        format!("{field}=\"{value}\"")
-    } else {
-        format!("{field}={value}")
-    }
-}
-
-/// Builds a filter term that matches exactly this label or attribute.
-#[must_use]
-pub fn pair(field: &str, key: &str, value: &str) -> String {
-    format!(
-        "{field}=\"{}={}\"",
-        key.replace('"', ""),
-        value.replace('"', "")
-    )
+pub fn owner(task: &TaskRow) -> Safe<String> {
+    Safe(task.owner_link())
 }
 
 /// A link to a port on an agent's host. A host with an invalid name gets no link.

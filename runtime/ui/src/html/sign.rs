@@ -1,6 +1,6 @@
-use crate::model::{AgentState, Family, FrameworkState, TaskState};
 use askama::filters::Safe;
 use std::fmt;
+use tepui_api::model::{AgentState, Family, FrameworkState, TaskState};
 
 /// A state shown as a coloured icon and a label, so that colour is never the only cue.
 #[derive(Clone, Copy, Debug)]
@@ -47,36 +47,6 @@ impl<T: Signed> Signed for &T {
 /// Returns the icon and label for a state.
 pub fn sign(state: impl Signed) -> Safe<Sign> {
     Safe(state.sign())
-}
-
-impl Family {
-    /// The CSS class for this group of task states.
-    #[must_use]
-    pub const fn class(self) -> &'static str {
-        match self {
-            Family::Coming => "coming",
-            Family::Running => "running",
-            Family::Ending => "ending",
-            Family::Over => "over",
-            Family::Bad => "bad",
-            Family::Unseen => "unseen",
-        }
-    }
-}
-
-impl AgentState {
-    #[must_use]
-    pub const fn family(self) -> Family {
-        match self {
-            AgentState::InUse => Family::Running,
-            AgentState::DiskFull | AgentState::Draining => Family::Ending,
-            AgentState::Unlisted
-            | AgentState::Drained
-            | AgentState::Deactivated
-            | AgentState::Down => Family::Over,
-            _ => Family::Unseen,
-        }
-    }
 }
 
 impl Signed for TaskState {

@@ -4,12 +4,12 @@ use crate::crawl::check;
 use crate::html::read;
 use crate::{TestRequest, text};
 use serde_json::{Value, json};
-use tepui_ui::model::{Cluster, Framework};
-use tepui_ui::rights::{Caller, Object, Policy, Verb};
-use tepui_ui::sample::{self, Size};
-use tepui_ui::schedulers::{Call, Graph, Reply, instant};
-use tepui_ui::time::Moment;
-use tepui_ui::{Answer, Given, Need, Response};
+use tepui_api::model::{Cluster, Framework};
+use tepui_api::rights::{Caller, Object, Policy, Verb};
+use tepui_api::sample::{self, Size};
+use tepui_api::schedulers::{Call, Graph, Reply, instant};
+use tepui_api::time::Moment;
+use tepui_api::{Answer, Given, Need, Response};
 
 const PAGES: [&str; 17] = [
     "/ui/apps",
@@ -238,7 +238,7 @@ fn the_editor_keeps_yaml_as_it_was_typed_until_a_field_changes() {
 #[test]
 fn a_short_version_selects_the_same_rollback() {
     let version = "2026-12-09T09:30:00.000Z";
-    let short = tepui_ui::schedulers::short_version(version);
+    let short = tepui_api::schedulers::short_version(version);
     let fields = hidden(&send(TestRequest::get(&REVERT.replace(version, &short))).0);
     let (_, changes) = send(TestRequest::post("/ui/change", &fields));
     assert_eq!(changes[0].body, json!({ "version": version }).to_string());
@@ -396,4 +396,22 @@ fn a_graph_has_children_right_of_parents_and_is_bounded() {
         .collect();
     let ring = graph(&ring, "");
     assert_eq!((ring.nodes.len(), ring.more), (200, true));
+}
+
+#[test]
+fn no_preview_lists_a_key_that_the_cluster_ignores() {
+    // The sample scheduler has the defaults of 0.3.
+    let app = json!({ "id": "/shop/web", "cmd": "x", "stableIdentity": true, "workdir": "/etc" });
+    let group = json!({ "id": "/shop", "apps": [app] });
+    for (kind, definition) in [("put-app", &app), ("put-group", &group)] {
+        let body = json!({ "do": kind, "definition": definition, "dry_run": true }).to_string();
+        let preview = send(TestRequest::post("/tepui/v1/change", &body)).0;
+        let preview: Value = serde_json::from_slice(&preview.body).unwrap();
+        let effects = preview["effects"].to_string();
+        assert!(effects.contains("/shop"), "{preview}");
+        assert!(
+            !effects.contains("workdir") && !effects.contains("stableIdentity"),
+            "{effects}"
+        );
+    }
 }

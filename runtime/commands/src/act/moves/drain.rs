@@ -10,11 +10,11 @@ use crate::session::Session;
 use crate::text::{command, counted};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_api::act::{Act, Preview};
+use tepui_api::time::Moment;
 use tepui_capacity::{Capacity, Outage, Preempted, Verdict};
 use tepui_core::ids::AgentId;
 use tepui_packing::moves::balance::without_room;
-use tepui_ui::act::{Act, Preview};
-use tepui_ui::time::Moment;
 
 /// What happens to a task of a drained agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,10 +158,7 @@ pub fn start_first(
     let mut services = Service::all(session)?;
     let survey = Survey::read(session, &mut services)?;
     let (mut effects, fits) = effects(survey, &services, agents);
-    // Replace the start of the master's preview, which describes the tasks. Keep the rest, from the
-    // sentence "No new tasks ..." onwards.
-    let rest = plain.effects.into_iter();
-    effects.extend(rest.skip_while(|effect| !effect.starts_with("No new tasks")));
+    effects.extend_from_slice(plain.effects_beyond_tasks());
     let preview = Preview {
         title: plain.title,
         effects,

@@ -14,13 +14,13 @@ use clap::Args;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_api::act::Preview;
+use tepui_api::view::FrameworkDetail;
 use tepui_packing::budget::Budget;
 use tepui_packing::moves::balance::balance;
 use tepui_packing::moves::room::make_room;
 use tepui_packing::moves::usual_steps;
 use tepui_packing::moves::{Move, Terms};
-use tepui_ui::act::Preview;
-use tepui_ui::view::FrameworkDetail;
 
 /// The maximum number of moves in one run. It also limits the number of waiting instances for which
 /// capacity is freed.

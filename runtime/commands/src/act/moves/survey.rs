@@ -12,13 +12,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_api::schedulers::Progress;
 use tepui_core::resources::Role;
 use tepui_export::Export;
 use tepui_packing::cluster::{Running, Snapshot};
 use tepui_packing::input::{AppRules, ClusterState, Pages, read_export};
 use tepui_packing::moves::Terms;
 use tepui_services::PathId;
-use tepui_ui::schedulers::Progress;
 
 /// What a scheduler reports about an app.
 #[derive(Clone, Debug, Default, Deserialize)]

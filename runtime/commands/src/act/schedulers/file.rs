@@ -7,11 +7,11 @@ use crate::things::schedulers::Scheduler;
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::Path;
+use tepui_api::change::{Change, Planned};
 use tepui_core::time::Wall;
 use tepui_documents::{Kind, Lines, find_unknown_keys};
 use tepui_formats::short::{Expanded, describe, key_name};
 use tepui_services::Problem;
-use tepui_ui::schedulers::{Change, Planned};
 
 /// The maximum size of a file. Masters reject larger requests.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -202,8 +202,7 @@ impl Definition {
         }
         // The scheduler decides: it accepts some updates that would be invalid for a new app. Any
         // other failure is reported when the change is sent again.
-        let dry_run = json!({ "force": true, "dry_run": true });
-        match send::<Planned>(session, &self.change, of, dry_run) {
+        match send::<Planned>(session, &self.change, of, super::dry_run(true)) {
             Err(failure) if failure.code == code::FAILED => problems,
             _ => Vec::new(),
         }

@@ -15,9 +15,11 @@ use crate::things::schedulers::Scheduler;
 use crate::world::Request;
 use clap::Args;
 use serde_json::{Value, json};
+use tepui_api::change::{Change, Done};
+use tepui_api::routes::change::ChangeOptions;
+use tepui_api::schedulers::Run;
+use tepui_api::time::SECOND;
 use tepui_formats::short::{Kind, expand};
-use tepui_ui::schedulers::{Change, Done, Run};
-use tepui_ui::time::SECOND;
 
 /// Exit codes above this one stand for a signal.
 pub const SIGNAL_BASE: u8 = 128;
@@ -97,16 +99,21 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         return make(session, &create, &flags.common, false).map(drop);
     }
     if session.target.is_protected {
-        let planned = send(session, &create, of, json!({ "dry_run": true }))?;
+        let planned = send(session, &create, of, super::dry_run(false))?;
         crate::act::agree(session, &planned, consent)?;
     }
     session.around.world.catch_interrupts();
-    send::<Done>(session, &create, of, json!({}))?;
+    send::<Done>(session, &create, of, ChangeOptions::default())?;
     let ended = match start(session, of, &job)? {
         Ok(done) => follow(session, flags, &job, &done)?,
         Err(failure) => Err(failure),
     };
-    if let Err(failure) = send::<Done>(session, &Change::DeleteJob { job }, of, json!({})) {
+    if let Err(failure) = send::<Done>(
+        session,
+        &Change::DeleteJob { job },
+        of,
+        ChangeOptions::default(),
+    ) {
         session.hint(format_args!("The job was not removed: {}", failure.message));
     }
     ended
@@ -182,7 +189,7 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
         if !is_stopped && session.around.world.interrupts() > 0 {
             let abort = Change::Abort { job: job.into() };
             // After a failure, the next poll tries again.
-            is_stopped = send::<Done>(session, &abort, of, json!({})).is_ok();
+            is_stopped = send::<Done>(session, &abort, of, ChangeOptions::default()).is_ok();
             if is_stopped {
                 let text = "Stopping the command. Interrupt again to exit without waiting.";
                 session.hint(format_args!("{text}"));
@@ -221,8 +228,8 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
             );
             Err(Failure::new(failure.code, session.shown(&text)))
         }
-        // The command cannot have reported a signal, such as that for its memory limit.
-        Err(failure) if failure.code > SIGNAL_BASE => {
+        // The command cannot have reported a signal or a kill, such as that for a drain.
+        Err(failure) if failure.code > SIGNAL_BASE || ending == Some("killed") => {
             Err(Failure::new(failure.code, session.shown(&run.note())))
         }
         result => shown.and(result),

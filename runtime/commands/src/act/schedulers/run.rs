@@ -12,7 +12,8 @@ use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use tepui_ui::schedulers::{Change, Done, Planned, Run};
+use tepui_api::change::{Change, Done, Planned};
+use tepui_api::schedulers::Run;
 
 /// The maximum number of bytes shown of a run's standard error.
 const ERROR_BYTES_MAX: u64 = 1 << 20;
@@ -79,8 +80,8 @@ fn deploy_file(
     };
     // A mistake in a later definition must not leave half of the file deployed.
     for later in &changes[1..] {
-        let beside = json!({ "force": flags.deploying.force, "dry_run": true });
-        send::<Planned>(session, later, &common.of, beside).map_err(|failure| {
+        let options = super::dry_run(flags.deploying.force);
+        send::<Planned>(session, later, &common.of, options).map_err(|failure| {
             let name = session.shown(later.name());
             Failure::new(failure.code, format!("{name}: {}", failure.message))
         })?;

@@ -8,10 +8,12 @@ use crate::things::schedulers::Scheduler;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_ui::schedulers::{
-    AppDetail, Deployment, Done, FailedDeployment, JobDetail, Rollout, Rows, Run,
+use tepui_api::change::Done;
+use tepui_api::error::ErrorCode;
+use tepui_api::schedulers::{
+    AppDetail, Deployment, FailedDeployment, JobDetail, Rollout, Rows, Run,
 };
-use tepui_ui::time::{Moment, SECOND};
+use tepui_api::time::{Moment, SECOND};
 
 /// The interval at which a waiting command polls the scheduler.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -132,11 +134,11 @@ fn retry_time(failure: &Failure) -> u64 {
 }
 
 fn first_retry_time(failure: &Failure) -> u64 {
-    match failure.code {
+    match failure.cause {
         // The cluster has this scheduler, so another instance may take over.
-        code::FAILED if failure.message.contains(" does not answer: ") => OUTAGE_MAX,
+        Some(ErrorCode::SchedulerUnreachable) => OUTAGE_MAX,
         // The cluster may have no such scheduler at all.
-        code::MISSING if is_outage(failure) => QUIET,
+        Some(ErrorCode::NoScheduler) => QUIET,
         _ => 0,
     }
 }
@@ -146,11 +148,8 @@ fn is_outage(failure: &Failure) -> bool {
     match failure.code {
         code::NO_MASTER | code::FAILED => true,
         // Right after an election, the leader reports the scheduler as missing until it
-        // resubscribes. A missing app or job has the same exit code but must not be retried, so
-        // check the message.
-        code::MISSING => ["No scheduler of ", "There is no scheduler of "]
-            .iter()
-            .any(|start| failure.message.starts_with(start)),
+        // resubscribes. A missing app or job has the same exit code, but must not be retried.
+        code::MISSING => failure.cause == Some(ErrorCode::NoScheduler),
         _ => false,
     }
 }
@@ -270,7 +269,11 @@ fn until_ended(
             .iter()
             .take(NAMED)
             .map(|app| {
-                let rollout = app.rollout.as_ref().filter(|one| one.phase != "rolling");
+                let rollout = app
+                    .progress
+                    .rollout
+                    .as_ref()
+                    .filter(|one| one.phase != "rolling");
                 let stage = rollout.map(|rollout| format!(" ({})", rollout.stage()));
                 format!("{}: {}{}", app.id, app.summary(), stage.unwrap_or_default())
             })
@@ -280,16 +283,20 @@ fn until_ended(
             0 | 1 => apps,
             count => format!("Step {} of {count}. {apps}", one.step),
         };
-        let why = one.current.apps.iter().find_map(|app| app.why.as_deref());
+        let why = one
+            .current
+            .apps
+            .iter()
+            .find_map(|app| app.progress.why.as_deref());
         watch.show(session, progress, why);
         let delayed = one
             .current
             .apps
             .iter()
-            .filter(|app| app.status == "delayed");
+            .filter(|app| app.progress.status == "delayed");
         watch.crashed.extend(delayed.map(|app| app.id.clone()));
         let mut apps = one.current.apps.iter();
-        let held = apps.find(|app| app.rollout.iter().any(Rollout::needs_promotion));
+        let held = apps.find(|app| app.progress.rollout.iter().any(Rollout::needs_promotion));
         // Keep waiting while other apps in this step are still progressing, because their canaries
         // can still fail the deployment.
         let is_progressing = one.has_phase("canaries") || one.has_phase("rolling");

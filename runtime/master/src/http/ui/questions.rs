@@ -11,6 +11,9 @@ use shape::{like, of_resources, of_text};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_api::model::{Cluster, Family, Framework, FrameworkState, Task, TaskState};
+use tepui_api::text::ended;
+use tepui_api::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
 use tepui_core::allocator::{Cause as CoreCause, Explanation, Finding, Wanted};
 use tepui_core::ids::FrameworkId;
 use tepui_core::master::leading::Waiting;
@@ -20,9 +23,6 @@ use tepui_core::words::{by_number, counted};
 use tepui_packing::fit::explain::{fit_now, in_the_way};
 use tepui_process::access::Caller;
 use tepui_process::http::client;
-use tepui_ui::model::{Cluster, Family, Framework, FrameworkState, Task, TaskState};
-use tepui_ui::text::ended;
-use tepui_ui::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
 use tokio::sync::Semaphore;
 
 /// The largest task count in a query about how many tasks fit.
@@ -429,7 +429,7 @@ fn state_of(task: &Task) -> Cause {
         Family::Unseen => format!("Task {id} has been out of contact since {at}: {message}"),
     };
     let remedies = match task.state.family() {
-        Family::Bad => vec![tepui_ui::view::Remedy {
+        Family::Bad => vec![tepui_api::view::Remedy {
             text: String::from("Read its last output."),
             command: (arguments("logs", id, &["--stderr"]).into_iter())
                 .map(str::to_owned)
@@ -490,7 +490,7 @@ pub(crate) async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_ui::sample;
+    use tepui_api::sample;
 
     #[test]
     fn questions_name_existing_things() {

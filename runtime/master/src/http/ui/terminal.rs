@@ -20,6 +20,9 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use tepui_api::error::{ErrorBody, ErrorCode};
+use tepui_api::routes::Method;
+use tepui_api::terminal::{Input, Size, TerminalRequest};
 use tepui_core::ids::{FrameworkId, TaskId, UpdateId};
 use tepui_core::master::MasterNode;
 use tepui_mesos::convert::restore;
@@ -33,8 +36,6 @@ use tepui_process::access::Caller;
 use tepui_process::http::records::Records;
 use tepui_process::http::session::{self, Agent, HEARTBEAT, Output, SessionError};
 use tepui_process::node::fresh_rng;
-use tepui_ui::routes::Method;
-use tepui_ui::terminal::{Input, Size, TerminalRequest};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -121,7 +122,8 @@ impl Drop for Registration {
 }
 
 fn refusal(status: StatusCode, text: &str) -> Response {
-    (status, axum::Json(json!({ "error": text }))).into_response()
+    let code = ErrorCode::of_message(status.as_u16(), "");
+    (status, axum::Json(ErrorBody::new(code, text))).into_response()
 }
 
 fn line(message: &Value) -> Bytes {

@@ -1,0 +1,412 @@
+//! The capacity check of a preview: whether the cluster has enough free resources for a change. It
+//! runs on an export of the cluster that is filtered for the caller, so the verdict reveals nothing
+//! that the caller may not see. Unlike `tepui rehearse`, it does not simulate time.
+
+use super::Preview;
+use crate::answer::{Context, Need, Stop};
+use crate::text::counted;
+use serde_json::Value;
+use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict};
+use tepui_core::ids::{AgentId, FrameworkId};
+use tepui_export::{Export, Framework, Gap, Jobs, Task};
+use tepui_jobs::Job;
+use tepui_services::{AppChange, Change, Mode, PathId};
+
+/// The planner's step limit. It is far below the default, because a request is waiting for the
+/// result.
+const STEPS_MAX: u64 = 10_000_000;
+
+/// The capacity check that a preview needs.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RoomQuestion {
+    /// Whether the tasks of one app or pod fit in the cluster after `change` is applied to it.
+    App {
+        framework_id: String,
+        id: String,
+        change: AppQuestion,
+    },
+    /// A change of a group to this definition. The instances of the apps listed in `replaced` are
+    /// replaced.
+    Group {
+        framework_id: String,
+        definition: Value,
+        replaced: Vec<String>,
+    },
+    /// Whether one run of the job with this definition fits in the cluster.
+    Run { framework_id: String, job: Value },
+    /// Whether the tasks on the agents with these ids fit on other agents.
+    Drain(Vec<String>),
+    /// Another check, to be made as if these definitions were already deployed.
+    After(Vec<Value>, Box<RoomQuestion>),
+}
+
+/// How an app or a pod changes.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AppQuestion {
+    Scale(u32),
+    Restart,
+    /// The app is created, or its instances are replaced.
+    Define(Value),
+    /// The app's definition is changed to this one, without replacing its running instances.
+    Adjust(Value),
+}
+
+/// The result of a capacity check. The default adds nothing to the preview.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RoomAnswer {
+    /// Whether the change fits, or `None` if the check could not decide.
+    pub fits: Option<bool>,
+    pub sentence: Option<String>,
+}
+
+impl RoomAnswer {
+    /// A result without a verdict. `why` consists of complete sentences.
+    #[must_use]
+    pub fn cannot_tell(why: &str) -> RoomAnswer {
+        RoomAnswer {
+            fits: None,
+            sentence: Some(format!("Cannot tell whether it fits. {why}")),
+        }
+    }
+
+    /// `fits` is the sentence for a change that fits, with a colon after its verdict.
+    fn of(verdict: Verdict, fits: &str, otherwise: fn(&[Shortfall]) -> String) -> RoomAnswer {
+        let (fits, sentence) = match verdict {
+            Verdict::Fits => (true, fits.to_owned()),
+            Verdict::FitsByPreempting(victims) => {
+                let tasks = Preempted::in_words(&victims);
+                let fits = fits.replacen(':', &format!(" by stopping {tasks}:"), 1);
+                let more = "More are stopped if waiting work takes free capacity meanwhile.";
+                (true, format!("{fits} {more}"))
+            }
+            Verdict::DoesNotFit(shortfalls) => (false, otherwise(&shortfalls)),
+            Verdict::CannotTell(reason) => return RoomAnswer::cannot_tell(&reason.to_string()),
+        };
+        RoomAnswer {
+            fits: Some(fits),
+            sentence: Some(sentence),
+        }
+    }
+}
+
+impl Preview {
+    /// Requests a capacity check. Its result will be inserted after the effects added so far.
+    pub(crate) fn ask_for_room(&mut self, question: RoomQuestion) {
+        self.room = Some((self.effects.len(), question));
+    }
+
+    /// Makes the capacity check account for the earlier definitions in the same file.
+    pub(crate) fn ask_after(&mut self, earlier: Vec<Value>) {
+        if let Some((place, question)) = self.room.take() {
+            self.room = Some((place, RoomQuestion::After(earlier, Box::new(question))));
+        }
+    }
+
+    /// Inserts the result of the capacity check into the preview. Call this before showing the
+    /// preview. If the check has not run yet, asks the server to run it.
+    pub(crate) fn add_room(&mut self, context: &Context<'_>) -> Result<(), Stop> {
+        let Some((place, question)) = self.room.take() else {
+            return Ok(());
+        };
+        let Some(answer) = context.request.room else {
+            return Err(Need::Room(question).into());
+        };
+        self.fits = answer.fits;
+        let place = place.min(self.effects.len());
+        self.effects.splice(place..place, answer.sentence.clone());
+        if let Some(count) = &mut self.task_effects
+            && answer.sentence.is_some()
+        {
+            *count += 1;
+        }
+        Ok(())
+    }
+}
+
+type Failure = Box<dyn std::error::Error>;
+
+impl RoomQuestion {
+    /// Answers the capacity question for the cluster in `export`. The search is limited to
+    /// `STEPS_MAX` steps, but the time to read the export is not limited.
+    #[must_use]
+    pub fn answer(&self, export: &Export) -> RoomAnswer {
+        self.try_answer(export).unwrap_or_else(|why| {
+            let mut why = crate::text::ended(&why.to_string());
+            if let Some(first) = why.get_mut(..1) {
+                first.make_ascii_uppercase();
+            }
+            RoomAnswer::cannot_tell(&why)
+        })
+    }
+
+    fn try_answer(&self, export: &Export) -> Result<RoomAnswer, Failure> {
+        let mut capacity = Capacity::of(export)?;
+        capacity.set_steps(STEPS_MAX);
+        self.ask(&mut capacity, export, &[])
+    }
+
+    fn ask(
+        &self,
+        capacity: &mut Capacity<'_>,
+        export: &Export,
+        earlier_jobs: &[Job],
+    ) -> Result<RoomAnswer, Failure> {
+        match self {
+            RoomQuestion::App {
+                framework_id,
+                id,
+                change,
+            } => {
+                let scheduler = FrameworkId::new(framework_id)?;
+                let id = PathId::parse(id)?;
+                of_app(export, capacity, &scheduler, &id, change)
+            }
+            RoomQuestion::Group {
+                framework_id,
+                definition,
+                replaced,
+            } => {
+                let scheduler = FrameworkId::new(framework_id)?;
+                let replaced = replaced
+                    .iter()
+                    .map(|id| PathId::parse(id))
+                    .collect::<Result<Vec<_>, _>>()?;
+                let mut change = read_change(export, &scheduler, definition)?;
+                capacity.keep_programs(&scheduler, &mut change, &replaced);
+                of_change(capacity, &scheduler, &change, lacks_room_for_member)
+            }
+            RoomQuestion::Run { framework_id, job } => {
+                let scheduler = FrameworkId::new(framework_id)?;
+                of_run(capacity, export, &scheduler, job, earlier_jobs)
+            }
+            RoomQuestion::Drain(ids) => of_drain(capacity, export, ids),
+            RoomQuestion::After(earlier, question) => {
+                let mut jobs = Vec::new();
+                for definition in earlier {
+                    let is_job = tepui_formats::is_job(definition);
+                    let scheduler = question.scheduler(export, is_job)?;
+                    if !is_job {
+                        let mut change = read_change(export, &scheduler, definition)?;
+                        // The earlier definition's rolling update is not checked here. Only the
+                        // capacity that it uses once it is deployed matters.
+                        capacity.keep_programs(&scheduler, &mut change, &[]);
+                        capacity.assume(&scheduler, &change)?;
+                    } else if let Some(job) = read_job(export, &scheduler, definition) {
+                        if runs_at_once(definition) {
+                            capacity.assume_run(&scheduler, &job)?;
+                        }
+                        jobs.push(job);
+                    }
+                }
+                question.ask(capacity, export, &jobs)
+            }
+        }
+    }
+
+    /// Returns the scheduler that would deploy an earlier definition in the same file. `is_job`
+    /// says whether that definition is a job.
+    fn scheduler(&self, export: &Export, is_job: bool) -> Result<FrameworkId, Failure> {
+        match self {
+            RoomQuestion::App { framework_id, .. } | RoomQuestion::Group { framework_id, .. }
+                if !is_job =>
+            {
+                return Ok(FrameworkId::new(framework_id)?);
+            }
+            RoomQuestion::Run { framework_id, .. } if is_job => {
+                return Ok(FrameworkId::new(framework_id)?);
+            }
+            _ => {}
+        }
+        let all = export.frameworks.iter().filter(|one| match is_job {
+            true => one.jobs().is_some(),
+            false => one.apps().is_some(),
+        });
+        match &Vec::from_iter(all.filter_map(|one| one.info.id.clone()))[..] {
+            [only] => Ok(only.clone()),
+            _ => Err("the definitions before it in the file have no single scheduler".into()),
+        }
+    }
+}
+
+fn runs_at_once(job: &Value) -> bool {
+    let is_set = |key: &str| !matches!(&job[key], Value::Null | Value::Bool(false));
+    !["schedule", "parents", "manual", "disabled"]
+        .into_iter()
+        .any(is_set)
+}
+
+fn framework_of<'a>(export: &'a Export, scheduler: &FrameworkId) -> Option<&'a Framework> {
+    let mut frameworks = export.frameworks.iter();
+    frameworks.find(|one| one.info.id.as_ref() == Some(scheduler))
+}
+
+fn jobs_of<'a>(export: &'a Export, scheduler: &FrameworkId) -> Option<&'a Jobs> {
+    framework_of(export, scheduler)?.jobs()
+}
+
+fn read_job(export: &Export, scheduler: &FrameworkId, definition: &Value) -> Option<Job> {
+    let size = jobs_of(export, scheduler).and_then(|jobs| jobs.default_size);
+    tepui_formats::job_with_size(definition, size, export.taken_at).ok()
+}
+
+fn of_run(
+    capacity: &Capacity<'_>,
+    export: &Export,
+    scheduler: &FrameworkId,
+    definition: &Value,
+    earlier: &[Job],
+) -> Result<RoomAnswer, Failure> {
+    // Leave an invalid job to the scheduler, which rejects it with a better message.
+    let Some(job) = read_job(export, scheduler, definition) else {
+        return Ok(RoomAnswer::default());
+    };
+    if let Some(jobs) = jobs_of(export, scheduler)
+        && !export.gaps.contains(&Gap::HiddenJobs)
+        && let Err(why) = jobs.check_parents(&job, earlier)
+    {
+        return Ok(RoomAnswer {
+            fits: Some(false),
+            sentence: Some(format!("The scheduler would refuse it: {why}.")),
+        });
+    }
+    let waits = |all: &[Shortfall]| format!("Does not fit now: a run would wait. {}", all[0].why);
+    let fits = "Fits: there is capacity for a run now.";
+    Ok(RoomAnswer::of(capacity.run(scheduler, &job)?, fits, waits))
+}
+
+fn read_change(
+    export: &Export,
+    scheduler: &FrameworkId,
+    definition: &Value,
+) -> Result<Change, Failure> {
+    let apps = framework_of(export, scheduler).and_then(Framework::apps);
+    let defaults = apps.map(|apps| apps.config.defaults).unwrap_or_default();
+    match tepui_formats::app_or_group_with(definition, defaults) {
+        Ok((change, _)) => Ok(change),
+        Err(_) => Err("the definition cannot be read".into()),
+    }
+}
+
+fn of_app(
+    export: &Export,
+    capacity: &mut Capacity<'_>,
+    scheduler: &FrameworkId,
+    id: &PathId,
+    question: &AppQuestion,
+) -> Result<RoomAnswer, Failure> {
+    let read = |definition| -> Result<_, Failure> {
+        // Read it with the cluster's defaults, so that the keys that it ignores do not count.
+        if let Change::Apps { mut apps, .. } = read_change(export, scheduler, definition)?
+            && let Some((_, AppChange::Replace(app))) = apps.pop()
+        {
+            return Ok(app);
+        }
+        Err("the definition cannot be read".into())
+    };
+    let single = |change| Change::Apps {
+        apps: vec![(id.clone(), change)],
+        mode: Mode::Put,
+    };
+    let scale = |count| (single(AppChange::Scale(count)), count as usize, false);
+    let present = capacity.instances(scheduler, id);
+    let (change, count, replaces) = match question {
+        AppQuestion::Scale(count) => scale(*count),
+        AppQuestion::Adjust(definition) => scale(read(definition)?.instances),
+        AppQuestion::Restart => (Change::Restart(id.clone()), present, true),
+        AppQuestion::Define(definition) => {
+            let app = read(definition)?;
+            let count = app.instances as usize;
+            (single(AppChange::Replace(app)), count, true)
+        }
+    };
+    if !replaces && count <= present {
+        return Ok(RoomAnswer::default());
+    }
+    of_change(capacity, scheduler, &change, lacks_room)
+}
+
+fn of_change(
+    capacity: &mut Capacity<'_>,
+    scheduler: &FrameworkId,
+    change: &Change,
+    otherwise: fn(&[Shortfall]) -> String,
+) -> Result<RoomAnswer, Failure> {
+    let prediction = match capacity.predict(scheduler, change, true) {
+        Err(Error::Refused(tepui_services::Error::TooManyDeployments(most))) => {
+            return Ok(RoomAnswer {
+                fits: Some(false),
+                sentence: Some(format!(
+                    "Does not fit now: the scheduler allows {} at once. Wait until one finishes.",
+                    counted(most, "deployment")
+                )),
+            });
+        }
+        other => other?,
+    };
+    if prediction.instances == 0 {
+        return Ok(RoomAnswer::default());
+    }
+    let all = counted(prediction.instances, "instance");
+    let fits = format!("Fits: there is capacity for {all}.");
+    Ok(RoomAnswer::of(prediction.verdict, &fits, otherwise))
+}
+
+fn lacks_room_for_member(shortfalls: &[Shortfall]) -> String {
+    let sentences = lacks_room(shortfalls);
+    format!("{sentences} This concerns {}.", shortfalls[0].name)
+}
+
+fn lacks_room(shortfalls: &[Shortfall]) -> String {
+    let Shortfall {
+        wanted,
+        missing,
+        old,
+        cause,
+        why,
+        ..
+    } = &shortfalls[0];
+    if *cause == Cause::Blocked {
+        return format!("Does not fit: no new instance would become ready. {why}");
+    }
+    if *old > 0 && missing == wanted {
+        return format!(
+            "Does not fit: no old instance may stop before a new one is ready, and no new one \
+             can start. {why}"
+        );
+    }
+    let all = counted(*wanted, "instance");
+    let room = wanted - missing;
+    format!("Does not fit: there is capacity for {room} of {all}. {why}")
+}
+
+fn of_drain(
+    capacity: &Capacity<'_>,
+    export: &Export,
+    ids: &[String],
+) -> Result<RoomAnswer, Failure> {
+    let agents = ids
+        .iter()
+        .map(|id| AgentId::new(id))
+        .collect::<Result<Vec<_>, _>>()?;
+    let others = export.frameworks.iter().filter(|one| one.apps().is_none());
+    let tasks = others.flat_map(|one| &one.tasks);
+    let stopped = Vec::from_iter(tasks.filter(|task| agents.contains(&task.agent_id)));
+    let may_wait = |task: &&Task| task.role().is_some_and(|role| export.always_yields(role));
+    let fits = if stopped.iter().any(may_wait) {
+        "Fits: other agents have capacity for every task that is not preemptible. Only the \
+         constraints of apps are checked."
+    } else if !stopped.is_empty() {
+        "Fits by size: other agents have capacity for every task. Only the constraints of apps \
+         are checked."
+    } else {
+        "Fits: other agents have capacity for every app instance."
+    };
+    let waits = |all: &[Shortfall]| {
+        let missing = counted(all.iter().map(|one| one.missing).sum::<usize>(), "task");
+        let name = &all[0].name;
+        let why = &all[0].why;
+        format!("Does not fit: {missing} could not be placed, such as {name}. {why}")
+    };
+    let verdict = capacity.outage_of_all_tasks(&agents, Outage::Drain);
+    Ok(RoomAnswer::of(verdict, fits, waits))
+}
