@@ -38,7 +38,7 @@ mod why;
 pub use approval::Unapproved;
 pub use context::{Context, NetworkAccess, Shared, Timer, VolumeHosts};
 pub use data_wait::DataHold;
-pub use drain::NETWORK_BALANCER;
+pub use drain::{Balancers, NETWORK_BALANCER};
 pub use pod::outlines;
 #[cfg(test)]
 pub use record::trace;
