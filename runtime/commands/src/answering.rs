@@ -4,6 +4,7 @@
 use std::time::Duration;
 use tepui_process::http::client;
 use tepui_process::net::find::Masters;
+use tepui_spawn::SpawnBoxed;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -36,7 +37,7 @@ pub(crate) async fn probed(masters: &Masters, timeout: Duration) -> Result<Maste
     }
     let mut probes = JoinSet::new();
     for (index, address) in addresses.iter().cloned().enumerate() {
-        probes.spawn(async move {
+        probes.spawn_boxed(async move {
             if index > 0 {
                 tokio::time::sleep(HEAD_START).await;
             }

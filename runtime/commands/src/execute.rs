@@ -236,7 +236,7 @@ async fn serve(
         launched: Arc::clone(&launched),
         unwritable: Arc::clone(&unwritable),
     };
-    let showing = tokio::spawn(showing.run(flags.waiting(masters)?, shown));
+    let showing = tepui_spawn::spawn(showing.run(flags.waiting(masters)?, shown));
     let mut running = Box::pin(node_loop.run(clock, inputs, Arc::new(Notify::new())));
     let mut interrupted = false;
     let mut output_failed = false;
@@ -332,7 +332,7 @@ fn show_output(following: &mut Following, source: Option<Source>) {
     {
         let task_id = source.task_id.clone();
         let (over, is_over) = watch::channel(false);
-        let task = tokio::spawn(follow(source, is_over));
+        let task = tepui_spawn::spawn(follow(source, is_over));
         following.insert(task_id, (over, task));
     }
 }
@@ -359,7 +359,7 @@ impl Showing {
         let instances = waiting.instances as usize;
         // With several tasks, each line begins with the id of its task.
         let is_labelled = waiting.instances > 1;
-        let explaining = tokio::spawn(waiting.explain());
+        let explaining = tepui_spawn::spawn(waiting.explain());
         let mut framework = None;
         // Whether the lack of a leader was already reported. It is reported only once, and not at
         // all if a master merely replies that it is not the leader.

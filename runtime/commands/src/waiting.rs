@@ -121,7 +121,7 @@ impl Waiting {
         loop {
             let this = self.clone();
             let runtime = tokio::runtime::Handle::current();
-            let looking = tokio::task::spawn_blocking(move || this.reasons(&runtime));
+            let looking = tepui_spawn::spawn_blocking(move || this.reasons(&runtime));
             let reasons = looking.await.unwrap_or_else(|panic| Err(panic.to_string()));
             answered |= reasons.is_ok();
             let lines = reasons.unwrap_or_else(|error| vec![error]);

@@ -9,6 +9,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_spawn::SpawnBoxed;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -73,7 +74,7 @@ async fn gather(member: &Arc<Member>) -> io::Result<Vec<Peer>> {
     let mut waiting = JoinSet::new();
     for rank in 1..member.settings.addresses.len() {
         let member = Arc::clone(member);
-        waiting.spawn(async move { wait_for(&member, rank).await });
+        waiting.spawn_boxed(async move { wait_for(&member, rank).await });
     }
     let mut peers = Vec::new();
     while let Some(joined) = waiting.join_next().await {
@@ -149,7 +150,7 @@ fn addresses(peers: &[Peer]) -> Vec<IpAddr> {
 async fn dismiss(peers: Vec<Peer>) -> Option<usize> {
     let mut confirming = JoinSet::new();
     for mut peer in peers {
-        confirming.spawn(async move {
+        confirming.spawn_boxed(async move {
             match exchange(&mut peer.connection, &Frame::Done).await {
                 Ok(Frame::Done) => None,
                 _ => Some(peer.rank),

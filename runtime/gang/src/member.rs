@@ -67,10 +67,10 @@ pub async fn run(script: &[OsString]) -> io::Result<u8> {
     let members = listen(&member.settings.addresses[member.settings.rank]).await?;
     let shells = listen_for_shells(&member.settings).map_err(cannot("create a Unix socket"))?;
     let (greetings, greeted) = mpsc::channel(1);
-    tokio::spawn(accept_members(Arc::clone(&member), members, greetings));
-    tokio::spawn(accept_shells(Arc::clone(&member), shells));
+    tepui_spawn::spawn(accept_members(Arc::clone(&member), members, greetings));
+    tepui_spawn::spawn(accept_shells(Arc::clone(&member), shells));
     let stopping = member.stopping.clone();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         terminate.recv().await;
         stopping.send_replace(true);
     });
@@ -261,7 +261,7 @@ async fn accept_members(
         let member = Arc::clone(&member);
         let greetings = greetings.clone();
         // Errors are not logged: the client reports its own, and strangers must not fill the log.
-        tokio::spawn(async move { member.serve_member(stream, handshake, &greetings).await });
+        tepui_spawn::spawn(async move { member.serve_member(stream, handshake, &greetings).await });
     }
 }
 
@@ -272,6 +272,6 @@ async fn accept_shells(member: Arc<Member>, listener: UnixListener) {
             continue;
         };
         let member = Arc::clone(&member);
-        tokio::spawn(async move { member.serve_shell(stream).await });
+        tepui_spawn::spawn(async move { member.serve_shell(stream).await });
     }
 }

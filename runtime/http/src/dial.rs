@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
+use tepui_spawn::SpawnBoxed;
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -49,7 +50,7 @@ async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut failure = io::Error::other("its name has no address");
     loop {
         if let Some(address) = waiting.next() {
-            attempts.spawn(TcpStream::connect(address));
+            attempts.spawn_boxed(TcpStream::connect(address));
         }
         let ended = tokio::select! {
             ended = attempts.join_next() => ended,

@@ -126,7 +126,7 @@ impl Link {
         let (sender, connection) = shaken.map_err(io::Error::other)?;
         // The task's result can be ignored: any error is also reported to the code that reads the
         // response.
-        let task = tokio::spawn(connection).abort_handle();
+        let task = tepui_spawn::spawn(connection).abort_handle();
         Ok(Link {
             host,
             authorization: None,

@@ -177,7 +177,7 @@ impl Ports<MasterNode> for MasterPorts {
             } => self.snapshot.replace(sequence, write),
             Effect::EncodeSnapshot { through, registry } => return self.encode(through, registry),
             Effect::CheckListening { address } => {
-                tokio::spawn(listening::check(address, self.node.clone()));
+                tepui_spawn::spawn(listening::check(address, self.node.clone()));
             }
             Effect::Membership(members) => {
                 self.masters.keep(self.occupants.current(&members));

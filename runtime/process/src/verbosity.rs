@@ -37,7 +37,7 @@ impl Verbosity {
         let change = self.changes.fetch_add(1, Ordering::Relaxed) + 1;
         self.change_to(level);
         let later = self.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             tokio::time::sleep(duration).await;
             // Reset the log level only if it was not changed again meanwhile. A later change has
             // its own timer.

@@ -46,7 +46,7 @@ pub fn router(directory: PathBuf) -> Routes {
 }
 
 async fn answer(read: Box<dyn FnOnce() -> io::Result<Response> + Send>) -> Response {
-    let read = tokio::task::spawn_blocking(read).await;
+    let read = tepui_spawn::spawn_blocking(read).await;
     match read.unwrap_or_else(|error| Err(error.into())) {
         Ok(answer) => answer,
         Err(error) if error.kind() == io::ErrorKind::NotFound => reply::not_found(),

@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Starts a tokio task that follows the masters' list of hosts while `instance` leads.
 pub fn follow(instance: &Instance<Services>) {
     let instance = instance.clone();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         let mut logged = None;
         let mut activity = instance.activity(INTERVAL);
         while instance.statuses().has_changed().is_ok() {

@@ -88,7 +88,7 @@ impl Sent {
 /// them to the scheduler, for as long as this replica (`instance`) is the leader.
 pub fn follow<L: Hosted>(instance: &Instance<L>, requests: Requests<L::Request>) {
     let (instance, mut statuses) = (instance.clone(), instance.statuses());
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         loop {
             let Status { leader, master, .. } = statuses.borrow_and_update().clone();
             let is_leader = matches!(leader, Leader::This { .. });

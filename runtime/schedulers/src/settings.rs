@@ -17,7 +17,7 @@ pub fn store<L: Hosted>(
     request: impl Fn(u64) -> L::Request + Send + 'static,
 ) {
     let (instance, mut statuses) = (instance.clone(), instance.statuses());
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         let mut stored_in = None;
         loop {
             let leader = statuses.borrow_and_update().leader.clone();
@@ -41,7 +41,7 @@ pub fn store<L: Hosted>(
 /// stores that set whenever it changes, as long as this scheduler `instance` is the leader.
 pub fn store_moves(instance: &Instance<Services>) {
     let instance = instance.clone();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         let mut stored = BTreeSet::new();
         let mut stored_in = None;
         let mut activity = instance.activity(MOVES_EVERY);

@@ -150,7 +150,7 @@ fn until_signal(
             end_with_parent: false,
         })?;
         if let Some(directory) = directory {
-            tokio::spawn(follow_renewals(directory));
+            tepui_spawn::spawn(follow_renewals(directory));
         }
         let stopped = async {
             tepui_process::cli::notify::ready();

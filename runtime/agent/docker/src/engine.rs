@@ -126,7 +126,7 @@ impl Engine {
         });
         let weak = Arc::downgrade(&shared);
         let upgrade = move || weak.upgrade().map(|shared| Engine { shared });
-        let watching = tokio::spawn(async move {
+        let watching = tepui_spawn::spawn(async move {
             tokio::join!(health::watch(upgrade, report, recheck), keeping);
         });
         let _ = shared.watcher.set(watching.abort_handle());

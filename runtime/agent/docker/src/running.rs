@@ -86,7 +86,7 @@ impl Running {
         let state = Arc::new(State::new(name, inspected, output.record.clone()));
         let (report, end) = watch::channel(None);
         let following = (engine.clone(), Arc::clone(&state));
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let (engine, state) = following;
             let writing = async {
                 let writing = output.follow(&engine, &state.name, pieces, state.ended(&engine));
@@ -261,7 +261,7 @@ impl Running {
         self.engine.remove_named(&self.state.name).await?;
         let state = Arc::clone(&self.state);
         // The record may already have been removed by an earlier call.
-        let _ = tokio::task::spawn_blocking(move || fs::remove_file(&state.record)).await;
+        let _ = tepui_spawn::spawn_blocking(move || fs::remove_file(&state.record)).await;
         Ok(())
     }
 }

@@ -33,7 +33,7 @@ impl Engine {
         let engine = self.clone();
         // Run in a separate task: a request that is abandoned halfway could still succeed, and leak
         // a container.
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let result = engine.try_start(container, sandbox).await;
             if let Err(Ok(unwanted)) = send.send(result)
                 && let Err(error) = unwanted.remove().await
@@ -65,7 +65,7 @@ impl Engine {
         };
         let started = started.await;
         // If the removal panics, the next agent process removes the remaining pins.
-        let _ = tokio::task::spawn_blocking(move || pins.remove()).await;
+        let _ = tepui_spawn::spawn_blocking(move || pins.remove()).await;
         started
     }
 
@@ -255,7 +255,7 @@ impl Engine {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work)
+    tepui_spawn::spawn_blocking(work)
         .await
         .unwrap_or_else(|panic| {
             Err(Error::Host {

@@ -58,7 +58,7 @@ pub(crate) async fn start(
     let (from, stdin) = stream.into_split();
     let (stdout, to_stdout) = duplex(WAITING_BYTES);
     let (stderr, to_stderr) = duplex(WAITING_BYTES);
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         // Both output streams close when this tokio task finishes. An error means that the engine
         // or the reader is gone.
         let _ = match has_terminal {

@@ -215,7 +215,7 @@ impl ContainerFlags {
         let roots = Roots::open(options, work_dir, kept, registry);
         match roots.images() {
             _ if ahead.is_empty() => {}
-            Ok(images) => drop(tokio::spawn(pull_ahead(images.clone(), ahead))),
+            Ok(images) => drop(tepui_spawn::spawn(pull_ahead(images.clone(), ahead))),
             Err(why) => tracing::warn!("--pull_images has no effect: {why}"),
         }
         let images = roots.images().err();

@@ -71,7 +71,7 @@ impl Flags {
             agent_port: self.port,
             task_ports,
         };
-        tokio::spawn(follow_hosts(InternalPortOptions {
+        tepui_spawn::spawn(follow_hosts(InternalPortOptions {
             guard: Arc::clone(settings.networks.guard()),
             masters: self.master.clone(),
             further_clients: self.containers.internal_port_clients.clone(),

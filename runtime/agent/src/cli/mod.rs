@@ -423,21 +423,21 @@ impl Flags {
 
     /// Starts the background tasks that monitor containers.
     fn watch(&self, containers: &Containers, node: &Handle<AgentNode>) {
-        tokio::spawn(containers.clone().remove_docker_orphans());
+        tepui_spawn::spawn(containers.clone().remove_docker_orphans());
         // Executors that lose their connection to the agent exit within this time. The watchdog
         // kills any that do not.
         let timeout = self.recovery_timeout + self.config().executor_shutdown_grace;
-        tokio::spawn(watchdog::supervise(
+        tepui_spawn::spawn(watchdog::supervise(
             containers.clone(),
             timeout,
             node.clone(),
         ));
         if containers.settings().isolation.has(Isolator::Disk) {
             let interval = self.isolation.container_disk_watch_interval;
-            tokio::spawn(quota::enforce(interval, containers.clone(), node.clone()));
+            tepui_spawn::spawn(quota::enforce(interval, containers.clone(), node.clone()));
         }
         let lent = self.oversubscription.options();
-        tokio::spawn(oversubscription::run(
+        tepui_spawn::spawn(oversubscription::run(
             lent,
             containers.clone(),
             node.clone(),

@@ -23,7 +23,7 @@ pub(super) async fn run_until_told(
                 // the running node empties it.
                 Ending::Retire => {
                     let node = node.clone();
-                    tokio::spawn(async move { node.input(Input::Shutdown).await });
+                    tepui_spawn::spawn(async move { node.input(Input::Shutdown).await });
                 }
                 Ending::Stop => return tokio::join!(node.stop(), running).1,
             },

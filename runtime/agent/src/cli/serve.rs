@@ -77,10 +77,10 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     for container_id in containers.adopt(previous).await {
         machine.add_live_container(container_id);
     }
-    tokio::spawn(resume_all(resumed, node.clone()));
-    tokio::spawn(flags.recovery.clone().clean_up(node.clone()));
+    tepui_spawn::spawn(resume_all(resumed, node.clone()));
+    tepui_spawn::spawn(flags.recovery.clone().clean_up(node.clone()));
     let mut node_loop = NodeLoop::new(machine, ports);
-    tokio::spawn(forward_reports(reports, node.clone()));
+    tepui_spawn::spawn(forward_reports(reports, node.clone()));
     flags.watch(&containers, &node);
     let services = flags.host_services(&containers, &security, &assignments, task_ports);
     let services = services.map_err(failed)?;
@@ -91,12 +91,12 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let others = security.router().merge(recorded);
     let router = http::router(&pages, &executors, security.gate(), others);
     let served = flags.limits.serve(router, flags.guard());
-    let accepting = tokio::spawn(accept_all(listener, frames, served));
+    let accepting = tepui_spawn::spawn(accept_all(listener, frames, served));
     tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
     tepui_process::cli::notify::ready();
     // Spawn the loop as a tokio task, so that it shares a thread with the connections and executors
     // that wake it.
-    let running = tokio::spawn(async move {
+    let running = tepui_spawn::spawn(async move {
         let running = node_loop.run(clock, inputs, progress);
         let ended = run_until_told(&mut signals, &node, running).await;
         (ended, node_loop)

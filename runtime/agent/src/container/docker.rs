@@ -539,7 +539,7 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
         uncovered_volumes: running.anonymous_volumes().to_vec(),
     };
     let id = id.to_owned();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         let unreported = async {
             running.stopped_without_engine().await;
             tokio::time::sleep(STOP_TIMEOUT).await;

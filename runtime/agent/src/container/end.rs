@@ -121,7 +121,7 @@ impl Containers {
 /// to stop them.
 async fn kill_group(group: Group) {
     let killed =
-        tokio::task::spawn_blocking(move || group.kill().map_err(|error| error.to_string())).await;
+        tepui_spawn::spawn_blocking(move || group.kill().map_err(|error| error.to_string())).await;
     if let Err(error) = killed.unwrap_or_else(|panic| Err(panic.to_string())) {
         tracing::warn!("{error}");
     }
@@ -148,7 +148,7 @@ pub(super) async fn remove_for_certain(group: Group) {
             .and_then(|()| group.remove())
             .map_err(|error| error.to_string())
     };
-    let removed = tokio::task::spawn_blocking(end).await;
+    let removed = tepui_spawn::spawn_blocking(end).await;
     if let Err(error) = removed.unwrap_or_else(|panic| Err(panic.to_string())) {
         tracing::warn!("{error}");
     }

@@ -126,7 +126,7 @@ impl Containers {
         let granted = launch.resources.clone().into();
         self.table().open(&id, sandbox, run, granted);
         let containers = self.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let kind = match containers.kind_with_secrets(&launch, &stop).await {
                 Ok(kind) => kind,
                 Err(message) => return containers.failed(&id, &message).await,
@@ -198,7 +198,7 @@ impl Containers {
             turn = turns.acquire() => turn.ok(),
             () = stop.requested() => return Err(String::from(DESTROYED)),
         };
-        let done = tokio::task::spawn_blocking(work).await;
+        let done = tepui_spawn::spawn_blocking(work).await;
         drop(turn);
         done.unwrap_or_else(|panic| Err(panic.to_string()))
     }
@@ -230,7 +230,7 @@ impl Containers {
         let run = self.table().stop(container_id);
         let containers = self.clone();
         let container_id = container_id.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             match run {
                 // There is nothing to kill yet: the function that starts the container checks
                 // whether it was stopped.
@@ -422,7 +422,7 @@ impl Containers {
             let id = id.to_owned();
             // Ignore the result: `dismantle_now` does not panic, and if it did, the next agent
             // process would repeat its work.
-            let _ = tokio::task::spawn_blocking(move || containers.dismantle_now(&id)).await;
+            let _ = tepui_spawn::spawn_blocking(move || containers.dismantle_now(&id)).await;
         }
     }
 

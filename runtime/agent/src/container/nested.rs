@@ -173,14 +173,14 @@ impl Nested {
         let is_wanted = self.table().fill(name, &entry);
         let nested = self.clone();
         let own = name.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let ended = nested.until_end(&own, started, is_wanted).await;
             // Sending fails if no caller is waiting for the container's exit.
             let _ = end.send(Some(ended));
         });
         if !is_wanted {
             self.table().cancel(name);
-            tokio::spawn(kill(entry.tree));
+            tepui_spawn::spawn(kill(entry.tree));
             return Err(NestedError::Failed(String::from(DESTROYED)));
         }
         Ok(entry)
@@ -268,7 +268,7 @@ impl Nested {
         let signal = Signal::from_named_raw(signal)
             .ok_or_else(|| NestedError::Failed(format!("there is no signal {signal}")))?;
         if signal == Signal::KILL {
-            tokio::spawn(kill(entry.tree));
+            tepui_spawn::spawn(kill(entry.tree));
         } else {
             entry.tree.signal(signal);
         }

@@ -65,14 +65,17 @@ impl TaskContainer {
     /// Asks the container's program to exit.
     pub fn terminate(&self) {
         match self.docker.clone() {
-            Some(running) => drop(tokio::spawn(docker::terminate(running, self.tree.clone()))),
+            Some(running) => drop(tepui_spawn::spawn(docker::terminate(
+                running,
+                self.tree.clone(),
+            ))),
             None => self.tree.signal(Signal::TERM),
         }
     }
 
     /// Kills all processes of the task's container, in the background.
     pub fn kill(&self) {
-        tokio::spawn(kill(self.tree.clone()));
+        tepui_spawn::spawn(kill(self.tree.clone()));
     }
 }
 
@@ -212,13 +215,13 @@ impl Containers {
         let is_wanted = self.table().set_processes(id, &tree);
         let running = self.follow(id, &tree, prepared.sandbox, Watched::Child(child));
         if !is_wanted {
-            tokio::spawn(kill(tree));
+            tepui_spawn::spawn(kill(tree));
             return Err(String::from("the container was destroyed meanwhile"));
         }
         let containers = self.clone();
         let container_id = id.clone();
         let started = Report::Started { container_id, pid };
-        tokio::spawn(async move { containers.report(started).await });
+        tepui_spawn::spawn(async move { containers.report(started).await });
         Ok(TaskContainer {
             uncovered_volumes,
             ..running
@@ -427,7 +430,7 @@ impl Containers {
         let containers = self.clone();
         let own_id = id.clone();
         let own = tree.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let id = own_id;
             let ended = containers
                 .ended(id.as_str(), &own, None, watched, Vec::new)

@@ -64,7 +64,7 @@ impl Reaper {
             runtime: Handle::current(),
         };
         let reaping = reaper.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             // Signals are coalesced, so one SIGCHLD can stand for many children.
             while children.recv().await.is_some() {
                 reaping.reap();

@@ -83,7 +83,7 @@ impl Containers {
             }
         };
         // If the detach panics, the next agent process removes the remaining networks.
-        drop(tokio::task::spawn_blocking(detach));
+        drop(tepui_spawn::spawn_blocking(detach));
     }
 
     /// Resumes monitoring the containers of custom executors, and returns their IDs. Containers
@@ -109,7 +109,7 @@ impl Containers {
             self.resume_terminal(&previous.id, &previous.file);
             let containers = self.clone();
             let watched = id.clone();
-            tokio::spawn(async move {
+            tepui_spawn::spawn(async move {
                 containers
                     .watch(watched, Watched::Recovered(process), tree)
                     .await;

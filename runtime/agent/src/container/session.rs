@@ -122,9 +122,9 @@ impl Session {
             over: Arc::default(),
             terminal,
         };
-        tokio::spawn(write(input, input_pieces));
+        tepui_spawn::spawn(write(input, input_pieces));
         let output = Arc::clone(&session.output);
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             // Do not read until there is a listener, or that output would be lost. The wait fails
             // if the session is dropped, which happens if its program was never started or has
             // exited.

@@ -41,7 +41,7 @@ impl Containers {
             .insert(id.to_owned(), session.clone());
         let containers = self.clone();
         let id = id.to_owned();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             while let Some((_, bytes)) = pieces.next().await {
                 // The disk may be full. The program keeps running, as it would without a terminal.
                 let _ = log.write_all(&bytes);

@@ -75,7 +75,7 @@ impl Containers {
         };
         let mut running = None;
         let run = async {
-            let started = tokio::task::spawn_blocking(start).await;
+            let started = tepui_spawn::spawn_blocking(start).await;
             let (child, kills) = started.unwrap_or_else(|panic| Err(panic.to_string()))?;
             let kills = running.insert(kills);
             let status = child.exited.await.map_err(|error| error.to_string());
@@ -93,7 +93,7 @@ impl Containers {
             Err(_) => {
                 stop.request();
                 // Wait for the kills, so that processes from several attempts cannot accumulate.
-                let _ = tokio::task::spawn_blocking(move || drop(running)).await;
+                let _ = tepui_spawn::spawn_blocking(move || drop(running)).await;
                 Err(format!("it took longer than {timeout:?}"))
             }
         }
@@ -121,14 +121,14 @@ impl Containers {
             let written = file.write_all(line.as_bytes());
             written.map_err(|error| error.to_string())
         };
-        let written = tokio::task::spawn_blocking(write).await;
+        let written = tepui_spawn::spawn_blocking(write).await;
         written.unwrap_or_else(|panic| Err(panic.to_string()))
     }
 
     /// The network namespace of a container. `None` if it uses the host's network.
     pub async fn network_within(&self, container: &TaskContainer) -> Option<PathBuf> {
         let path = self.settings().run_dir.pid_file(&container.id);
-        let read = tokio::task::spawn_blocking(move || PidFile::read(&path)).await;
+        let read = tepui_spawn::spawn_blocking(move || PidFile::read(&path)).await;
         let read = read.ok()?.inspect_err(|error| tracing::error!("{error}"));
         read.ok()??.fields.common.network
     }

@@ -24,6 +24,7 @@ use follower::Follower;
 use std::sync::Arc;
 use tepui_core::message::agent::ToAgent;
 use tepui_core::model::HostAssignment;
+use tepui_spawn::SpawnBoxed;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 
@@ -65,13 +66,13 @@ impl HostServices {
         let balancer_problem = balancer.problems();
         let balancer = Arc::new(Mutex::new(balancer));
         let mut tasks = JoinSet::new();
-        tasks.spawn(balancer::follow(
+        tasks.spawn_boxed(balancer::follow(
             Arc::clone(&balancer),
             host.clone(),
             assignments.0.subscribe(),
         ));
         let follower = Follower::new(host, network.clone(), balancer_problem);
-        tasks.spawn(follower.run(assignments.0.subscribe()));
+        tasks.spawn_boxed(follower.run(assignments.0.subscribe()));
         HostServices {
             tasks,
             network,
@@ -91,7 +92,7 @@ impl HostServices {
 
 /// Runs `work` on the blocking pool.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
+    match tepui_spawn::spawn_blocking(work).await {
         Ok(result) => result,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is shutting down, and is about to drop this task.

@@ -103,7 +103,7 @@ pub(super) async fn serve(
 async fn aside(
     work: impl FnOnce() -> Result<(), NestedError> + Send + 'static,
 ) -> Result<(), NestedError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = tepui_spawn::spawn_blocking(work).await;
     done.unwrap_or_else(|panic| Err(NestedError::Failed(panic.to_string())))
 }
 
@@ -123,7 +123,7 @@ async fn launch_session(
     // The client may also disconnect just after the container has started. A separate tokio task
     // therefore builds the response: it always completes, and dropping an unused response kills the
     // container.
-    let answering = tokio::spawn(async move {
+    let answering = tepui_spawn::spawn(async move {
         launch(&agent, &name, part, Some(stop)).await?;
         let session = agent
             .nested

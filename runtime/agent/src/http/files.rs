@@ -135,7 +135,7 @@ pub async fn download(
     let offset = asked.get("offset").and_then(|text| text.parse().ok());
     let name = path.rsplit('/').next().unwrap_or_default().to_owned();
     let is_exact = is_exact(&asked);
-    let opening = tokio::task::spawn_blocking(move || {
+    let opening = tepui_spawn::spawn_blocking(move || {
         let file = match agent.open(&caller, &path)? {
             Opened::File(file) => file,
             Opened::Output(kept) => {
@@ -168,7 +168,7 @@ pub async fn debug(State(agent): State<AgentHttp>, caller: Caller, asked: Parame
     if let Err(refusal) = CallNeed::Endpoint(FILES).check(&caller) {
         return refusal.into_answer();
     }
-    match tokio::task::spawn_blocking(move || agent.readable(&caller)).await {
+    match tepui_spawn::spawn_blocking(move || agent.readable(&caller)).await {
         Err(_) => ending(),
         Ok(names) => json(&names, asked.jsonp()),
     }
@@ -253,7 +253,7 @@ impl AgentHttp {
     ) -> Result<Vec<Entry>, PathError> {
         let agent = self.clone();
         let caller = caller.clone();
-        let listing = tokio::task::spawn_blocking(move || agent.locate(&caller, &path)?.list());
+        let listing = tepui_spawn::spawn_blocking(move || agent.locate(&caller, &path)?.list());
         let listed = listing.await;
         listed.unwrap_or_else(|panic| Err(PathError::Failed(std::io::Error::other(panic))))
     }
@@ -283,7 +283,7 @@ impl AgentHttp {
     ) -> Result<Excerpt, PathError> {
         let agent = self.clone();
         let caller = caller.clone();
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = tepui_spawn::spawn_blocking(move || {
             // The default offset is past the end of any file, so nothing is read.
             let offset = portion.offset.unwrap_or(u64::MAX);
             let mut times = Vec::new();

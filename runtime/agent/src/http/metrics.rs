@@ -29,7 +29,7 @@ pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Resp
 /// Handles `/metrics`: returns all of the agent's metrics in Prometheus' format.
 pub async fn for_prometheus(State(agent): State<AgentHttp>, caller: Caller) -> Response {
     let metrics = all(&agent).await;
-    let of_tasks = tokio::task::spawn_blocking(move || tasks::text(&agent, &caller));
+    let of_tasks = tepui_spawn::spawn_blocking(move || tasks::text(&agent, &caller));
     prometheus::answer(&metrics, &OF_AGENT, &of_tasks.await.unwrap_or_default())
 }
 

@@ -236,7 +236,7 @@ async fn state(
 ) -> Result<Answer, Refusal> {
     let agent = agent.clone();
     let caller = caller.clone();
-    let building = tokio::task::spawn_blocking(move || {
+    let building = tepui_spawn::spawn_blocking(move || {
         let actions = match kind {
             Type::GetContainers => &[Action::ViewContainers],
             Type::GetExecutors => &[Action::ViewExecutors],
@@ -306,7 +306,7 @@ async fn prune_images(agent: &AgentHttp, call: Call) -> Result<Response, Refusal
         .map(|image| roots.reference_of(image))
         .collect();
     let excluded = excluded.map_err(|error| invalid(&format!("excluded_images: {error}")))?;
-    let pruned = tokio::task::spawn_blocking(move || roots.prune(&excluded)).await;
+    let pruned = tepui_spawn::spawn_blocking(move || roots.prune(&excluded)).await;
     match pruned.unwrap_or_else(|panic| Err(panic.to_string())) {
         Ok(()) => Ok(empty(StatusCode::OK)),
         Err(error) => Err(refused(StatusCode::INTERNAL_SERVER_ERROR, error)),

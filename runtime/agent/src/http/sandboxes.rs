@@ -58,7 +58,7 @@ pub async fn find(State(agent): State<AgentHttp>, caller: Caller, asked: Paramet
         name: asked.get("name").unwrap_or_default().to_owned(),
         framework_id: asked.get("framework_id").map(str::to_owned),
     };
-    let searching = tokio::task::spawn_blocking(move || {
+    let searching = tepui_spawn::spawn_blocking(move || {
         let history = agent.visible(caller.rights(), &[Action::AccessSandboxes]);
         let own_id = value!(history.agent_id.as_ref().map_or("", |id| id.as_str()));
         let recorded = recorded(&history, &sought);

@@ -47,7 +47,7 @@ pub async fn state(State(agent): State<AgentHttp>, caller: Caller, asked: Parame
     let Some((registered, drain, total)) = seen.await else {
         return tepui_process::http::ending();
     };
-    let building = tokio::task::spawn_blocking(move || {
+    let building = tepui_spawn::spawn_blocking(move || {
         let history = agent.visible(caller.rights(), OF_STATE);
         let mut state = page(&agent, &history);
         // The totals include the tasks that the caller may not view.
@@ -257,7 +257,7 @@ async fn list(
     + 'static,
 ) -> Vec<Value> {
     let agent = agent.clone();
-    let listing = tokio::task::spawn_blocking(move || {
+    let listing = tepui_spawn::spawn_blocking(move || {
         let history = agent.visible(&rights, &[Action::ViewContainers]);
         let statistics = statistics_of(&agent, &history, detail);
         let living = history.frameworks.iter();

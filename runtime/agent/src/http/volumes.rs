@@ -313,7 +313,7 @@ fn archive_response(
         checked_at: Instant::now(),
     };
     let writer = on_thread(move || write(sink));
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         while let Some(chunk) = written.recv().await {
             if answer.send_timeout(chunk, STALL).await.is_err() {
                 return hangup.now();
@@ -378,7 +378,7 @@ pub(super) async fn fill(
     body: Body,
 ) -> Answered {
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
-    tokio::spawn(receive(body, sender));
+    tepui_spawn::spawn(receive(body, sender));
     let (named, stored, permit) = admit(&agent, &caller, &asked).await?;
     let watch = Watch::begin(named.clone(), &agent).ok_or_else(in_use)?;
     if !stored.iter().all(VolumeLocation::is_empty) {

@@ -49,7 +49,7 @@ pub fn launch(launch: Arc<ContainerLaunch>, containers: Containers, agent: Execu
     let (node, inputs) = Handle::queue();
     containers.open_own(&launch, node.clone(), in_groups);
     let own = OwnExecutor::new(launch, in_groups, containers, agent, node);
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         match own.prepare().await {
             Ok(()) => own.run(inputs, Vec::new()).await,
             Err(message) => {
@@ -123,7 +123,7 @@ impl Resumed {
 
     /// Resumes the executor's tasks in the background.
     pub fn run(self) {
-        tokio::spawn(self.own.run(self.inputs, self.tasks));
+        tepui_spawn::spawn(self.own.run(self.inputs, self.tasks));
     }
 }
 
@@ -231,7 +231,7 @@ impl OwnExecutor {
             self.resume(task, previous);
         }
         let (said, to_say) = mpsc::unbounded_channel();
-        let speaking = tokio::spawn(speak(to_say, self.agent.clone()));
+        let speaking = tepui_spawn::spawn(speak(to_say, self.agent.clone()));
         let ports = OwnPorts {
             own: self,
             said,
@@ -269,7 +269,7 @@ impl OwnExecutor {
     fn start(&self, task: Arc<TaskInfo>) {
         let own = self.clone();
         let stop = self.insert(&task.task_id);
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let starting = async {
                 let containers = &own.containers;
                 let launch = &own.launch;
@@ -291,13 +291,15 @@ impl OwnExecutor {
             Previous::Gone(why) => {
                 let own = self.clone();
                 let gone = Err(String::from(why));
-                tokio::spawn(async move { own.follow(&task.info, gone, Duration::ZERO).await });
+                tepui_spawn::spawn(
+                    async move { own.follow(&task.info, gone, Duration::ZERO).await },
+                );
                 return;
             }
         };
         let stop = self.insert(&task.info.task_id);
         let own = self.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let resuming = async {
                 let described =
                     (own.containers).with_secrets_of_checks(&own.launch, &task.info, &stop);
@@ -483,7 +485,7 @@ impl OwnPorts {
         self.peers.insert(peer, theirs);
         let mut requests = self.own.agent.links.open(theirs);
         let node = self.own.node.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             node.input(Input::Connected { peer }).await;
             while let Some(event) = requests.queue.recv().await {
                 if !node.input(Input::FromAgent { peer, event }).await {

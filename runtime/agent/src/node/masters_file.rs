@@ -15,7 +15,7 @@ static LATEST: OnceLock<watch::Sender<Arc<[MasterInfo]>>> = OnceLock::new();
 /// agent's first registration, and again whenever the list changes.
 pub fn keep(path: PathBuf) {
     let mut latest = LATEST.get_or_init(watch::Sender::default).subscribe();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         while latest.changed().await.is_ok() {
             let masters = Arc::clone(&latest.borrow_and_update());
             let one = |master: &MasterInfo| format!("{}={}", master.id.0, master.address);
@@ -23,7 +23,7 @@ pub fn keep(path: PathBuf) {
             let path = path.clone();
             // The host's other components read the file, and may not run as root.
             let write = move || replaced::write_public(&path, text.as_bytes());
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+            if let Ok(Err(error)) = tepui_spawn::spawn_blocking(write).await {
                 tracing::warn!(%error, "cannot store the list of masters");
             }
         }

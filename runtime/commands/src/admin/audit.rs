@@ -17,6 +17,7 @@ use tepui_api::view::{AgentDetail, FrameworkDetail};
 use tepui_process::access::{AUDIT, AuditLine};
 use tepui_process::http::client::Expect;
 use tepui_process::net::address;
+use tepui_spawn::SpawnBoxed;
 use tokio::task::JoinSet;
 
 #[derive(Clone, Debug, Args)]
@@ -70,7 +71,7 @@ impl Flags {
             let mut asking = JoinSet::new();
             for (server, (expect, exists)) in servers {
                 let path = path.clone();
-                asking.spawn(async move { (read(&expect, &server, &path).await, exists) });
+                asking.spawn_boxed(async move { (read(&expect, &server, &path).await, exists) });
             }
             asking.join_all().await
         })?;

@@ -54,7 +54,7 @@ pub async fn forward(
         // can resolve.
         let suspect = |health: &mut Health| {
             if !std::mem::replace(&mut health.is_probed, true) {
-                tokio::spawn(Arc::clone(resolver).probe(health.answers));
+                tepui_spawn::spawn(Arc::clone(resolver).probe(health.answers));
             }
         };
         match resolver.ask(query, message, transport, suspect).await {

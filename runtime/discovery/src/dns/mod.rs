@@ -85,7 +85,7 @@ async fn serve(flags: Flags) -> Result<(), String> {
         loop {
             let snapshot = source.next().await?;
             let settings = settings.clone();
-            let built = tokio::task::spawn_blocking(move || Zone::new(settings, &snapshot)).await;
+            let built = tepui_spawn::spawn_blocking(move || Zone::new(settings, &snapshot)).await;
             publisher.send_replace(Arc::new(built.map_err(|error| error.to_string())?));
         }
     };

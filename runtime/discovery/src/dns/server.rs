@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_spawn::SpawnBoxed;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -128,7 +129,7 @@ async fn serve_udp(server: &Arc<Server>, socket: Arc<Datagrams>) {
                 let server = Arc::clone(server);
                 let socket = Arc::clone(&socket);
                 let message = buffer[..length].to_vec();
-                forwards.spawn(async move {
+                forwards.spawn_boxed(async move {
                     let reply = server.forward(&query, &message, Transport::Udp).await;
                     let _ = socket.send(&reply, path).await;
                 });
@@ -158,7 +159,7 @@ async fn serve_tcp(server: &Arc<Server>, listener: TcpListener) {
             oldest.abort();
         }
         let server = Arc::clone(server);
-        oldest_first.push_back(connections.spawn(async move {
+        oldest_first.push_back(connections.spawn_boxed(async move {
             while let Ok(Some(())) = timeout(CONNECTION_TIMEOUT, server.exchange(&mut stream)).await
             {
             }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tepui_services::ACME_SECRET_PREFIX;
 use tepui_services::balancer_labels::is_word;
+use tepui_spawn::SpawnBoxed;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -68,7 +69,7 @@ impl Certificates {
         let (wanted, names) = watch::channel(BTreeSet::new());
         let (found, secrets) = watch::channel(Secrets::new());
         let mut task = JoinSet::new();
-        task.spawn(secrets::follow(scheduler, names, found));
+        task.spawn_boxed(secrets::follow(scheduler, names, found));
         let directory = beside(output, ".tls");
         let served = fs::read(directory.join(SERVED)).unwrap_or_default();
         Certificates {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_services::balancer_labels::is_word;
+use tepui_spawn::SpawnBoxed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::Mutex;
@@ -73,7 +74,7 @@ impl Meter {
             workers: Mutex::default(),
         });
         let mut task = JoinSet::new();
-        task.spawn(report(Arc::clone(&shared), scheduler));
+        task.spawn_boxed(report(Arc::clone(&shared), scheduler));
         Meter {
             shared,
             runs_haproxy,

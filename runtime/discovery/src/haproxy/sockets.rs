@@ -21,7 +21,7 @@ pub async fn established() -> Vec<Socket> {
         Vec::from_iter(lines.filter_map(|line| parse(&line)))
     };
     // With many connections, the kernel takes long to list them.
-    tokio::task::spawn_blocking(read).await.unwrap_or_default()
+    tepui_spawn::spawn_blocking(read).await.unwrap_or_default()
 }
 
 fn parse(line: &str) -> Option<Socket> {

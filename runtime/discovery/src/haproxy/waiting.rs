@@ -157,7 +157,9 @@ impl WaitingRooms {
             .spawn(async move {
                 loop {
                     match listener.accept().await {
-                        Ok((stream, _)) => drop(tokio::spawn(Arc::clone(&room).serve(stream))),
+                        Ok((stream, _)) => {
+                            drop(tepui_spawn::spawn(Arc::clone(&room).serve(stream)))
+                        }
                         Err(_) => sleep(CONNECT_AGAIN).await,
                     }
                 }

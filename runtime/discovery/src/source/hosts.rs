@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_spawn::SpawnBoxed;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -90,7 +91,7 @@ impl Resolver {
             self.requested.insert(host.to_owned());
             let host = host.to_owned();
             let permits = Arc::clone(&self.permits);
-            self.lookups.spawn(async move {
+            self.lookups.spawn_boxed(async move {
                 let _permit = permits.acquire().await;
                 let found = tokio::net::lookup_host((host.clone(), 0)).await;
                 let found = found.into_iter().flatten().map(|address| address.ip());

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_http::secure::Expect;
+use tepui_spawn::SpawnBoxed;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -96,8 +97,8 @@ impl Source {
         let (resolved, snapshots) = watch::channel(None);
         let (failed, failure) = watch::channel(String::from("no answer"));
         let mut tasks = JoinSet::new();
-        tasks.spawn(follow(client, servers, file, state, publisher, failed));
-        tasks.spawn(hosts::resolve(catalogs, resolved));
+        tasks.spawn_boxed(follow(client, servers, file, state, publisher, failed));
+        tasks.spawn_boxed(hosts::resolve(catalogs, resolved));
         Ok(Source {
             snapshots,
             failure,

@@ -57,7 +57,7 @@ pub async fn aside<T: Send + 'static>(
     }
     // Acquiring a permit cannot fail in practice, because the semaphore is never closed.
     let permit = PERMITS.acquire().await.map_err(|_| super::ending())?;
-    let working = tokio::task::spawn_blocking(move || {
+    let working = tepui_spawn::spawn_blocking(move || {
         // Release the permit only when the work is done, even if the caller stopped waiting for it.
         let _permit = permit;
         work()

@@ -65,7 +65,7 @@ pub async fn compress(answer: Response) -> Response {
     let compressed = if whole.len() <= AT_ONCE_BYTES_MAX {
         compressed(&whole)
     } else {
-        match tokio::task::spawn_blocking(move || compressed(&whole)).await {
+        match tepui_spawn::spawn_blocking(move || compressed(&whole)).await {
             Ok(compressed) => compressed,
             Err(_) => return ending(),
         }

@@ -91,7 +91,7 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, manager: AccessManager
             let access = manager.access();
             let own = name.clone();
             let hashing =
-                tokio::task::spawn_blocking(move || changes(&files, &access, own, rights));
+                tepui_spawn::spawn_blocking(move || changes(&files, &access, own, rights));
             let Ok(changes) = hashing.await else { return };
             if let Err(why) = manager.change(changes).await {
                 tracing::error!("cannot store the principal {name:?} of Mesos' files: {why}");

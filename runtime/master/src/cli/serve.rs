@@ -118,7 +118,7 @@ async fn serve(
         cluster.set(node.log().membership().cluster_id());
         node
     });
-    tokio::spawn(forward_broken(was_broken, from_masters));
+    tepui_spawn::spawn(forward_broken(was_broken, from_masters));
     let frames = flags.limits.frames();
     let accepting = serving.spawn(accept_all(
         listener, frames, peers, served, translator, names,

@@ -47,7 +47,7 @@ async fn export(State(master): State<MasterHttp>, caller: Caller) -> Response {
         None => return ending(),
     };
     let now = master.clock.now().wall;
-    let writing = tokio::task::spawn_blocking(move || match source.export(now, &Reader(&caller)) {
+    let writing = tepui_spawn::spawn_blocking(move || match source.export(now, &Reader(&caller)) {
         Ok(export) => {
             let body = tepui_export::file::write(&export).to_string();
             ([(header::CONTENT_TYPE, "application/json")], body).into_response()

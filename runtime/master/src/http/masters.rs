@@ -185,7 +185,7 @@ async fn registry(State(master): State<MasterHttp>) -> Response {
         Some(None) => return to_leader(None, "/masters/registry"),
         Some(Some(taken)) => taken,
     };
-    let writing = tokio::task::spawn_blocking(move || {
+    let writing = tepui_spawn::spawn_blocking(move || {
         replaced::encode(&Write::Snapshot(Box::new(Snapshot {
             through,
             membership,

@@ -312,7 +312,7 @@ impl Authenticator {
             verdicts.insert(key, verdict);
             verdict
         };
-        tokio::task::spawn_blocking(hashing)
+        tepui_spawn::spawn_blocking(hashing)
             .await
             .map_err(|_| busy())
     }

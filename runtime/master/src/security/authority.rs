@@ -239,7 +239,7 @@ pub(super) async fn enforce(call: &SecurityRequest) -> Outcome {
         let changes = vec![Change::SetMode(Mode::Secure)];
         call.change(changes, "Made the cluster secure").await?;
     }
-    tokio::spawn(nudge_agents(call.master.security.clone(), None));
+    tepui_spawn::spawn(nudge_agents(call.master.security.clone(), None));
     Ok(())
 }
 
@@ -308,7 +308,7 @@ impl AccessManager {
         let before = latest(access)?.number;
         let changes = vec![Change::RetireAuthorities { before }];
         self.change(changes).await?;
-        tokio::spawn(nudge_agents(self.clone(), None));
+        tepui_spawn::spawn(nudge_agents(self.clone(), None));
         Ok(())
     }
 }

@@ -17,6 +17,7 @@ use tepui_process::http::client;
 use tepui_security::api::{self, Joined, Keys};
 use tepui_security::directory;
 use tepui_security::seal::secret_context;
+use tepui_spawn::SpawnBoxed;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -202,7 +203,7 @@ async fn lead(
             tracing::info!("all hosts have renewed, so the previous CA is retired");
         } else if nudging.as_ref().is_none_or(JoinHandle::is_finished) {
             let nudges = nudge_agents(manager.clone(), Some(behind));
-            *nudging = Some(tokio::spawn(async {
+            *nudging = Some(tepui_spawn::spawn(async {
                 nudges.await;
                 sleep(NUDGE_PAUSE).await;
             }));
@@ -287,7 +288,7 @@ pub(super) async fn nudge_agents(manager: AccessManager, hosts: Option<BTreeSet<
         if nudges.len() >= NUDGES_MAX {
             nudges.join_next().await;
         }
-        nudges.spawn(async move {
+        nudges.spawn_boxed(async move {
             let url = format!("https://{}{}", address(&agent), api::NUDGE);
             // Do not read the response: a compromised agent could make it endless.
             drop(timeout(NUDGE_TIMEOUT, Expect::Host(host).follow(&url, Some(b"{}"))).await);

@@ -104,7 +104,7 @@ impl Keyring {
                 .add_cluster_key(&key)
                 .map_err(|error| error.to_string())
         };
-        let stored = tokio::task::spawn_blocking(move || keys.iter().try_for_each(add)).await;
+        let stored = tepui_spawn::spawn_blocking(move || keys.iter().try_for_each(add)).await;
         stored.map_err(|_| super::ending())?.map_err(Refusal::Busy)
     }
 }

@@ -286,7 +286,7 @@ pub(super) async fn set_principals(call: &SecurityRequest) -> Outcome {
         _ => format!("Set {} principals", all.len()),
     };
     let changes = move |one| setting(&access, one);
-    let hashing = tokio::task::spawn_blocking(|| all.into_iter().flat_map(changes).collect());
+    let hashing = tepui_spawn::spawn_blocking(|| all.into_iter().flat_map(changes).collect());
     let changes = hashing.await.map_err(|_| super::ending())?;
     call.change(changes, &done).await
 }

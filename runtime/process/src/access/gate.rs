@@ -241,7 +241,7 @@ impl Gate {
         let audit = self.audit.clone();
         let lines = async move |RawQuery(query): RawQuery| {
             let reading =
-                tokio::task::spawn_blocking(move || read_audit_log(&audit, query.as_deref()));
+                tepui_spawn::spawn_blocking(move || read_audit_log(&audit, query.as_deref()));
             json(&reading.await.unwrap_or_default(), None)
         };
         let (router, mut paths) = routes.route(AUDIT, get(lines)).into_parts();

@@ -52,7 +52,7 @@ pub(super) fn watched(
     {
         proof.credential = Some(Credential::Instance(id));
     }
-    let task = tokio::spawn(async move {
+    let task = tepui_spawn::spawn(async move {
         while is_unchanged(&gate, &caller, &proof).await {
             tokio::time::sleep(CACHE_TTL).await;
         }

@@ -9,7 +9,6 @@ use std::future::Future;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use tokio::task::JoinHandle;
 
 /// How many bytes of a downloaded file are read from disk at a time.
 const STEP_BYTES: u64 = 256 << 10;
@@ -84,7 +83,7 @@ struct FileBody {
 
 enum State {
     Idle(Source),
-    Reading(JoinHandle<io::Result<(Source, Vec<u8>)>>),
+    Reading(tepui_spawn::Blocking<io::Result<(Source, Vec<u8>)>>),
     Ended,
 }
 
@@ -115,7 +114,7 @@ impl HttpBody for FileBody {
             State::Reading(reading) => reading,
             State::Idle(file) => {
                 let bytes = self.left_bytes.min(STEP_BYTES);
-                tokio::task::spawn_blocking(move || step(file, bytes))
+                tepui_spawn::spawn_blocking(move || step(file, bytes))
             }
         };
         let Poll::Ready(read) = Pin::new(&mut reading).poll(context) else {

@@ -115,7 +115,7 @@ where
     } = call;
     let links = links.clone();
     let requests = links.open(peer);
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         match reach(&target, kind).await {
             Err(error) => tracing::debug!(%target, %error, "cannot connect"),
             Ok(stream) => {

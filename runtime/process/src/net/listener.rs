@@ -112,7 +112,7 @@ where
             Ok((stream, from)) => {
                 let serve = serve.clone();
                 let room = room.clone();
-                tokio::spawn(async move {
+                tepui_spawn::spawn(async move {
                     match introduce(stream, room).await {
                         Ok(incoming) => serve(incoming).await,
                         Err(FrameError::Version1(kind)) => {

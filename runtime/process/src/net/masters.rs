@@ -173,7 +173,7 @@ impl<T: Serialize + Send + 'static> MasterLinks<T> {
             wake: Arc::clone(&wake),
             may_wait: self.may_wait,
         };
-        tokio::spawn(writer.serve(wanted));
+        tepui_spawn::spawn(writer.serve(wanted));
         Link {
             address,
             queue,

@@ -202,7 +202,7 @@ impl Handle {
     pub async fn enable(&self, enrollment: Enrollment) -> Result<Acme, Error> {
         let handle = self.clone();
         // A client that disconnects must not cancel this between storing the key and the settings.
-        let enabling = tokio::spawn(async move { handle.enroll(&enrollment).await });
+        let enabling = tepui_spawn::spawn(async move { handle.enroll(&enrollment).await });
         let stopped = Unavailable::Unconfirmed;
         enabling.await.map_err(|_| stopped)?
     }

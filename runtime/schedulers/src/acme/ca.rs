@@ -120,7 +120,7 @@ impl Ca {
         let tls = match &acme.trusted_roots {
             Some(pem) => tepui_http::trusting_only(from_pem(pem).map_err(|why| invalid(&why))?),
             None => {
-                let loading = tokio::task::spawn_blocking(|| tepui_http::connector(None));
+                let loading = tepui_spawn::spawn_blocking(|| tepui_http::connector(None));
                 loading.await.map_err(|why| invalid(&why))?
             }
         };

@@ -64,8 +64,8 @@ pub fn start(instance: &Instance<Services>) -> Handle {
         instance: instance.clone(),
         signals: Arc::default(),
     };
-    tokio::spawn(handle.clone().follow_routes());
-    tokio::spawn(handle.clone().follow_leadership());
+    tepui_spawn::spawn(handle.clone().follow_routes());
+    tepui_spawn::spawn(handle.clone().follow_leadership());
     handle
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::time::Now;
 use tepui_services::{CertificateOrder, Services};
+use tepui_spawn::SpawnBoxed;
 use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -153,7 +154,7 @@ impl Queue {
                 due_since: pace.due_since,
                 has_read_secret: pace.has_read_secret,
             };
-            let id = self.attempts.spawn(attempt.run()).id();
+            let id = self.attempts.spawn_boxed(attempt.run()).id();
             self.running.insert(id, domain);
         }
         wake_at

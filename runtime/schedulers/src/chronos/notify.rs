@@ -80,7 +80,7 @@ impl Receiver {
 /// Starts the tokio tasks that report the scheduler's job events: one that logs them, and one for
 /// each receiver, which sends it notifications.
 pub fn start(instance: &Instance<Jobs>, receivers: &[Receiver]) {
-    tokio::spawn(log(Outputs::new(instance)));
+    tepui_spawn::spawn(log(Outputs::new(instance)));
     for receiver in receivers {
         let receiver = receiver.clone();
         let mut outputs = Outputs::new(instance);
@@ -88,7 +88,7 @@ pub fn start(instance: &Instance<Jobs>, receivers: &[Receiver]) {
             Ok(tls) => Http::new(tls, Timeouts::default(), Proxies::of_environment()),
             Err(error) => return tracing::error!("cannot send notifications: {error}"),
         };
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             loop {
                 if let Some(note) = Note::of(&*outputs.next().await) {
                     receiver.send(&http, &note).await;

@@ -177,7 +177,7 @@ pub(super) async fn accept(listener: tokio::net::TcpListener, served: Served) {
             Ok((stream, _)) => {
                 // An error means that the connection has ended already.
                 if stream.set_nodelay(true).is_ok() && TcpTimeouts::HTTP.apply(&stream).is_ok() {
-                    tokio::spawn(http::serve(stream, served.clone()));
+                    tepui_spawn::spawn(http::serve(stream, served.clone()));
                 }
             }
             Err(error) => {

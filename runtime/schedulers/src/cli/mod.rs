@@ -122,7 +122,7 @@ async fn until_stopped<L: HostedRecordable>(
     mut signals: Signals,
 ) -> Result<ExitCode, Failure> {
     let handle = node.handle();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         signals.next().await;
         handle.input(Input::Stop).await;
         // A second signal skips the wait.

@@ -12,7 +12,7 @@ pub fn alone<L: Hosted>(address: &str, mut logic: L) -> Instance<L> {
     let (instance, mut owner) = Instance::<L>::new(address.to_owned());
     owner.update(|status| status.leader = Leader::This { term: 1 });
     let started = Instant::now();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         while let Some(command) = owner.next().await {
             let wall = SystemTime::now().duration_since(UNIX_EPOCH);
             let now = Now {

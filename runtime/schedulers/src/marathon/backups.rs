@@ -22,6 +22,7 @@ use tepui_services::{
     BackupCopy, BackupJob, BackupLabel, BackupListing, BackupRequest, CopyFailure, Reply, Request,
     Services, StoredBackup,
 };
+use tepui_spawn::SpawnBoxed;
 use tepui_workload::Agent;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -61,7 +62,7 @@ impl JobKey {
 pub fn start(instance: &Instance<Services>, scheduler: &str) {
     let instance = instance.clone();
     let scheduler: Arc<str> = scheduler.into();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         let mut activity = instance.activity(INTERVAL);
         while instance.statuses().has_changed().is_ok() {
             match instance.status().leader {
@@ -91,7 +92,7 @@ async fn lead(instance: &Instance<Services>, term: u64, scheduler: &Arc<str>) {
             let key = JobKey::of(&job);
             if started.insert(key.clone()) {
                 let scheduler = Arc::clone(scheduler);
-                running.spawn(async move { (key, carry_out(job, &scheduler).await) });
+                running.spawn_boxed(async move { (key, carry_out(job, &scheduler).await) });
             }
         }
         let mut next = tokio::select! {

@@ -23,7 +23,7 @@ fn subscribe(instance: &Instance<Services>) -> Subscription<Output> {
 pub fn audit_deletions(instance: &Instance<Services>, audit: Audit) {
     let instance = instance.clone();
     let mut updates = subscribe(&instance);
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         loop {
             match updates.next().await {
                 Some(Update::Output(output)) => match &*output {

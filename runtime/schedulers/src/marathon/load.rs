@@ -20,7 +20,7 @@ const SPAN_SECONDS_MAX: f64 = 30.0;
 /// leader. The tokio task runs until the replica stops.
 pub fn start(instance: &Instance<Services>) {
     let instance = instance.clone();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         let mut turns = interval(INTERVAL);
         let mut before = Samples::new();
         let mut logged = false;

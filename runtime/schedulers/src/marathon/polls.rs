@@ -48,7 +48,7 @@ impl Polls {
         let (notify, changed) = watch::channel(());
         let mut notices = subscribe(instance);
         let watched = instance.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             loop {
                 if notices.next().await.is_none() {
                     if watched.statuses().has_changed().is_err() {

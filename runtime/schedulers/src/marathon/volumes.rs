@@ -165,7 +165,7 @@ impl Monitor {
     pub fn start(instance: &Instance<Services>) -> Monitor {
         let (publish, latest) = watch::channel(Arc::<Measurements>::default());
         let instance = instance.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let mut stored = None;
             let mut activity = instance.activity(INTERVAL);
             while instance.statuses().has_changed().is_ok() {

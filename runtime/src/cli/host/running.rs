@@ -15,6 +15,7 @@ use tepui_process::cli::{Failure, report, security};
 use tepui_process::http::client::{self, Answer};
 use tepui_process::http::secure::Expect;
 use tepui_schedulers::cli::{CRON, SERVICE};
+use tepui_spawn::SpawnBoxed;
 use tokio::task::JoinSet;
 
 /// After this time without being ready, the command prints what it waits for.
@@ -243,7 +244,7 @@ pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
     }
     let mut asking = JoinSet::new();
     for address in host.masters() {
-        asking.spawn(async move {
+        asking.spawn_boxed(async move {
             let masters = read(
                 client::get(&address, "/masters")
                     .await

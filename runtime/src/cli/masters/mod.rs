@@ -20,6 +20,7 @@ use tepui_mesos::duration;
 use tepui_process::cli::Failure;
 use tepui_process::cli::process;
 use tepui_process::http::client;
+use tepui_spawn::SpawnBoxed;
 use tokio::task::JoinSet;
 
 use tepui_master::cli::{Member, member};
@@ -361,7 +362,7 @@ impl Cluster<'_> {
                 json: json.map(<[u8]>::to_vec),
                 last: Arc::clone(&last),
             };
-            asking.spawn(question.answered());
+            asking.spawn_boxed(question.answered());
         }
         let answered = async {
             tokio::select! {

@@ -94,6 +94,22 @@ fn assertions_are_checked_in_every_build() {
 }
 
 #[test]
+fn daemons_spawn_through_the_package_that_keeps_builds_short() {
+    let mut problems = Vec::new();
+    for source in Source::all() {
+        let is_exempt = ["/tests", "testkit/", "tools/", "fuzz/", "process/spawn/"]
+            .iter()
+            .any(|part| source.path.contains(part));
+        let shipped = source.text.split("#[cfg(test)]\nmod tests {").next();
+        let calls = ["tokio::spawn(", "tokio::task::spawn_blocking"];
+        if !is_exempt && calls.iter().any(|call| shipped.unwrap().contains(call)) {
+            problems.push(source.path);
+        }
+    }
+    none("use `tepui_spawn` in place of tokio's functions", &problems);
+}
+
+#[test]
 fn lines_are_short() {
     let mut found = BTreeMap::new();
     for source in Source::all() {

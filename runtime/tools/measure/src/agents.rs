@@ -84,7 +84,7 @@ where
     for index in 0..count {
         let stream = connect(address, Kind::Agent).await;
         let stream = stream.map_err(|error| error.to_string())?;
-        tokio::spawn(run(Agent { index }, stream));
+        tepui_spawn::spawn(run(Agent { index }, stream));
     }
     Ok(())
 }

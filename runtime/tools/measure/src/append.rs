@@ -71,7 +71,7 @@ impl Ports<log::Node> for LogPorts {
             Effect::TakeSnapshot { through } => {
                 // The values are not stored, since only the log is measured.
                 let node = self.node.clone();
-                tokio::spawn(async move {
+                tepui_spawn::spawn(async move {
                     let state = Arc::from(&b"nothing"[..]);
                     node.input(Input::SnapshotTaken { through, state }).await;
                 });
@@ -158,9 +158,9 @@ async fn start(me: MasterId, members: &[MasterInfo], directory: &Path) -> Result
     let mut node_loop = NodeLoop::built(ports, |fx| {
         log::Node::recover(config, rng, recovered, clock.now(), fx)
     });
-    tokio::spawn(async move { node_loop.run(clock, inputs, progress).await });
+    tepui_spawn::spawn(async move { node_loop.run(clock, inputs, progress).await });
     let reporter = node.clone();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         while let Some(with) = was_broken.recv().await {
             reporter.input(Input::LinkBroken { with }).await;
         }
@@ -169,7 +169,7 @@ async fn start(me: MasterId, members: &[MasterInfo], directory: &Path) -> Result
     let listener =
         listen(IpAddr::V4(Ipv4Addr::LOCALHOST), port).map_err(|error| error.to_string())?;
     let receiver = node.clone();
-    tokio::spawn(accept(listener, FrameRoom::default(), move |incoming| {
+    tepui_spawn::spawn(accept(listener, FrameRoom::default(), move |incoming| {
         let node = receiver.clone();
         async move {
             if let Incoming::Native(hello, stream) = incoming
@@ -299,7 +299,7 @@ async fn row(
         let waiting = Arc::clone(&leader.waiting);
         let tokens = Arc::clone(tokens);
         let value: Arc<[u8]> = Arc::from(vec![7; value_bytes]);
-        tasks.push(tokio::spawn(async move {
+        tasks.push(tepui_spawn::spawn(async move {
             let mut latencies = Vec::new();
             while Instant::now() < end {
                 let token = tokens.fetch_add(1, Ordering::Relaxed);

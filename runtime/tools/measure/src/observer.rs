@@ -4,7 +4,7 @@
 use serde_json::Value;
 use std::io;
 use tepui_harness::http::Connection;
-use tokio::task::spawn_blocking;
+use tepui_spawn::spawn_blocking;
 
 pub struct Observer {
     address: String,

@@ -326,7 +326,7 @@ impl Running {
         // its observations itself.
         let (notices, _) = mpsc::channel(1);
         let ports = FrameworkPorts::new(found, node.clone(), notices);
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let mut node_loop = NodeLoop::new(machine, ports);
             node_loop.run(clock, inputs, Arc::new(Notify::new())).await;
         });

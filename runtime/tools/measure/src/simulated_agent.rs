@@ -44,7 +44,7 @@ pub async fn start(
     observe: impl Fn(&ToAgent) + Send + Sync + 'static,
 ) -> io::Result<()> {
     let stream = connect(address, Kind::Agent).await?;
-    tokio::spawn(run(agent, stream, observe));
+    tepui_spawn::spawn(run(agent, stream, observe));
     Ok(())
 }
 

@@ -114,7 +114,7 @@ pub(crate) async fn measure(plan: &Plan) -> Result<Report, String> {
     let with_schedulers = master.memory();
     let at = master.address().to_owned();
     let reads = plan.reads;
-    let read = tokio::task::spawn_blocking(move || read(&at, reads)).await;
+    let read = tepui_spawn::spawn_blocking(move || read(&at, reads)).await;
     let read = read.map_err(|error| error.to_string())?;
     let (state_bytes, state, calls_idle, calls_during_state) =
         read.map_err(|error| error.to_string())?;
@@ -122,7 +122,7 @@ pub(crate) async fn measure(plan: &Plan) -> Result<Report, String> {
     let at = master.address().to_owned();
     let reads = plan.reads;
     changing.store(true, Ordering::Release);
-    let pages = tokio::task::spawn_blocking(move || pages::measure(&at, reads)).await;
+    let pages = tepui_spawn::spawn_blocking(move || pages::measure(&at, reads)).await;
     let pages = pages
         .map_err(|error| error.to_string())?
         .map_err(|error| error.to_string())?;

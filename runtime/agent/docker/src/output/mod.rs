@@ -76,7 +76,7 @@ impl Output {
     pub(crate) async fn open(sandbox: Sandbox, is_known: bool) -> Result<Output, Error> {
         let path = sandbox.directory.display().to_string();
         let record = sandbox.record.clone();
-        let opening = tokio::task::spawn_blocking(move || Files::open(sandbox, is_known));
+        let opening = tepui_spawn::spawn_blocking(move || Files::open(sandbox, is_known));
         let opened = opening
             .await
             .unwrap_or_else(|panic| Err(io::Error::other(panic)));
@@ -205,7 +205,7 @@ impl Output {
         work: impl FnOnce(&mut Files) -> T + Send + 'static,
     ) -> Option<T> {
         let files = Arc::clone(&self.files);
-        tokio::task::spawn_blocking(move || work(&mut files.lock()))
+        tepui_spawn::spawn_blocking(move || work(&mut files.lock()))
             .await
             .ok()
     }

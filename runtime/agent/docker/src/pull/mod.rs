@@ -57,7 +57,7 @@ impl Engine {
         let image = container.image.clone();
         let logins = logins.clone();
         let force = container.force_pull;
-        let pulling = tokio::spawn(async move {
+        let pulling = tepui_spawn::spawn(async move {
             if !force && engine.has_image(&image).await? {
                 return Ok(());
             }

@@ -12,7 +12,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
+use tepui_spawn::spawn_blocking;
 use tokio::time::sleep;
 
 /// A download fails after this many failed requests in a row.

@@ -14,8 +14,10 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use tepui_spawn::SpawnBoxed;
+use tepui_spawn::spawn_blocking;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 /// The maximum number of layers of one image that are downloaded at the same time.
 const PARALLEL: usize = 3;
@@ -116,7 +118,7 @@ pub(super) async fn fetch(
             layer: number,
         };
         let (agent, client) = (Arc::clone(agent), Arc::clone(&client));
-        running.spawn(fetch_one(agent, client, layer, reporter, turn));
+        running.spawn_boxed(fetch_one(agent, client, layer, reporter, turn));
     }
     while let Some(result) = running.join_next().await {
         result.map_err(failed())??;

@@ -73,7 +73,7 @@ impl Job {
 
         let store = Arc::clone(&agent.store);
         let caller = self.authorized(&client);
-        let recorded = tokio::task::spawn_blocking(move || {
+        let recorded = tepui_spawn::spawn_blocking(move || {
             store.add_image(digest, resolved.config, diff_ids)?;
             store.name(&name, digest, caller)?;
             let image = store.image(&digest);

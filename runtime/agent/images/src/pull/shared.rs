@@ -87,7 +87,7 @@ impl Pulls {
         pulls.retain(|_, running| running.strong_count() > 0);
         let (reporter, progress) = watch::channel(Progress::default());
         let (sender, outcome) = watch::channel(None);
-        let task = tokio::spawn(async move {
+        let task = tepui_spawn::spawn(async move {
             let outcome = job.run(reporter).await;
             sender.send_replace(Some(outcome));
         });

@@ -24,7 +24,7 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
         // Measurements run in the background, so poll for results more often than `interval`.
         tokio::time::sleep(interval / 3).await;
         let measuring = containers.clone();
-        let measured = tokio::task::spawn_blocking(move || measuring.disk_statistics()).await;
+        let measured = tepui_spawn::spawn_blocking(move || measuring.disk_statistics()).await;
         let previous = mem::take(&mut suspects);
         let mut oversized = Vec::new();
         let mut ends = Vec::new();
@@ -42,7 +42,7 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
                 let measuring = containers.clone();
                 let id = container_id.clone();
                 let again = move || measuring.measure_volumes_again(&id);
-                let _ = tokio::task::spawn_blocking(again).await;
+                let _ = tepui_spawn::spawn_blocking(again).await;
             }
             let mut soft = BTreeMap::new();
             if is_suspect {
@@ -65,7 +65,7 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
             ends.extend(why.map(|why| (container_id, why)));
         }
         let policy = containers.settings().disk_policy;
-        let short = tokio::task::spawn_blocking(move || oversize::short_disks(&policy, oversized));
+        let short = tepui_spawn::spawn_blocking(move || oversize::short_disks(&policy, oversized));
         ends.extend(kills.choose(short.await.unwrap_or_default()));
         for (container_id, why) in ends {
             tracing::info!(%container_id, "killing a container: {}", why.message);

@@ -74,7 +74,7 @@ impl Containers {
             terminal,
         );
         let (end, exited) = oneshot::channel();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             // Ignore a failure to send the exit status: the receiver is dropped only when the agent
             // is stopping.
             let _ = end.send(visit.wait().await);
@@ -124,7 +124,7 @@ impl Containers {
 fn follow_size(visit: &Visit, size: spec::TerminalSize) -> Terminal {
     let (sizes, mut changes) = watch::channel(size);
     let visit = visit.clone();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         while changes.changed().await.is_ok() {
             let size = *changes.borrow_and_update();
             // Ignore errors, because the program may already have exited.

@@ -78,7 +78,7 @@ async fn lend(
         tokio::time::sleep(SAMPLE_INTERVAL.min(interval)).await;
         let measuring = containers.clone();
         // Measure on a blocking thread, because reading the files of many cgroups takes a while.
-        let measured = tokio::task::spawn_blocking(move || measuring.samples()).await;
+        let measured = tepui_spawn::spawn_blocking(move || measuring.samples()).await;
         estimator.observe(began.elapsed(), &measured.unwrap_or_default());
         if told.elapsed() < interval {
             continue;

@@ -35,7 +35,7 @@ pub(super) fn output(
     };
     if let Some((pieces, mut cut)) = session.listen(listener) {
         let agent = agent.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             // Wait for the program to exit, too. Its output closes a moment earlier, and killing
             // the container at that point would lose the exit status.
             let ended = async {

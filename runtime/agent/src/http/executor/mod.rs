@@ -168,7 +168,7 @@ impl ExecutorApi {
         let api = self.clone();
         let mine = executor;
         let heartbeat = self.heartbeat;
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let refused = async {
                 unproven?.until_refused(&container_id).await;
                 Some(())

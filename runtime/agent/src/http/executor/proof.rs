@@ -70,7 +70,7 @@ impl Recognizer {
         let own = Arc::clone(self);
         let from = arrival.from;
         let to = arrival.to;
-        let searching = tokio::task::spawn_blocking(move || {
+        let searching = tepui_spawn::spawn_blocking(move || {
             // Hold the permit until the search finishes, even if the client disconnects.
             let (_turn, containers) = (turn, &own.agent.executors);
             let socket = client_socket(from, to).inspect_err(|error| {

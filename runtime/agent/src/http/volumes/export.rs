@@ -148,7 +148,7 @@ pub(in super::super) async fn transfer(
     if let Some((command, limit)) = export.command {
         // If the connection closes, this future is dropped, and `_connected` with it.
         let (_connected, closed) = oneshot::channel::<()>();
-        let running = tokio::spawn(run(agent.clone(), command, limit, closed));
+        let running = tepui_spawn::spawn(run(agent.clone(), command, limit, closed));
         let (written, path) = (running.await.map_err(|_| ending())?)
             .map_err(|why| text(StatusCode::UNPROCESSABLE_ENTITY, why))?;
         for volume in packed.iter_mut().filter(|volume| volume.has_id(&first)) {

@@ -58,7 +58,7 @@ impl Host {
             Turn::Later => {}
             Turn::Elsewhere => {
                 let host = self.clone();
-                tokio::task::spawn_blocking(move || {
+                tepui_spawn::spawn_blocking(move || {
                     while let Some(effect) = host.turns.next() {
                         host.perform_now(effect);
                     }
@@ -94,7 +94,7 @@ impl Host {
         };
         // Send the failure to the node from a separate tokio task, because sending waits while the
         // node's input queue is full.
-        tokio::spawn(async move { node.input(failed).await });
+        tepui_spawn::spawn(async move { node.input(failed).await });
     }
 }
 

@@ -144,7 +144,7 @@ impl Checks {
             return;
         };
         let checks = self.clone();
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let looking = match kind {
                 CheckKind::Health => watched.health.as_ref(),
                 CheckKind::Check => watched.check.as_ref(),

@@ -26,7 +26,7 @@ async fn with_log<T: Send + 'static>(
         Some(log) if path.trim_end_matches('/') == LOG => log.clone(),
         _ => return Err(text(StatusCode::NOT_FOUND, "")),
     };
-    let read = tokio::task::spawn_blocking(move || read(File::open(log)?)).await;
+    let read = tepui_spawn::spawn_blocking(move || read(File::open(log)?)).await;
     read.map_err(|_| ending())?.map_err(|error| failed(&error))
 }
 

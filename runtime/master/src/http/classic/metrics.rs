@@ -243,7 +243,7 @@ pub async fn all(master: &MasterHttp, caller: &Caller) -> Option<BTreeMap<String
             .retain(|role, _| rights.allows(Action::GetQuotas, &Object::role(role.as_str())));
     }
     let master = master.clone();
-    let adding = tokio::task::spawn_blocking(move || {
+    let adding = tepui_spawn::spawn_blocking(move || {
         let mut metrics = BTreeMap::new();
         let mut add = |name: &str, value: f64| {
             metrics.insert(name.to_owned(), value);

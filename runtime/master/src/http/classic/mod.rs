@@ -120,7 +120,7 @@ async fn leader_page(
     if !caller.may(Action::ViewFlags, &Object::CLUSTER) {
         Arc::make_mut(&mut about).flags.clear();
     }
-    let writing = tokio::task::spawn_blocking(move || {
+    let writing = tepui_spawn::spawn_blocking(move || {
         let body = write(&about, &taken.sums(&caller), &asked);
         written(body, asked.jsonp())
     });

@@ -61,7 +61,7 @@ async fn serve(file: PathBuf) -> Response {
         Some("woff2") => "font/woff2",
         _ => "application/octet-stream",
     };
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = tepui_spawn::spawn_blocking(move || {
         let metadata = std::fs::metadata(&file).ok()?;
         let small = metadata.is_file() && metadata.len() <= FILE_BYTES_MAX;
         small.then(|| std::fs::read(&file).ok())?

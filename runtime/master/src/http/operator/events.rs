@@ -184,7 +184,7 @@ impl Events {
             None => {
                 let (sender, items) = mpsc::channel(WAITING_MAX);
                 // An ordinary tokio task would run on the node's thread.
-                tokio::task::spawn_blocking(move || write(items));
+                tepui_spawn::spawn_blocking(move || write(items));
                 *writer = Some(sender.clone());
                 sender
             }

@@ -315,7 +315,7 @@ async fn of_cluster(master: &MasterHttp, head: &Parts, codec: Codec, list: List)
         Err(elsewhere) => return elsewhere,
     };
     let ((kind, number, write), caller) = (list, Caller::in_head(head));
-    let writing = tokio::task::spawn_blocking(move || {
+    let writing = tepui_spawn::spawn_blocking(move || {
         let cluster = taken.sums(&caller);
         // The field has the same name as the type, in lower case.
         let name = kind.name().to_lowercase();

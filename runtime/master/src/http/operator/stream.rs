@@ -59,7 +59,7 @@ pub async fn subscribe(master: &MasterHttp, head: &Parts, codec: Codec) -> Respo
     };
     let (out, body) = mpsc::channel(UNDER_WAY_MAX);
     let hangup = head.extensions.get::<Hangup>().cloned();
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         let _place = slot;
         tokio::select! {
             () = feed(taken, caller, codec, queue, out) => {}
@@ -105,7 +105,7 @@ async fn feed(
     mut queue: mpsc::Receiver<Bytes>,
     out: mpsc::Sender<Bytes>,
 ) {
-    let first = tokio::task::spawn_blocking(move || subscribed(taken, &caller, codec)).await;
+    let first = tepui_spawn::spawn_blocking(move || subscribed(taken, &caller, codec)).await;
     let Ok(first) = first else { return };
     if out.send(first).await.is_err() || out.send(heartbeat(codec)).await.is_err() {
         return;

@@ -13,6 +13,7 @@ use tepui_mesos::convert::scheduler::event_to_v1;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tepui_process::driver::{Clock, Handle};
+use tepui_spawn::SpawnBoxed;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -86,7 +87,7 @@ impl EventStream {
     /// dropped.
     #[must_use]
     pub fn watched(mut self, watch: impl Future<Output = ()> + Send + 'static) -> EventStream {
-        self.watching.spawn(watch);
+        self.watching.spawn_boxed(watch);
         self
     }
 

@@ -38,7 +38,7 @@ static WRITES: Window = Window::new(&JOURNAL_SYNC);
 /// Responds with the write latency and the usage of this master's disk, as JSON.
 pub async fn own(State(master): State<MasterHttp>) -> Response {
     let directory = master.about.flags.get("work_dir").cloned();
-    let sizes = tokio::task::spawn_blocking(move || rustix::fs::statvfs(directory?).ok());
+    let sizes = tepui_spawn::spawn_blocking(move || rustix::fs::statvfs(directory?).ok());
     let sizes = sizes.await.ok().flatten();
     // Blocks that are reserved for root count as used, as in `df`.
     let used = sizes.map(|sizes| 1.0 - sizes.f_bavail as f64 / sizes.f_blocks.max(1) as f64);
@@ -70,7 +70,7 @@ impl Disks {
         let masters = masters.iter().filter(|master| master.answers);
         for model::Master { id, address, .. } in masters.cloned() {
             let known = Arc::clone(&self.known);
-            tokio::spawn(async move {
+            tepui_spawn::spawn(async move {
                 let answer =
                     tokio::time::timeout(REQUEST_TIMEOUT, client::get(&address, PATH)).await;
                 let answer = answer.ok().and_then(Result::ok);

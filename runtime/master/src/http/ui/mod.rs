@@ -358,7 +358,7 @@ async fn lead_once(
         let own = asked.clone();
         let known = (given.clone(), room.clone());
         // Render on a blocking thread, because filtering all tasks takes several milliseconds.
-        let answering = tokio::task::spawn_blocking(move || {
+        let answering = tepui_spawn::spawn_blocking(move || {
             mirror.read(|cluster| own.answer(cluster, known.0.as_ref(), known.1.as_ref()))
         });
         let need = match answering.await {
@@ -427,7 +427,7 @@ async fn perform_detached(
 ) -> Result<String, String> {
     let master = master.clone();
     let asked = asked.clone();
-    let acting = tokio::spawn(async move {
+    let acting = tepui_spawn::spawn(async move {
         let done = acts::perform(&master, &asked, &act).await;
         drop(turn);
         done

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tepui_api::log::{Output, OutputQuery};
 use tepui_api::{FileError, Part, Text};
 use tepui_process::access::Caller;
+use tepui_spawn::SpawnBoxed;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -22,7 +23,7 @@ pub async fn read(mirror: &Mirror, caller: &Caller, queries: Vec<OutputQuery>) -
     for (index, query) in queries.into_iter().enumerate() {
         let mirror = mirror.clone();
         let caller = caller.clone();
-        reads.spawn(async move {
+        reads.spawn_boxed(async move {
             let parts = timeout(TIMEOUT, newest(&mirror, &caller, &query)).await;
             let parts = match parts {
                 Ok(parts) => parts.map_err(|why| why.to_string()),

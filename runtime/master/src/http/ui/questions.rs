@@ -460,7 +460,7 @@ pub(crate) async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, Strin
         .read(|cluster| cluster.about.address.to_string())
         .unwrap_or_default();
     let runtime = tokio::runtime::Handle::current();
-    let planning = tokio::task::spawn_blocking(move || {
+    let planning = tepui_spawn::spawn_blocking(move || {
         let ask = |address: &str, path: &str| {
             let answer = runtime
                 .block_on(client::get(address, path))

@@ -9,6 +9,7 @@ use tepui_api::model::{Cluster, Release};
 use tepui_api::time::Moment;
 use tepui_process::cli::exposure;
 use tepui_process::http::{client, version};
+use tepui_spawn::SpawnBoxed;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -101,7 +102,7 @@ impl Releases {
                     again,
                 },
             );
-            self.requests.spawn(async move {
+            self.requests.spawn_boxed(async move {
                 let release = timeout(REQUEST_TIMEOUT, request(&address)).await;
                 (address, release.ok().flatten())
             });

@@ -29,7 +29,7 @@ pub(super) async fn send(
     }
     let mut sending = Vec::new();
     for call in calls {
-        sending.push(tokio::spawn(send_one(asked.clone(), call)));
+        sending.push(tepui_spawn::spawn(send_one(asked.clone(), call)));
     }
     let mut replies = Vec::new();
     for reply in sending {

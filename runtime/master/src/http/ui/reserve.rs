@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use tepui_api::model::Cluster;
 use tepui_api::reserve::{self, Reserve};
 use tepui_export::{Everything, Source};
+use tepui_spawn::spawn_blocking;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// The shortest pause between two checks of the cluster's spare capacity.
@@ -55,7 +55,7 @@ pub async fn refresh(master: &MasterHttp) {
         let master = master.clone();
         // Spawn the check, so that it finishes even if the client disconnects, and the next client
         // gets the result.
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             let began = Instant::now();
             check(&master, &mut last).await;
             last.next_at = Some(Instant::now() + PAUSE_MIN.max(began.elapsed() * PAUSE_FACTOR));

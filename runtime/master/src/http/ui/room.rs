@@ -25,7 +25,7 @@ pub async fn answer(master: &MasterHttp, caller: &Caller, question: RoomQuestion
     };
     let now = master.clock.now().wall;
     let caller = caller.clone();
-    let answering = tokio::task::spawn_blocking(move || {
+    let answering = tepui_spawn::spawn_blocking(move || {
         // Hold the permit in the blocking task, which continues even if the client disconnects.
         let _turn = turn;
         match source.export(now, &Reader(&caller)) {

@@ -11,6 +11,7 @@ use tepui_api::model::{AgentState, Sandbox, Visible};
 use tepui_api::{SandboxSearch, encoded};
 use tepui_process::access::Caller;
 use tepui_process::http::client;
+use tepui_spawn::SpawnBoxed;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -71,7 +72,7 @@ pub async fn recall(mirror: &Mirror, caller: &Caller, wanted: &SandboxSearch) ->
     }
     let mirror = mirror.clone();
     let caller = caller.clone();
-    let adding = tokio::task::spawn_blocking(move || {
+    let adding = tepui_spawn::spawn_blocking(move || {
         mirror.write(|cluster| {
             let each = found.into_iter().map(|sandbox| {
                 let framework = cluster.framework(&sandbox.framework_id);
@@ -103,7 +104,7 @@ async fn search(mirror: &Mirror, wanted: &SandboxSearch, found: &mut Vec<Sandbox
     let mut requests = JoinSet::new();
     loop {
         for (id, address) in agents.by_ref().take(REQUESTS_MAX - requests.len()) {
-            requests.spawn(ask(id, address, path.clone()));
+            requests.spawn_boxed(ask(id, address, path.clone()));
         }
         let Some(answer) = requests.join_next().await else {
             return;

@@ -52,7 +52,7 @@ pub(crate) async fn call(
         None
     };
     // Spawn the calls, so that the timeline records a change even if the client disconnects.
-    let calling = tokio::spawn(async move {
+    let calling = tepui_spawn::spawn(async move {
         let timeout = match calls.is_optional {
             true => TIMEOUT_OPTIONAL,
             false => TIMEOUT,

@@ -19,7 +19,7 @@ const WAITING_MAX: usize = 2;
 /// client detects from the event ID that it has missed a change, and then reloads its page.
 pub fn answer(mirror: &Mirror) -> Response {
     let (records, body) = mpsc::channel(WAITING_MAX);
-    tokio::spawn(feed(mirror.clone(), records));
+    tepui_spawn::spawn(feed(mirror.clone(), records));
     let headers = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (header::CACHE_CONTROL, "no-store"),

@@ -225,7 +225,7 @@ pub async fn open(master: &MasterHttp, caller: &Caller, wanted: TerminalRequest)
         leader: master.leader.clone(),
         browser,
     };
-    tokio::spawn(relay.run(output, typed));
+    tepui_spawn::spawn(relay.run(output, typed));
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson"),
         (header::CACHE_CONTROL, "no-store"),

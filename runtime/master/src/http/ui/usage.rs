@@ -124,7 +124,7 @@ impl Usage {
                 continue;
             }
             let address = Arc::clone(&agent.address);
-            tokio::spawn(async move {
+            tepui_spawn::spawn(async move {
                 let measured = tokio::time::timeout(REQUEST_TIMEOUT, measure(&address)).await;
                 answers.lock().push((id, measured.ok().flatten()));
             });

@@ -122,7 +122,7 @@ impl Hub {
             callbacks.entry(url.clone()).or_insert_with(|| {
                 let mailbox = Arc::<Mailbox>::default();
                 let task = callback::deliver(Arc::clone(http), url.clone(), Arc::clone(&mailbox));
-                (mailbox, tokio::spawn(task).abort_handle())
+                (mailbox, tepui_spawn::spawn(task).abort_handle())
             });
         }
     }

@@ -42,7 +42,7 @@ impl Events {
             http: OnceLock::new(),
             reloading: Mutex::new(()),
         });
-        tokio::spawn(Arc::clone(&events).pass_on(events.subscribe()));
+        tepui_spawn::spawn(Arc::clone(&events).pass_on(events.subscribe()));
         events
     }
 

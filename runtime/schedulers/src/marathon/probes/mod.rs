@@ -47,7 +47,7 @@ pub fn start(instance: &Instance<Services>) -> Arc<Unchecked> {
     let prober = Arc::new(Prober::new());
     let unchecked = Arc::clone(&prober.unchecked);
     let places = Arc::new(Semaphore::new(RUNNING_MAX));
-    tokio::spawn(async move {
+    tepui_spawn::spawn(async move {
         let mut subnet = Arc::<KnownSubnet>::default();
         loop {
             let output = match probes.next().await {
@@ -73,7 +73,7 @@ pub fn start(instance: &Instance<Services>) -> Arc<Unchecked> {
             let instance = instance.clone();
             let prober = Arc::clone(&prober);
             let subnet = Arc::clone(&subnet);
-            tokio::spawn(async move {
+            tepui_spawn::spawn(async move {
                 if let Output::Probe(probe) = &*output {
                     prober.report(&instance, probe, &subnet).await;
                 }

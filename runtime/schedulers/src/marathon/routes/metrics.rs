@@ -163,7 +163,7 @@ pub async fn as_text(api: &Api, caller: Caller) -> Response {
     }
     if api.instance.leads() {
         let usage = api.settings.usage.clone();
-        let of_apps = tokio::task::spawn_blocking(move || usage.prometheus(&caller));
+        let of_apps = tepui_spawn::spawn_blocking(move || usage.prometheus(&caller));
         text += &of_apps.await.unwrap_or_default();
     }
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()

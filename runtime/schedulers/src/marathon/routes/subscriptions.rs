@@ -48,7 +48,7 @@ pub async fn change(call: &Call, adds: bool) -> Answer {
     }
     // Spawn a task, so that deliveries are updated even if the client disconnects.
     let api = Arc::clone(&call.api);
-    let stored = tokio::spawn(async move {
+    let stored = tepui_spawn::spawn(async move {
         let answer = api.instance.ask(request).await;
         api.events.reload_callbacks().await;
         answer

@@ -86,8 +86,8 @@ impl Usage {
     /// Starts the tokio tasks that measure as the leader, and copy as a follower.
     pub(super) fn start(&self, instance: &Instance<Services>, volumes: Monitor) {
         self.count_restarts(instance);
-        tokio::spawn(round::repeat(self.clone(), instance.clone(), volumes));
-        tokio::spawn(copy::follow(self.clone(), instance.clone()));
+        tepui_spawn::spawn(round::repeat(self.clone(), instance.clone(), volumes));
+        tepui_spawn::spawn(copy::follow(self.clone(), instance.clone()));
     }
 
     fn count_restarts(&self, instance: &Instance<Services>) {
@@ -97,7 +97,7 @@ impl Usage {
         let usage = self.clone();
         let instance = instance.clone();
         let mut updates = subscribe(&instance);
-        tokio::spawn(async move {
+        tepui_spawn::spawn(async move {
             loop {
                 match updates.next().await {
                     Some(Update::Output(output)) => {

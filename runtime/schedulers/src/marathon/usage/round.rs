@@ -59,7 +59,7 @@ pub(super) async fn repeat(usage: Usage, instance: Instance<Services>, volumes: 
             continue;
         };
         let recording = usage.clone();
-        let recorded = tokio::task::spawn_blocking(move || round.record(&recording, &previous));
+        let recorded = tepui_spawn::spawn_blocking(move || round.record(&recording, &previous));
         previous = recorded.await.unwrap_or_default();
         sleep_until(began + Duration::from_secs(agents) / AGENTS_PER_SECOND).await;
     }

@@ -6,6 +6,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use std::time::Instant;
 use tepui_harness::http::Connection;
+use tepui_spawn::SpawnBoxed;
 use tokio::task::JoinSet;
 
 const INSTANCES: usize = 10;
@@ -70,7 +71,7 @@ async fn create(api: &Api, apps: usize, times: &mut Times) -> Result<(), String>
     let mut clients = JoinSet::new();
     for first in 0..CLIENTS {
         let api = api.clone();
-        clients.spawn(async move {
+        clients.spawn_boxed(async move {
             for number in (first..apps).step_by(CLIENTS) {
                 let app = json!({
                     "id": id(number), "cmd": "exec sleep 600",

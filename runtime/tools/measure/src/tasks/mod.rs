@@ -98,7 +98,7 @@ pub(crate) async fn measure(plan: Plan) -> Result<Report, String> {
     let before = cpu();
     let began = Clock::wall();
     let address = master.address().to_owned();
-    let launching = tokio::task::spawn_blocking(move || scheduler::launch(&address, plan.tasks));
+    let launching = tepui_spawn::spawn_blocking(move || scheduler::launch(&address, plan.tasks));
     let launched = launching.await.map_err(|error| error.to_string())??;
     let points = progress.finished().await?;
     let after = cpu();

@@ -289,8 +289,8 @@ impl Driver {
         }
         let (sender, deliveries) = mpsc::channel(INBOX_MAX);
         match is_login {
-            true => tokio::spawn(login::run(self.clone(), deliveries)),
-            false => tokio::spawn(session::run(self.clone(), deliveries)),
+            true => tepui_spawn::spawn(login::run(self.clone(), deliveries)),
+            false => tepui_spawn::spawn(session::run(self.clone(), deliveries)),
         };
         let inbox = Inbox {
             sender: sender.clone(),

@@ -33,7 +33,7 @@ impl<'a> Seen<'a> {
         let copied = mirror.clone();
         let caller = caller.clone();
         let filter = move || copied.read(|whole| rights::filtered(&caller, whole));
-        let own = tokio::task::spawn_blocking(filter)
+        let own = tepui_spawn::spawn_blocking(filter)
             .await
             .ok()
             .flatten()
