@@ -38,7 +38,7 @@ pub(super) fn refuse(command: &Command) -> Failure {
         let alias = format!("cargo {name} ARGUMENTS");
         message += &format!("  {alias:35}builds only the simulator and the planner, and runs it\n");
     }
-    message += "  cargo build --profile quick-tools  builds everything, into target/quick-tools/tepui\n  \
-                cargo build --release              also optimises it, into target/release/tepui";
+    message += "  cargo build --profile quick-tools  builds everything, into target/quick-tools\n";
+    message += "  cargo build --release              also optimises it, into target/release";
     Failure::usage(message)
 }

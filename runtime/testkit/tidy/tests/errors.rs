@@ -4,7 +4,13 @@ use crate::none;
 use crate::source::Source;
 
 /// Tests and test equipment only print their errors.
-const EXEMPT: [&str; 4] = ["/tests", "_tests.rs", "runtime/testkit/", "runtime/fuzz/"];
+const EXEMPT: [&str; 5] = [
+    "/tests",
+    "_tests.rs",
+    "runtime/testkit/",
+    "runtime/tools/harness/",
+    "runtime/fuzz/",
+];
 
 /// Functions that releases have offered to authors of schedulers: file and name.
 const FROZEN: &[(&str, &str)] = &[];

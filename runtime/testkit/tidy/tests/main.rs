@@ -102,7 +102,8 @@ fn daemons_spawn_through_the_package_that_keeps_builds_short() {
             .any(|part| source.path.contains(part));
         let shipped = source.text.split("#[cfg(test)]\nmod tests {").next();
         let calls = ["tokio::spawn(", "tokio::task::spawn_blocking"];
-        if !is_exempt && calls.iter().any(|call| shipped.unwrap().contains(call)) {
+        let is_daemon = source.path.starts_with("runtime/") && !is_exempt;
+        if is_daemon && calls.iter().any(|call| shipped.unwrap().contains(call)) {
             problems.push(source.path);
         }
     }
