@@ -37,6 +37,9 @@ pub struct Progress {
     pub kept: usize,
     /// Whether a rolling update is replacing outdated instances.
     is_updating: bool,
+    /// If not, some old instances may be abandoned canaries. The scheduler kills those first, and
+    /// may then have no surplus.
+    has_one_old_version: bool,
     /// Whether [`Self::move_away`] was called.
     has_moves: bool,
     /// The instances to replace, in kill order. `surplus` contains those beyond the wanted number.
@@ -63,6 +66,10 @@ impl Progress {
         let most = if work.is_held { kept } else { work.wanted };
         let surplus: Vec<usize> = staying.take(kept.saturating_sub(most)).collect();
         let is_outdated = |index: &usize| work.instances[*index].task.is_outdated;
+        let is_deploying = !work.is_held && (work.is_restart || work.is_changing);
+        let old_app = |index: usize| &work.instances[index].task.definition.app;
+        let mut neighbours = work.old.windows(2);
+        let has_one_old_version = neighbours.all(|two| old_app(two[0]).same_tasks(old_app(two[1])));
         Progress {
             work: Rc::clone(work),
             step: 0,
@@ -70,7 +77,8 @@ impl Progress {
             accepts_old: false,
             stops_at_canaries: false,
             kept: kept - surplus.len(),
-            is_updating: !work.is_held && work.old.iter().any(is_outdated),
+            is_updating: is_deploying && work.old.iter().any(is_outdated),
+            has_one_old_version,
             has_moves: false,
             old: work.old.iter().copied().collect(),
             surplus,
@@ -177,7 +185,7 @@ impl Progress {
                 ..Hold::for_canaries(work.canaries)
             }),
             // Only a held app keeps more than it wants: its canaries run beside the others.
-            may_scale_down: may_kill && self.kept <= work.wanted,
+            may_scale_down: may_kill && self.kept <= work.wanted && self.has_one_old_version,
             may_replace: may_kill && work.why_blocked.is_none() && self.additions.is_empty(),
         };
         next_step(&counts, &limits)

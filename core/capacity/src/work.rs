@@ -63,6 +63,8 @@ pub struct Work {
     /// If set, "does not fit" becomes "cannot tell" for this reason.
     pub uncertainty_if_shortfall: Option<Uncertainty>,
     pub is_changing: bool,
+    /// See [`AppPlacement::is_restart`].
+    pub is_restart: bool,
     /// Whether the app's rolling update is waiting for a user's action. Meanwhile, new tasks are
     /// launched from the previous version.
     pub is_held: bool,
@@ -131,6 +133,7 @@ impl Work {
                 .then(|| Uncertainty::Disconnected(info.name.clone())),
             uncertainty_if_shortfall: None,
             is_changing: false,
+            is_restart: false,
             is_held: false,
             paused_at: None,
             keeps_failing: false,
@@ -164,6 +167,7 @@ impl Work {
             idle,
             additions,
             is_changing,
+            is_restart,
             is_held,
             paused_at,
             why_no_data,
@@ -184,6 +188,7 @@ impl Work {
             additions,
             why_blocked: why_no_data,
             is_changing,
+            is_restart,
             is_held,
             paused_at,
             is_on_every_agent: app.every_agent && app.instances > 0,

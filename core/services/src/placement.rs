@@ -40,6 +40,8 @@ pub struct AppPlacement {
     pub additions: Vec<(Reservation, Needs)>,
     /// Whether a rolling update is in progress, or the app waits for its deployment step.
     pub is_changing: bool,
+    /// Whether a deployment replaces the outdated instances. After a cancelled one, they stay.
+    pub is_restart: bool,
     /// Whether [`AppPlacement::definition`] is the previous version, because the rolling update to
     /// the new version is on hold until a user lets it continue.
     pub is_held: bool,

@@ -141,6 +141,32 @@ fn old_instances_beyond_the_wanted_number_do_not_wait_for_the_canaries() {
 }
 
 #[test]
+fn an_abandoned_canary_does_not_make_an_old_instance_surplus() {
+    let mut cluster = Cluster::new(&[7]);
+    let version = |cpus, canaries| {
+        let mut web = app("/web", 3, cpus);
+        web.kill_selection = tepui_services::KillSelection::OldestFirst;
+        web.rollout.canaries = canaries;
+        put(&[web])
+    };
+    cluster.deploy(&version(2.0, 0));
+    assert_eq!(cluster.carry_out(&version(0.1, 1)), Some(false));
+    let change = version(1.5, 1);
+    let export = cluster.export();
+    let mut capacity = Capacity::of(&export).expect("whole");
+    let prediction = capacity.predict(&framework_id(), &change, true);
+    assert_ne!(prediction.expect("accepted").verdict, Verdict::Fits);
+    cluster.request(tepui_services::Request::Change {
+        change,
+        force: true,
+        dry_run: false,
+    });
+    cluster.wait(Duration::from_secs(60));
+    let view = cluster.services.app(&path("/web")).expect("exists");
+    assert!(view.tasks.values().all(|task| task.is_outdated));
+}
+
+#[test]
 fn a_missing_secret_stops_an_app_unless_it_may_be_hidden() {
     let mut export = Cluster::new(&[4]).export();
     let mut web = app("/web", 1, 1.0);

@@ -96,6 +96,7 @@ impl Service {
             ending,
             additions: additions.collect(),
             is_changing: false,
+            is_restart: action == Some(ActionKind::Restart),
             // No rolling update waits for approval, and no pause limits the number of instances.
             is_held: false,
             paused_at: None,

@@ -113,6 +113,10 @@ fn cause_in_message(status: &TaskStatus) -> EndCause {
     if status.state == TaskState::Error && refusals.iter().any(|text| message.starts_with(text)) {
         return EndCause::IdInUse;
     }
+    // A drain replaces the reason that says the same.
+    if status.state == TaskState::Killed && message.ends_with("killed before it was launched") {
+        return EndCause::NeverStarted;
+    }
     let after = |words: &str| message.split(words).nth(1).map(str::trim);
     let number = |text: &str| {
         let digits = text.split(|c: char| !c.is_ascii_digit()).next()?;

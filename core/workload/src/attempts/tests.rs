@@ -99,6 +99,16 @@ fn a_task_without_a_record_may_have_run_if_it_was_confirmed_or_its_framework_is_
 }
 
 #[test]
+fn a_drain_before_the_start_is_recognised_in_the_status_of_an_older_agent() {
+    let mut killed = status(TaskState::Killed, None, "killed before it was launched");
+    killed.reason = Some(Reason::AgentDraining);
+    assert_eq!(
+        end(&tracked(false), &killed),
+        (Ending::Drained, false, None)
+    );
+}
+
+#[test]
 fn a_kill_after_the_limit_is_a_timeout_even_during_a_drain() {
     let mut killed = status(TaskState::Killed, Some(EndCause::Other), "");
     killed.reason = Some(Reason::AgentDraining);
