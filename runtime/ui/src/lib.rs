@@ -26,9 +26,8 @@ use tepui_api::{Answer, Refusal, Request, serve};
 pub fn answer(cluster: &Cluster, request: &Request<'_>) -> Answer {
     if let Some(asset) = request.path.strip_prefix(assets::DIRECTORY) {
         Answer::Done(assets::answer(asset))
-    } else if request.path.starts_with(PREFIX) {
-        tepui_api::answer(cluster, request)
-    } else if request.accept_json {
+    } else if request.path.starts_with(PREFIX) || request.accept_json {
+        // Releases serve the web UI's forms under both prefixes.
         serve(cluster, request, &[ROUTES, routes::PAGES], Refusal::as_json)
     } else {
         serve(cluster, request, &[routes::PAGES, ROUTES], pages::refused)

@@ -7,7 +7,8 @@ use tepui_api::rights::Verb::{self, Administer, UpdateSecrets};
 use tepui_api::routes::Method::{self, Get, Post};
 use tepui_api::routes::{Handler, ROUTES, Route, Scope};
 
-pub(crate) static PAGES: &[Route] = &[
+/// The routes that have a page.
+pub static PAGES: &[Route] = &[
     page(Get, "", overview::show),
     page(Get, "overview", overview::show),
     page(Get, "search", others::search),

@@ -363,7 +363,7 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, sides: &Sides) -> 
     let actions: Vec<Action> = steps.into_iter().flat_map(|step| step.actions).collect();
     let before = sides.instances;
     let (after, wanted) = match change {
-        Change::Scale { instances, .. } => (Some(u64::from(*instances)), None),
+        Change::Scale { instances, .. } => (Some(u64::from(*instances)), sides.old.as_ref()),
         Change::Restart { .. } => (before, sides.old.as_ref()),
         _ => {
             let new = sides.new.as_ref();

@@ -31,6 +31,23 @@ impl Difference<'_> {
             || self.path.starts_with("files")
             || has(".parameters")
             || has(".environment")
+            || contains_secrets(self.old)
+            || contains_secrets(self.new)
+    }
+}
+
+/// Whether a setting that is added or removed as a whole has Docker's parameters or variables in it.
+fn contains_secrets(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(contains_secrets),
+        Value::Object(keys) => keys.iter().any(|(key, inner)| match key.as_str() {
+            "parameters" | "environment" => {
+                inner.as_array().is_some_and(|items| !items.is_empty())
+                    || inner.as_object().is_some_and(|keys| !keys.is_empty())
+            }
+            _ => contains_secrets(inner),
+        }),
+        _ => false,
     }
 }
 

@@ -76,6 +76,20 @@ fn an_omitted_setting_returns_to_its_default_and_secrets_stay_hidden() {
 }
 
 #[test]
+fn the_parameters_of_an_added_or_removed_container_stay_hidden() {
+    let parameters = json!([{ "key": "env", "value": "PW=hidden" }]);
+    let docker = json!({ "image": "web", "parameters": parameters });
+    let with = json!({ "container": { "type": "DOCKER", "docker": docker } });
+    for (old, new) in [(&with, &json!({})), (&json!({}), &with)] {
+        let listed = changes(Defaults::NEWEST, old, new).join("\n");
+        assert!(
+            listed.contains("container") && !listed.contains("hidden"),
+            "{listed}"
+        );
+    }
+}
+
+#[test]
 fn only_a_cluster_with_the_newer_defaults_lists_the_newer_keys() {
     let container = json!({ "type": "DOCKER", "docker": { "image": "web" } });
     let old = json!({ "container": container });

@@ -147,6 +147,10 @@ impl Reply {
                 Refusal::UnknownRoute(text, String::new())
             }
             404 => Refusal::NotFound(text, String::new()),
+            // A follower has not reached its leader.
+            502 | 503 if ErrorCode::of_message(502, &text) == ErrorCode::SchedulerUnreachable => {
+                Refusal::SchedulerUnreachable(text)
+            }
             _ => Refusal::Failed(text),
         })
     }

@@ -7,6 +7,7 @@ use axum::http::request::Parts;
 use tepui_api::routes::{Access, LOCAL_ROUTES, PREFIX, ROUTES, methods};
 use tepui_core::access::Action;
 use tepui_process::access::Need;
+use tepui_ui::routes::PAGES;
 use tepui_ui::{assets, login};
 
 /// Returns the permission that a caller needs for the request's route. `None` means that only
@@ -27,9 +28,7 @@ pub fn need(head: &Parts) -> Option<Need> {
 /// them, so they are added to the gate's list of routes from here.
 pub fn pages() -> impl Iterator<Item = String> {
     let pages = tepui_ui::routes::all().map(|route| format!("/ui/{}", route.path));
-    let api = ROUTES
-        .iter()
-        .map(|route| format!("{PREFIX}/{}", route.path));
+    let api = tepui_ui::routes::all().map(|route| format!("{PREFIX}/{}", route.path));
     pages.chain(api).map(|path| path.replace('*', "{name}"))
 }
 
@@ -50,7 +49,7 @@ fn web_ui_need(path: &str) -> Option<Need> {
         _ if path.starts_with(assets::DIRECTORY) => Need::Anybody,
         // Each page checks its own permission, so that its refusal can offer a logout button.
         "/" | "/master/" => Need::Named,
-        _ if path.starts_with("/ui/") || !methods(&[ROUTES], path).is_empty() => Need::Named,
+        _ if path.starts_with("/ui/") || !methods(&[ROUTES, PAGES], path).is_empty() => Need::Named,
         _ => return None,
     })
 }
