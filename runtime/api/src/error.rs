@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The kind of an error. A code keeps its name and its meaning in later releases. Each one is
 /// listed in `runtime/docs/reference/api.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorCode {
     /// A parameter, the body or a definition is invalid, or the change is impossible now.
@@ -33,6 +34,8 @@ pub enum ErrorCode {
     UnknownRoute,
     /// No such scheduler has subscribed. After an election, this can last a few seconds.
     NoScheduler,
+    /// The sandbox has no such file.
+    FileNotFound,
     /// The path does not support the method.
     MethodNotAllowed,
     /// The body did not arrive in time.
@@ -53,8 +56,6 @@ pub enum ErrorCode {
     UpstreamFailed,
     /// The scheduler does not answer. A change may still have been applied.
     SchedulerUnreachable,
-    /// The sandbox has no such file.
-    FileNotFound,
     /// No master leads.
     NoLeader,
     /// The leader is changing, unreachable or busy. Try again.
@@ -87,7 +88,10 @@ impl ErrorCode {
             | ErrorCode::Unauthenticated
             | ErrorCode::SchedulerPasswordRequired => 401,
             ErrorCode::PermissionDenied => 403,
-            ErrorCode::NotFound | ErrorCode::UnknownRoute | ErrorCode::NoScheduler => 404,
+            ErrorCode::NotFound
+            | ErrorCode::UnknownRoute
+            | ErrorCode::NoScheduler
+            | ErrorCode::FileNotFound => 404,
             ErrorCode::MethodNotAllowed => 405,
             ErrorCode::RequestTimeout => 408,
             ErrorCode::Rejected | ErrorCode::PreviewOutdated => 409,
@@ -96,9 +100,7 @@ impl ErrorCode {
             ErrorCode::WrongMaster => 421,
             ErrorCode::TooManyRequests => 429,
             ErrorCode::Unknown => 500,
-            ErrorCode::UpstreamFailed
-            | ErrorCode::SchedulerUnreachable
-            | ErrorCode::FileNotFound => 502,
+            ErrorCode::UpstreamFailed | ErrorCode::SchedulerUnreachable => 502,
             ErrorCode::NoLeader | ErrorCode::Unavailable => 503,
         }
     }
@@ -149,8 +151,11 @@ pub fn unknown_name(text: &str) -> Option<&str> {
 
 /// The body of an error response.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Error"))]
 pub struct ErrorBody {
-    /// Absent if the master runs a release before 0.4.0.
+    /// Masters before 0.4.0 send no code.
+    #[cfg_attr(test, schemars(with = "ErrorCode"))]
     pub code: Option<ErrorCode>,
     /// What has failed. The wording can change.
     pub error: String,

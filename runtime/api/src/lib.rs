@@ -21,6 +21,7 @@
 //! | [`reserve`] | capacity for losing a host or rack, and for rolling updates |
 //! | [`log`], [`terminal`] | the output of an app's tasks; a shell in a task |
 //! | [`link`] | the paths of the web UI's pages, which some responses contain |
+//! | `openapi` | generates `openapi.json`, only in tests |
 //! | `sample` | sample clusters for tests and previews, with the feature `sample` |
 
 #![allow(
@@ -36,6 +37,8 @@ pub mod faults;
 pub mod link;
 pub mod log;
 pub mod model;
+#[cfg(test)]
+mod openapi;
 mod percent;
 pub mod query;
 pub mod reserve;

@@ -47,6 +47,8 @@ struct Budget {
 
 /// Where a line comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "LogStream"))]
 #[serde(rename_all = "snake_case")]
 pub enum Stream {
     Stdout,
@@ -93,6 +95,8 @@ pub struct Output {
 
 /// A line of an app's log.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "LogLine"))]
 pub struct Line {
     /// When the task wrote the line. `None` if its agent has not recorded that.
     pub at: Option<Moment>,
@@ -108,6 +112,7 @@ pub struct Line {
 
 /// One response of an app's log.
 #[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Log {
     /// The lines, oldest first.
     pub lines: Vec<Line>,

@@ -5,6 +5,8 @@ use std::num::NonZeroU16;
 
 /// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "TerminalSize"))]
 #[serde(deny_unknown_fields)]
 pub struct Size {
     pub rows: NonZeroU16,

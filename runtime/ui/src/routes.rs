@@ -159,9 +159,5 @@ const fn form(
         verb,
         scope,
         handler,
-        description: "",
-        query: &[],
-        request: None,
-        response: "",
     }
 }

@@ -15,6 +15,8 @@ pub type Values = Vec<Option<f32>>;
 
 /// The period that a response covers. It ends now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", schemars(rename = "UsageRange"))]
 #[serde(rename_all = "snake_case")]
 pub enum Range {
     /// 240 steps of 15 seconds.
@@ -62,11 +64,12 @@ impl Range {
 
 /// What an app uses and has used.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct AppUsage {
     /// The app's id.
     pub app: String,
-    /// The period of all [`Values`].
+    /// The period of all series.
     pub range: Range,
     /// The time at which the first step begins.
     pub start: u64,
@@ -94,6 +97,7 @@ pub struct AppUsage {
 
 /// The resources that one instance requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Requested {
     /// The app's `cpus`.
     pub cpus: f32,
@@ -106,6 +110,8 @@ pub struct Requested {
 
 /// The latest values of the [`AppSeries`] with the same names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", schemars(rename = "CurrentUsage"))]
 #[expect(missing_docs, reason = "the fields are those of `AppSeries`")]
 pub struct Current {
     pub instances: Option<f32>,
@@ -118,6 +124,7 @@ pub struct Current {
 
 /// The history of an app. CPU and memory are per instance, so that they compare with its requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct AppSeries {
     /// The number of instances that were measured.
@@ -149,6 +156,7 @@ pub struct AppSeries {
 
 /// The history of one task.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct InstanceUsage {
     /// The task's id.
@@ -169,6 +177,7 @@ pub struct InstanceUsage {
 
 /// One persistent volume of one instance.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct VolumeUsage {
     /// The id of the instance's volumes, as `tepui volumes` lists it.
@@ -187,6 +196,8 @@ pub struct VolumeUsage {
 
 /// A new version of the app.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", schemars(rename = "VersionMark"))]
 pub struct Mark {
     /// When the version was created.
     pub at: u64,
@@ -199,6 +210,7 @@ pub struct Mark {
 
 /// A resource that a [`Verdict`] is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Resource {
     /// The app's `cpus`.
@@ -209,6 +221,8 @@ pub enum Resource {
 
 /// How a request compares with the usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", schemars(rename = "UsageFit"))]
 #[serde(rename_all = "snake_case")]
 pub enum Fit {
     /// There are too few measurements to tell.
@@ -223,6 +237,7 @@ pub enum Fit {
 
 /// Whether an app requests the right amount of one resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Verdict {
     /// The resource.
     pub resource: Resource,

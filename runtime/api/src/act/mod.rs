@@ -21,12 +21,11 @@ use serde::{Deserialize, Serialize};
 
 /// A change that an operator requests. In JSON, `{"do":"drain","agents":["d3f1-S7"]}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Act {
     /// Kill tasks. Their schedulers are notified, and may start replacements.
-    Kill {
-        tasks: Vec<TaskName>,
-    },
+    Kill { tasks: Vec<TaskName> },
     /// Stop all tasks on agents and disable scheduling there.
     Drain {
         agents: Vec<String>,
@@ -39,33 +38,19 @@ pub enum Act {
         mark_gone: bool,
     },
     /// Disable scheduling on agents.
-    Deactivate {
-        agents: Vec<String>,
-    },
+    Deactivate { agents: Vec<String> },
     /// Enable scheduling on drained or deactivated agents.
-    Reactivate {
-        agents: Vec<String>,
-    },
+    Reactivate { agents: Vec<String> },
     /// Declare that agents will never return.
-    MarkGone {
-        agents: Vec<String>,
-    },
+    MarkGone { agents: Vec<String> },
     /// Remove a framework and kill all its tasks.
-    Teardown {
-        framework: String,
-    },
+    Teardown { framework: String },
     /// Rescind outstanding offers.
-    Rescind {
-        offers: Vec<String>,
-    },
+    Rescind { offers: Vec<String> },
     /// Clear the filters that a framework set when it declined offers.
-    ForgetFilters {
-        framework: String,
-    },
+    ForgetFilters { framework: String },
     /// Delete the stored state of a scheduler that is stopped, and free its name.
-    ForgetScheduler {
-        name: String,
-    },
+    ForgetScheduler { name: String },
     /// Replace a role's quota. If neither a guarantee nor a limit is given, the quota is removed.
     Quota {
         role: String,
@@ -74,30 +59,20 @@ pub enum Act {
         #[serde(default)]
         limit: Limit,
     },
-    Weight {
-        role: String,
-        weight: f64,
-    },
+    /// Set a role's weight.
+    Weight { role: String, weight: f64 },
     /// Allow or forbid stopping a role's tasks for the work of other roles.
-    Preemptible {
-        role: String,
-        preemptible: bool,
-    },
+    Preemptible { role: String, preemptible: bool },
     /// Replace the whole maintenance schedule.
-    Schedule {
-        windows: Vec<Planned>,
-    },
+    Schedule { windows: Vec<Planned> },
     /// Take scheduled machines down now.
-    Down {
-        machines: Vec<MachineName>,
-    },
+    Down { machines: Vec<MachineName> },
     /// Bring machines back up after maintenance.
-    Up {
-        machines: Vec<MachineName>,
-    },
+    Up { machines: Vec<MachineName> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TaskName {
     pub framework: String,
     pub task: String,
@@ -105,6 +80,7 @@ pub struct TaskName {
 
 /// A machine as Mesos names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MachineName {
     pub hostname: String,
     #[serde(default)]
@@ -113,6 +89,8 @@ pub struct MachineName {
 
 /// A maintenance window: a period in which machines will be down.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "PlannedWindow"))]
 pub struct Planned {
     pub from: Moment,
     #[serde(default, skip_serializing_if = "Option::is_none")]

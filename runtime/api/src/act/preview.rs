@@ -19,6 +19,7 @@ const NAMED: usize = 10;
 /// A preview of what an operator's change will do, which is shown before the operator confirms the
 /// change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Preview {
     /// A question, as in `Drain agent-0007?`
     pub title: String,

@@ -120,6 +120,10 @@ impl Place {
 #[derive(Clone, Debug)]
 pub enum FileError {
     NotFound,
+    /// The agent has refused the path, for example a directory instead of a file.
+    Invalid(String),
+    /// The agent has found that the caller may not read the file.
+    Forbidden(String),
     Failed(String),
 }
 
@@ -133,7 +137,9 @@ impl fmt::Display for FileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             FileError::NotFound => f.write_str("There is no such file."),
-            FileError::Failed(why) => f.write_str(why),
+            FileError::Invalid(why) | FileError::Forbidden(why) | FileError::Failed(why) => {
+                f.write_str(why)
+            }
         }
     }
 }
@@ -153,6 +159,8 @@ pub enum Part {
 
 /// An entry of a directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "DirectoryEntry"))]
 pub struct Entry {
     pub name: String,
     #[serde(rename = "is_folder")]
@@ -163,6 +171,8 @@ pub struct Entry {
 
 /// A part of a file as text. Bytes that are not UTF-8 are replaced.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "FilePart"))]
 pub struct Text {
     /// The offset of the returned data. It is later than the requested offset if that output was
     /// already deleted.

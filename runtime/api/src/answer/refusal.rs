@@ -87,7 +87,7 @@ impl Refusal {
             Refusal::UnknownRoute(..) => ErrorCode::UnknownRoute,
             Refusal::WrongMethod(_) => ErrorCode::MethodNotAllowed,
             Refusal::Filter(_) => ErrorCode::InvalidFilter,
-            Refusal::Invalid(_) => ErrorCode::InvalidRequest,
+            Refusal::Invalid(_) | Refusal::File(FileError::Invalid(_)) => ErrorCode::InvalidRequest,
             Refusal::Unsupported(_) => ErrorCode::Unsupported,
             Refusal::DeploymentInProgress(_) => ErrorCode::DeploymentInProgress,
             Refusal::Unconfirmed(mismatch, _) => mismatch.code(),
@@ -98,7 +98,9 @@ impl Refusal {
             Refusal::NoLeader => ErrorCode::NoLeader,
             Refusal::Rejected(_) => ErrorCode::Rejected,
             Refusal::Unauthenticated => ErrorCode::SchedulerPasswordRequired,
-            Refusal::Denied(..) | Refusal::Forbidden(_) => ErrorCode::PermissionDenied,
+            Refusal::Denied(..)
+            | Refusal::Forbidden(_)
+            | Refusal::File(FileError::Forbidden(_)) => ErrorCode::PermissionDenied,
         }
     }
 

@@ -38,34 +38,30 @@ const REPLACES: &str = "It already exists. Its whole definition is replaced, and
 
 /// A change of apps or jobs. In JSON, `{"do":"scale","app":"/web","instances":3}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Change {
     /// Create an app, or replace its whole definition.
     PutApp {
+        #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
         definition: Value,
     },
     /// Create a pod, or replace its whole definition.
     PutPod {
+        #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
         definition: Value,
     },
     /// Create a group of apps, or replace it.
     PutGroup {
+        #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
         definition: Value,
     },
     /// Set an app's number of instances. Scaling to zero suspends the app.
-    Scale {
-        app: String,
-        instances: u32,
-    },
+    Scale { app: String, instances: u32 },
     /// Replace all instances, following the app's `upgradeStrategy`.
-    Restart {
-        app: String,
-    },
+    Restart { app: String },
     /// Deploy an earlier version.
-    Revert {
-        app: String,
-        version: String,
-    },
+    Revert { app: String, version: String },
     /// Stop all instances and remove the app.
     Destroy {
         app: String,
@@ -73,7 +69,7 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         wipe: bool,
     },
-    /// Promote the canaries and continue the deployment. As for `Pause` and `Resume`, `app` can
+    /// Promote the canaries and continue the deployment. As for `pause` and `resume`, `app` can
     /// also be a group or a deployment id.
     Promote {
         app: String,
@@ -81,70 +77,51 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         early: bool,
     },
-    Pause {
-        app: String,
-    },
-    Resume {
-        app: String,
-    },
-    /// Recover detached volumes and attach them to their app. As with `DeleteVolumes`, the volume
-    /// ids are separated by commas.
-    TakeBack {
-        app: String,
-        volumes: String,
-    },
-    DeleteVolumes {
-        app: String,
-        volumes: String,
-    },
+    /// Pause a deployment.
+    Pause { app: String },
+    /// Continue a paused deployment.
+    Resume { app: String },
+    /// Recover detached volumes and attach them to their app. The volume ids are
+    /// separated by commas.
+    TakeBack { app: String, volumes: String },
+    /// Delete detached volumes. Their ids are separated by commas.
+    DeleteVolumes { app: String, volumes: String },
     /// Reset the launch backoff after failures.
-    ResetDelay {
-        app: String,
-    },
+    ResetDelay { app: String },
     /// Stop a deployment and redeploy the previous definitions.
-    Rollback {
-        deployment: String,
-    },
+    Rollback { deployment: String },
     /// Stop a deployment and keep its definitions.
-    Cancel {
-        deployment: String,
-    },
+    Cancel { deployment: String },
     /// Create a job, or replace its whole definition.
     PutJob {
+        #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
         definition: Value,
     },
-    RunJob {
-        job: String,
-    },
-    Disable {
-        job: String,
-    },
-    Enable {
-        job: String,
-    },
+    /// Start a run of a job now.
+    RunJob { job: String },
+    /// Disable a job, so that no further runs start.
+    Disable { job: String },
+    /// Enable a disabled job.
+    Enable { job: String },
     /// Kill the active runs, without retries.
-    Abort {
-        job: String,
-    },
-    DeleteJob {
-        job: String,
-    },
+    Abort { job: String },
+    /// Remove a job.
+    DeleteJob { job: String },
     /// Add work to the queue.
     Submit {
+        #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
         definition: Value,
     },
     /// Kill the running members of a submission, and start no others.
-    CancelSubmission {
-        submission: String,
-    },
+    CancelSubmission { submission: String },
     /// Queue the failed and the cancelled members of a submission again.
-    RetrySubmission {
-        submission: String,
-    },
+    RetrySubmission { submission: String },
 }
 
 /// What a change will do.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "ChangePreview"))]
 pub struct Planned {
     #[serde(flatten)]
     pub preview: Preview,
@@ -163,6 +140,8 @@ pub struct Planned {
 
 /// A change that the scheduler has accepted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "ChangeDone"))]
 pub struct Done {
     /// A sentence that describes what was done.
     pub done: String,
@@ -173,6 +152,7 @@ pub struct Done {
     /// Some of the apps that the deployment starts, scales or restarts.
     pub apps: Vec<String>,
     /// The id of the run that the change started, or null.
+    #[cfg_attr(test, schemars(with = "Option<u64>"))]
     pub run: Value,
     /// The id of the submission, if the change has submitted work.
     #[serde(default, skip_serializing_if = "Option::is_none")]

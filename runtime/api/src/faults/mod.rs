@@ -104,6 +104,7 @@ pub fn merge(faults: &mut Vec<Fault>) {
 
 /// How urgent a fault is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Workloads are affected, or will be after one more failure.
@@ -124,6 +125,7 @@ pub struct Condition {
 
 /// A problem: a condition that currently holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Fault {
     /// The id of the condition that this problem reports.
     pub id: String,

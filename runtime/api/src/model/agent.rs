@@ -10,6 +10,7 @@ pub type Measured = BTreeMap<(Arc<str>, Arc<str>), Amounts>;
 
 /// An agent's state as shown to operators. If several apply, the last one listed wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum AgentState {
     /// Registered and connected.
@@ -31,6 +32,7 @@ pub enum AgentState {
     Disconnected,
     /// In the registry, but has not reregistered since the last election.
     Missing,
+    /// It has not answered within the timeout, so its tasks count as unreachable.
     Unreachable,
     /// Marked gone by an operator. It can never return.
     Gone,
@@ -171,6 +173,7 @@ pub fn host_alone(shown: &str) -> &str {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Executor {
     pub id: Arc<str>,
     pub framework_id: Arc<str>,
@@ -180,6 +183,8 @@ pub struct Executor {
 
 /// A persistent volume.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "AgentVolume"))]
 pub struct Volume {
     pub id: Arc<str>,
     pub role: Arc<str>,

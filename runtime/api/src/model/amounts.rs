@@ -14,11 +14,13 @@ pub struct Amounts {
     pub disk: i64,
 }
 
-/// The JSON form of [`Amounts`], which uses ordinary units (such as CPUs and MiB) instead of
-/// thousandths.
+// The JSON form of `Amounts`, which uses ordinary units instead of thousandths.
+/// Amounts of resources. Memory and disk are in MiB.
 #[derive(Serialize, Deserialize, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Amounts"))]
 #[serde(default)]
-struct Units {
+pub(crate) struct Units {
     cpus: f64,
     #[serde(skip_serializing_if = "is_zero")]
     gpus: f64,

@@ -3,6 +3,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum FrameworkState {
     /// Its scheduler is subscribed.
@@ -72,6 +73,7 @@ pub struct Framework {
 
 /// The offers made to a framework, and their outcomes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OfferHistory {
     pub last_offered_at: Option<Moment>,
     /// Offers that were used, at least in part.
@@ -86,6 +88,7 @@ pub struct OfferHistory {
 
 /// A past offer and its outcome.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PastOffer {
     pub at: Moment,
     pub agent_id: Arc<str>,

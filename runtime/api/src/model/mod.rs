@@ -20,6 +20,8 @@ mod tasks;
 pub use agent::{
     Agent, AgentState, AgentWait, Duplicate, Executor, Measured, Volume, WaitReason, host_alone,
 };
+#[cfg(test)]
+pub(crate) use amounts::Units;
 pub use amounts::{Amounts, milli};
 pub use claim::{Claim, Victim};
 pub use cluster::{About, Cluster, Totals};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 /// A role. Amounts include those of child roles.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Role {
     pub name: Arc<str>,
     pub weight: f64,
@@ -30,6 +31,7 @@ pub struct Role {
 /// A role's quota limit: the maximum amount of each resource that the role may use. Memory and disk
 /// are in MiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Limit {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpus: Option<f64>,
@@ -54,6 +56,7 @@ pub struct Offer {
 
 /// One of the cluster's masters.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Master {
     pub id: Arc<str>,
     pub hostname: Arc<str>,
@@ -76,6 +79,7 @@ pub struct Master {
 
 /// A maintenance window: a period in which machines are down.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Window {
     pub from: Moment,
     /// The end of the maintenance window. `None` if the machines stay down until an operator brings
@@ -86,6 +90,7 @@ pub struct Window {
 
 /// A machine in the maintenance schedule.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Machine {
     pub hostname: Arc<str>,
     pub ip: Arc<str>,
@@ -100,6 +105,7 @@ pub struct Machine {
 
 /// An event in the timeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Event {
     /// The position in the order of all events, as in `1.2:48211`.
     pub id: Arc<str>,
@@ -140,6 +146,7 @@ impl Event {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
     Master,
@@ -172,6 +179,7 @@ impl EventKind {
 
 /// The build of Tepui that a master or an agent runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Release {
     /// The version number, such as `0.2.0`.
     pub version: Arc<str>,

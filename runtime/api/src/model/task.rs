@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 /// A task's state, with Mesos' names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum TaskState {
     #[serde(rename = "TASK_STAGING")]
     Staging,
@@ -201,6 +202,7 @@ pub struct Task {
 
 /// A port on the agent's host that belongs to a task.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Port {
     pub number: u16,
     /// The port's name in the task's discovery information. Often empty.
@@ -210,6 +212,8 @@ pub struct Port {
 
 /// One status update of a task.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "TaskStatus"))]
 pub struct Status {
     pub state: TaskState,
     pub at: Moment,

@@ -42,6 +42,8 @@ enum Comparison {
 
 /// Why a filter is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "FilterProblem"))]
 pub struct Problem {
     /// The full text of the filter that contains the invalid term.
     pub filter: String,

@@ -24,6 +24,7 @@ pub struct ActRequest {
 
 /// The preview for a dry run, and otherwise the result.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum Acted {
     Preview(Box<Preview>),
@@ -32,6 +33,7 @@ pub enum Acted {
 
 /// A change that the leader has applied.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ActDone {
     /// A sentence that describes what was done.
     pub done: String,

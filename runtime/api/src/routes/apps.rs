@@ -17,6 +17,7 @@ use tepui_usage_history::{AppUsage, Range};
 
 /// A list of apps or, with `definitions=true`, of their definitions.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum AppList {
     Apps(AppsWithAlerts),
@@ -25,6 +26,7 @@ pub enum AppList {
 
 /// An app or, with `notices=true`, only its notices.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum OneApp {
     Detail(Box<AppDetail>),

@@ -19,6 +19,7 @@ pub struct ChangeRequest {
 
 /// The fields that every change can have.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ChangeOptions {
     /// The name or id of the scheduler's framework. Empty for the default scheduler.
@@ -34,6 +35,7 @@ pub struct ChangeOptions {
     pub typed: Option<String>,
     /// For a dry run: the definitions that are deployed before this change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::Definition>"))]
     pub earlier: Vec<Value>,
 }
 
@@ -49,6 +51,7 @@ const OPTIONS: [&str; 6] = [
 
 /// The preview for a dry run, and otherwise the result.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum Changed {
     Planned(Box<Planned>),

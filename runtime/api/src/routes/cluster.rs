@@ -18,6 +18,7 @@ pub type Meanings = BTreeMap<&'static str, &'static str>;
 
 /// The cluster's resources, or, for a request with a `shape`, how many such tasks fit.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum Capacity {
     Resources(Box<Resources>),

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 /// The editor's state, and the preview of its definition.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Edited {
     #[serde(flatten)]
     pub editor: Editor,

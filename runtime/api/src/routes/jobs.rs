@@ -11,6 +11,7 @@ use serde::Serialize;
 
 /// A list of jobs or, with `definitions=true`, of their definitions.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum JobList {
     Jobs(Rows<Job>),

@@ -35,14 +35,6 @@ pub struct Route {
     pub verb: Verb,
     pub scope: Scope,
     pub handler: Handler,
-    /// What the route does. The lines each begin with a space.
-    pub description: &'static str,
-    /// The names of the query parameters.
-    pub query: &'static [&'static str],
-    /// The name of the type of the JSON body, if the route takes one.
-    pub request: Option<&'static str>,
-    /// The name of the type of a successful response.
-    pub response: &'static str,
 }
 
 impl Route {
@@ -146,7 +138,7 @@ impl Scope {
 }
 
 /// The JSON body of a request. The server has limited its size.
-pub(super) trait Body: Sized {
+pub(crate) trait Body: Sized {
     fn read(text: &str) -> Result<Self, Refusal>;
 }
 

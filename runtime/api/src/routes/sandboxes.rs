@@ -8,6 +8,7 @@ pub const ID_BYTES_MAX: usize = 255;
 
 /// The result of a search.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Recalled {
     /// The number of tasks that the search has added.
     pub added: usize,

@@ -10,6 +10,10 @@ use crate::view::{self, List, TaskDetail, TaskRow};
 /// The number of bytes of a file in one response, unless the client requests fewer.
 pub const PART_BYTES: u64 = 64 * 1024;
 
+/// Linux's limits for a path, and for each name in it.
+const PATH_BYTES_MAX: usize = 4095;
+const NAME_BYTES_MAX: usize = 255;
+
 pub fn list(context: &Context<'_>) -> Result<List<TaskRow>, Stop> {
     let asked = context.asked().or_sorted_by("-changed");
     let found = view::tasks(context.cluster, asked, context.request.now);
@@ -47,6 +51,12 @@ pub fn place(context: &Context<'_>) -> Result<(TaskDetail, Place), Stop> {
     // must stay out of reach even if that check fails.
     if path.split('/').any(|part| part == "..") || path.contains('\0') {
         return Err(Refusal::Invalid("A path may not leave the sandbox.".to_string()).into());
+    }
+    if path.len() > PATH_BYTES_MAX || path.split('/').any(|part| part.len() > NAME_BYTES_MAX) {
+        let text = format!(
+            "A path can have at most {PATH_BYTES_MAX} bytes, and each name in it {NAME_BYTES_MAX}."
+        );
+        return Err(Refusal::Invalid(text).into());
     }
     if !task.agent_answers {
         let text = format!("{} cannot be reached.", task.row.hostname);

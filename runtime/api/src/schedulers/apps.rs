@@ -34,6 +34,7 @@ const SILENT_AGENTS_MAX: usize = 400;
 
 /// An app as it appears in a scheduler's list of apps.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct App {
     pub id: String,
@@ -56,6 +57,7 @@ pub struct App {
 report! {
     /// How closely an app's running instances match its definition.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Progress {
         /// `running`, `deploying`, `waiting`, `delayed`, `degraded` or `suspended`.
@@ -203,6 +205,7 @@ impl App {
 report! {
     /// A warning that an app is valid but probably does not do what its author intended.
     #[derive(Clone, Debug, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     pub struct Hint {
         pub app: String => "app",
         pub text: String => "text",
@@ -211,6 +214,7 @@ report! {
 
 /// A task of an app.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Instance {
     pub id: String,
@@ -228,6 +232,7 @@ pub struct Instance {
 
 /// The state of one health check of an instance.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Check {
     pub alive: bool,
@@ -238,6 +243,7 @@ pub struct Check {
 report! {
     /// An instance's readiness, health and endpoints.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Service {
         pub outdated: bool => "outdated",
@@ -261,6 +267,7 @@ report! {
 report! {
     /// The number and the names that an instance keeps through restarts.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct InstanceIdentity {
         pub number: u32 => "number",
@@ -307,6 +314,7 @@ impl Instance {
 
 /// The most recent failure of one of the app's tasks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Failure {
     #[serde(alias = "taskId")]
@@ -320,6 +328,7 @@ pub struct Failure {
 
 /// Everything about one app.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AppDetail {
     pub scheduler: Scheduler,
     pub app: App,
@@ -339,6 +348,7 @@ pub struct AppDetail {
     /// The newest version that differs from the current one, and is not in `never_served`.
     #[serde(default)]
     pub rollback_to: Option<String>,
+    #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
     pub definition: Value,
     /// The app's volumes. Only filled in with `changes=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

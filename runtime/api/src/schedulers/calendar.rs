@@ -16,6 +16,7 @@ pub const SLOTS: u64 = 336;
 report! {
     /// The jobs that have runs in a given period.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Calendar {
         pub scheduler: Scheduler,
@@ -29,6 +30,7 @@ report! {
 
 report! {
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct CalendarRow {
         pub name: String => "name",

@@ -200,6 +200,7 @@ pub(crate) fn unreadable() -> Refusal {
 
 /// The scheduler that handled a request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Scheduler {
     pub framework_id: String,
     pub name: String,

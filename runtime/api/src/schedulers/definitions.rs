@@ -20,10 +20,13 @@ const IN_LABELS: [(&str, &str); 8] = [
 
 /// An item of a list of apps or jobs that was requested with `definitions=true`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListedDefinition {
+    #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
     pub definition: Value,
     /// The scheduler's key `tepui`. Only apps have it.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "crate::openapi::SchedulerReport"))]
     pub progress: Option<Value>,
 }
 

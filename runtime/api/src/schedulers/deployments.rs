@@ -22,6 +22,7 @@ const ACTIONS: [(&str, &str); 4] = [
 
 /// A deployment in progress.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Deployment {
     pub id: String,
@@ -40,6 +41,7 @@ pub struct Deployment {
     #[serde(alias = "tepui")]
     pub current: Step,
     #[serde(skip_serializing)]
+    #[cfg_attr(test, schemars(skip))]
     steps: Vec<Actions>,
 }
 
@@ -65,6 +67,7 @@ fn as_for_apps<'de, D: serde::Deserializer<'de>>(from: D) -> Result<String, D::E
 report! {
     /// The apps of a deployment's current step.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Step {
         #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -76,11 +79,13 @@ report! {
 report! {
     /// The progress of one app in a step.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct StepApp {
         pub id: String => "id",
         pub instances: u32 => "instances",
         #[serde(flatten, serialize_with = "StepProgress::of")]
+        #[cfg_attr(test, schemars(with = "StepProgress<'static>"))]
         pub progress: Progress = inline,
         #[serde(skip)]
         pub notices: Notices = inline,
@@ -89,6 +94,7 @@ report! {
 
 /// The part of an app's [`Progress`] that `/tepui/v1` shows for a step.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct StepProgress<'a> {
     every_agent: bool,
     serving: u32,

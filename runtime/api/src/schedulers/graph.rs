@@ -13,6 +13,7 @@ const LINES_MAX: usize = 500_000;
 
 /// The jobs that have a parent or a child.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Graph {
     pub scheduler: Scheduler,
     pub nodes: Vec<Node>,
@@ -23,12 +24,13 @@ pub struct Graph {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "GraphNode"))]
 pub struct Node {
     pub name: String,
-    /// The job's status as a short label; see [`Job::word`].
+    /// The job's status as a short label.
     pub status: String,
-    /// The text shown before the names of the job's parents, such as "after a failure of". See
-    /// [`Job::after`].
+    /// The text shown before the names of the job's parents, such as "after a failure of".
     pub after: String,
     pub column: usize,
     pub row: usize,

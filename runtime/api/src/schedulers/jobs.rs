@@ -19,6 +19,7 @@ const ATTEMPTS_MAX: usize = 5;
 report! {
     /// A job in a list.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Job {
         pub name: String => "name",
@@ -33,8 +34,7 @@ report! {
         pub parents: Vec<String> => "parents",
         /// Which results of its parent jobs start this job: `success`, `failure` or `any`.
         pub on: String => "on",
-        /// The time of the next run, with the UTC offset of the job's time zone. [`instant`]
-        /// parses it.
+        /// The time of the next run, with the UTC offset of the job's time zone.
         pub next_run: Option<String> => "nextRun",
         pub last_run: Option<Run> => "lastRun",
         pub waiting: Vec<Waiting> => "waiting",
@@ -50,6 +50,7 @@ report! {
 report! {
     /// What a job or one of its runs waits for.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Waiting {
         pub reason: String => "reason",
@@ -59,6 +60,7 @@ report! {
 
 report! {
     #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Totals {
         pub succeeded: u64 => "succeeded",
@@ -163,8 +165,10 @@ fn in_words(schedule: &str) -> String {
 report! {
     /// An active or finished run.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Run {
+        #[cfg_attr(test, schemars(with = "Option<u64>"))]
         pub id: Value => "id",
         pub due: Moment => "due",
         /// What started the run: `schedule`, `catchUp`, `parents` or `manual`.
@@ -198,6 +202,7 @@ report! {
 report! {
     /// One task of a run.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Attempt {
         pub task_id: String => "taskId",
@@ -274,6 +279,7 @@ fn took(seconds: f64) -> String {
 report! {
     /// How long the runs that succeeded took, in seconds.
     #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Durations {
         pub count: u64 => "count",
@@ -303,6 +309,7 @@ impl Durations {
 report! {
     /// Everything about one job.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct JobDetail {
         pub scheduler: Scheduler,
@@ -315,6 +322,7 @@ report! {
         /// The runs that have ended, the newest first.
         pub history: Vec<Run> => "history",
         pub durations: Durations => "histogram",
+        #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
         pub definition: Value => "job",
     }
 }

@@ -76,6 +76,8 @@ const ROWS_MAX: usize = 1000;
 
 /// One page of a scheduler's list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "{T}Page"))]
 pub struct Rows<T> {
     pub scheduler: Scheduler,
     pub items: Vec<T>,

@@ -13,6 +13,7 @@ const UNCOVERED_MAX: usize = 16;
 report! {
     /// The notices about one app. A scheduler has only those since it became the leader.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Notices {
         /// The last stop of a task that needed SIGKILL.
@@ -28,6 +29,7 @@ report! {
 report! {
     /// A task that got SIGKILL, because it did not exit within its grace period.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct ForcedStop {
         pub task_id: String => "taskId",

@@ -13,6 +13,7 @@ report! {
     /// One container of a pod instance. Each container is a separate task, with its own output and
     /// files.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Container {
         pub name: String => "name",

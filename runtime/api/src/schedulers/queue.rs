@@ -65,6 +65,7 @@ impl fmt::Display for Address {
 report! {
     /// How many members of a submission are in each state.
     #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Counts {
         pub waiting: u32 => "waiting",
@@ -106,6 +107,7 @@ impl Counts {
 report! {
     /// A submission in a list.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Submission {
         pub id: u64 => "id",
@@ -165,6 +167,7 @@ impl Submission {
 report! {
     /// One member, with its latest attempt.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Member {
         pub index: u32 => "index",
@@ -225,6 +228,7 @@ impl Member {
 report! {
     /// Everything about one submission.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct SubmissionDetail {
         pub scheduler: Scheduler,
@@ -234,6 +238,7 @@ report! {
         pub members: Vec<Member> => "members",
         /// The indices of the `failed` and of the `cancelled` members, as in `3,7-9`.
         pub indices: BTreeMap<String, String> => "indices",
+        #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
         pub definition: Value => "definition",
     }
 }
@@ -297,6 +302,8 @@ fn exact_span(seconds: f64) -> String {
 report! {
     /// What one user has used. The user with the least usage goes first.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "QueueUser"))]
     #[serde(default)]
     pub struct User {
         pub name: String => "name",
@@ -317,6 +324,7 @@ impl User {
 
 /// One page of the queue: unfinished submissions, then finished ones, each with the newest first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Queue {
     #[serde(flatten)]
     pub rows: Rows<Submission>,

@@ -20,6 +20,7 @@ pub(crate) fn seconds(seconds: f64) -> String {
 report! {
     /// The progress of an app's rolling update.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Rollout {
         /// `canaries`, `awaitingPromotion`, `paused`, `rolling` or `returning`.
@@ -67,6 +68,7 @@ impl Rollout {
 report! {
     /// The last deployment of an app that did not succeed.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct FailedDeployment {
         pub deployment_id: String => "deploymentId",
@@ -138,6 +140,7 @@ impl FailedDeployment {
 report! {
     /// The state of an autoscaled app.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Autoscale {
         pub instances: u32 => "instances",

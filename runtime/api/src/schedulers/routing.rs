@@ -32,6 +32,7 @@ const ANCHOR: &str = "#traffic";
 report! {
     /// A problem with the cluster network, a route or a certificate.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     pub struct RoutingAlert {
         pub kind: RoutingAlertKind => "kind",
         /// The affected app. `None` for a problem of a host.
@@ -43,6 +44,7 @@ report! {
 
 /// What a [`RoutingAlert`] concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RoutingAlertKind {
     Network,

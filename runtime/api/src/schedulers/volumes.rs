@@ -54,6 +54,7 @@ impl From<storage::Listed> for Volumes {
 
 /// All persistent volumes of one app instance, as `/tepui/v1` shows them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Volume {
     pub id: String,
@@ -69,6 +70,7 @@ pub struct Volume {
 
 /// One directory of a [`Volume`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct VolumePath {
     pub container_path: String,
@@ -94,6 +96,7 @@ impl VolumePath {
 report! {
     /// An alert about an app's volume that needs an operator's attention.
     #[derive(Clone, Debug, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     pub struct VolumeAlert {
         pub app: String => "app",
         /// Whether the volume's data is missing. If false, the alert means that the volume is
@@ -107,6 +110,7 @@ report! {
 report! {
     /// A problem with an app's data that needs a decision or a repair by an operator.
     #[derive(Clone, Debug, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     pub struct DataWarning {
         pub app: String => "app",
         /// Whether the problem prevents an instance from running.
@@ -133,6 +137,7 @@ impl DataWarning {
 
 /// A list of apps, with the alerts that the scheduler includes when the list is filtered by status.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AppsWithAlerts {
     #[serde(flatten)]
     pub rows: Rows<App>,

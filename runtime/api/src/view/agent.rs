@@ -10,6 +10,7 @@ const SHOWN: usize = 20;
 
 /// An agent in a list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AgentRow {
     pub agent_id: Arc<str>,
     pub hostname: Arc<str>,
@@ -42,6 +43,7 @@ pub struct AgentRow {
 
 /// Everything about one agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AgentDetail {
     #[serde(flatten)]
     pub row: AgentRow,

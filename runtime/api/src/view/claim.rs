@@ -24,6 +24,7 @@ const NAME_BYTES_MAX: usize = 80;
 
 /// A claim, as the API shows it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClaimRow {
     /// The app, job or submission that waits.
     pub name: Arc<str>,
@@ -36,7 +37,7 @@ pub struct ClaimRow {
     pub count: u32,
     /// Whether all tasks must start together.
     pub together: bool,
-    /// The name of a [`ClaimState`], such as `holding`.
+    /// The state of the claim, such as `holding`.
     pub state: String,
     pub since: Moment,
     /// When the hold or the rest ends.
@@ -55,6 +56,7 @@ pub struct ClaimRow {
 
 /// A task that is being stopped for a claim.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VictimRow {
     pub framework_id: Arc<str>,
     pub task_id: Arc<str>,

@@ -11,6 +11,7 @@ const EVENTS: usize = 20;
 
 /// A framework in a list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FrameworkRow {
     pub framework_id: Arc<str>,
     pub name: Arc<str>,
@@ -34,6 +35,7 @@ pub struct FrameworkRow {
 
 /// Everything about one framework.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FrameworkDetail {
     #[serde(flatten)]
     pub row: FrameworkRow,

@@ -9,6 +9,8 @@ pub const CELLS_IN_PAGE: usize = 500;
 
 /// All agents that are not gone, in groups.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "AgentMap"))]
 pub struct Map {
     pub groups: Vec<Group>,
     /// What the agents are grouped by: `zone`, `region`, or an attribute's name.
@@ -19,6 +21,8 @@ pub struct Map {
 
 /// Agents with the same zone, region or attribute.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "AgentGroup"))]
 pub struct Group {
     pub name: String,
     /// One character per agent, sorted by host. For an active agent, a digit from `0` to `9` shows

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 /// The masters, and how many of them may fail.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Masters {
     pub items: Vec<MasterRow>,
     /// How many masters must acknowledge a change before it is durable.
@@ -68,6 +69,7 @@ impl Masters {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MasterRow {
     #[serde(flatten)]
     pub master: Master,

@@ -43,6 +43,8 @@ use std::sync::Arc;
 
 /// One page of a list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "{T}List"))]
 pub struct List<T> {
     pub items: Vec<T>,
     /// The total number of items that match the filter, across all pages.

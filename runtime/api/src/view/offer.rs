@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 /// An offer that has not been answered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OfferRow {
     pub offer_id: Arc<str>,
     pub framework_id: Arc<str>,

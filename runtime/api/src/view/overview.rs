@@ -10,6 +10,7 @@ const LATEST: usize = 12;
 
 /// The data of the overview page.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Overview {
     pub cluster: Arc<str>,
     pub version: Arc<str>,
@@ -33,6 +34,7 @@ pub struct Overview {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MastersSummary {
     /// The id of the master that leads.
     pub leader: Option<Arc<str>>,
@@ -45,6 +47,7 @@ pub struct MastersSummary {
 
 /// A breakdown of the cluster's resources by how they are used.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Resources {
     pub total: Amounts,
     pub used: Amounts,

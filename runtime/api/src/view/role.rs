@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 /// A role, with its place in the tree of roles.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RoleRow {
     #[serde(flatten)]
     pub role: Role,
@@ -16,6 +17,7 @@ pub struct RoleRow {
 
 /// Everything about one role.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RoleDetail {
     #[serde(flatten)]
     pub row: RoleRow,

@@ -12,6 +12,7 @@ const SHOWN: usize = 10;
 
 /// The results of a search, grouped by kind of object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Search {
     pub q: String,
     pub tasks: List<TaskRow>,
@@ -26,6 +27,7 @@ pub struct Search {
 
 /// An app or a job that matches the search.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Scheduled {
     /// The kind of this search result: `app` or `job`.
     pub kind: String,
@@ -36,6 +38,7 @@ pub struct Scheduled {
 
 /// A link to a web UI page, or to an action that an operator can take there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PageLink {
     pub title: String,
     pub path: String,

@@ -13,6 +13,7 @@ const UNKNOWN_NAMES: &[&str] = &["unknown", "TASK_UNKNOWN", "live"];
 
 /// A task in a list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TaskRow {
     pub task_id: Arc<str>,
     pub framework_id: Arc<str>,
@@ -54,6 +55,7 @@ pub struct TaskRow {
 
 /// Everything about one task.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TaskDetail {
     #[serde(flatten)]
     pub row: TaskRow,
@@ -73,12 +75,15 @@ pub struct TaskDetail {
     /// Other tasks of the same application: live ones first, and then the newest.
     pub runs: Vec<Run>,
     /// Mesos' `TaskInfo`.
+    #[cfg_attr(test, schemars(with = "Option<crate::openapi::TaskInfo>"))]
     pub info: Option<serde_json::Value>,
     pub at: Arc<str>,
 }
 
 /// Another task of the same application.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "RelatedTask"))]
 pub struct Run {
     pub task_id: Arc<str>,
     pub state: TaskState,

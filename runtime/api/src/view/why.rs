@@ -18,6 +18,7 @@ pub struct WhyQuestion {
 
 /// An explanation of why something is not being scheduled.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Why {
     /// The subject of the query, as a display name.
@@ -35,6 +36,7 @@ pub struct Why {
 
 /// One cause that blocks scheduling.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Cause {
     /// The cause's id, such as `C1`.
     pub id: String,
@@ -49,6 +51,7 @@ pub struct Cause {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Stops {
     All,
@@ -57,6 +60,7 @@ pub enum Stops {
 
 /// A suggested fix.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Remedy {
     pub text: String,
     /// Arguments for `tepui`; empty if no command helps.
@@ -84,6 +88,7 @@ pub struct Shape {
 
 /// How many tasks with the requested resources fit now.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Fit {
     pub shape: String,
@@ -97,6 +102,7 @@ pub struct Fit {
 
 /// A group of agents that cannot run another such task, all for the same reason.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WrongAgents {
     pub reason: String,
     pub agents: u64,

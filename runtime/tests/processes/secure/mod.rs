@@ -17,6 +17,7 @@ mod following;
 mod gate;
 mod hosts;
 mod marked_hosts;
+mod openapi;
 mod previous_release;
 mod queue;
 mod rotation;

@@ -19,6 +19,8 @@ const LINES_MAX: usize = 1000;
 /// The fields of a line of the audit log. Agents and schedulers are not trusted, so all are
 /// plain strings.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "AuditLine"))]
 #[serde(default)]
 pub struct Line {
     /// The address of the server whose log has the line.
@@ -56,6 +58,7 @@ impl Line {
 
 /// The merged audit logs of the servers.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AuditLog {
     /// The newest lines, starting with the newest.
     pub items: Vec<Line>,

@@ -110,6 +110,8 @@ fn schedulers<'a>(context: &Context<'a>, api: Api) -> impl Iterator<Item = &'a F
 
 /// The first rows of a list that match the request's filter.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "{T}Matches"))]
 pub struct Filtered<T> {
     pub items: Vec<T>,
     /// The number of rows that match, including those beyond the first 500.

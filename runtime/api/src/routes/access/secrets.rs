@@ -15,11 +15,12 @@ pub const USERS_MAX: usize = 10;
 
 /// A secret, without its value.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SecretRow {
     pub name: String,
     /// When the value was set. `None` if apps or jobs refer to a secret that does not exist.
     pub changed_at: Option<Moment>,
-    /// The first [`USERS_MAX`] users.
+    /// The first few users. `more_users` counts the others.
     pub used_by: Vec<User>,
     pub more_users: usize,
     #[serde(skip)]
@@ -35,6 +36,7 @@ impl SecretRow {
 
 /// A list of secrets.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Secrets {
     #[serde(flatten)]
     pub list: Filtered<SecretRow>,

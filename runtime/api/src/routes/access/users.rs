@@ -18,6 +18,8 @@ const PAGES_MAX: usize = 5;
 
 /// An app, a job or a submission that uses a secret.
 #[derive(Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "SecretUser"))]
 pub struct User {
     /// `app`, `job` or `submission`.
     pub kind: &'static str,

@@ -28,6 +28,7 @@ pub enum Kind {
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Field {
     pub name: &'static str,
     pub label: &'static str,

@@ -21,6 +21,8 @@ use serde_json::{Value, json};
 
 /// A form field of the editor, with the value that is displayed in it.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "EditorField"))]
 pub struct Filled {
     #[serde(flatten)]
     pub field: &'static Field,
@@ -51,6 +53,7 @@ pub struct Subject {
 
 /// The editor's state: the form and the text.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Editor {
     pub fields: Vec<Filled>,
     /// The definition that is being edited.

@@ -119,7 +119,12 @@ async fn ask(
         StatusCode::NOT_FOUND => Err(FileError::NotFound),
         status => {
             let text = String::from_utf8_lossy(&body);
-            Err(format!("The agent returned {status}: {}", text.trim()).into())
+            let text = format!("The agent returned {status}: {}", text.trim());
+            Err(match status {
+                StatusCode::BAD_REQUEST => FileError::Invalid(text),
+                StatusCode::FORBIDDEN => FileError::Forbidden(text),
+                _ => FileError::Failed(text),
+            })
         }
     }
 }
@@ -221,8 +226,12 @@ pub async fn download(
                     response.headers_mut().insert(name, value.clone());
                 }
             }
+            let content_type = match head.status.is_success() {
+                true => "application/octet-stream",
+                false => "text/plain; charset=utf-8",
+            };
             let fixed = [
-                (header::CONTENT_TYPE, "application/octet-stream"),
+                (header::CONTENT_TYPE, content_type),
                 (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
                 (
                     header::CONTENT_SECURITY_POLICY,

@@ -104,6 +104,7 @@ pub fn router(master: MasterHttp) -> Routes {
         .route(disks::PATH, get(disks::own))
         .route(next_change::PATH, get(next_change::serve))
         .route("/tepui/v1/leads", get(leads))
+        .route("/tepui/v1/openapi.json", get(openapi))
         .route("/tepui/v1/ready", get(is_ready))
         .route("/tepui/v1", any(serve))
         .route("/tepui/v1/{*path}", any(serve))
@@ -115,6 +116,12 @@ async fn history(State(master): State<MasterHttp>, RawQuery(query): RawQuery) ->
     let asked = Parameters::of(query.as_deref());
     let after = asked.get("after").unwrap_or_default();
     json(&master.mirror.timeline().after(after), None)
+}
+
+/// Serves the OpenAPI description, which a test of `tepui-api` generates.
+async fn openapi() -> Response {
+    let description = include_str!("../../../../api/openapi.json");
+    ([(header::CONTENT_TYPE, "application/json")], description).into_response()
 }
 
 /// Tells a load balancer whether this master leads.
