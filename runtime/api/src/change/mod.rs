@@ -17,6 +17,7 @@ use crate::act::Preview;
 use crate::answer::{Context, Refusal};
 use crate::query::start;
 use crate::rights::{Object, Verb};
+use crate::schedulers::apps::blame_id;
 use crate::schedulers::editor::is_empty;
 use crate::schedulers::{Api, Call, ChangeReport, Connection, Scheduler, Stop, absolute};
 use differences::{Difference, below, different_keys};
@@ -356,7 +357,10 @@ impl Change {
             Change::Submit { definition } => queue::submit(to, self.name(), definition),
             Change::CancelSubmission { submission } => queue::cancel(to, submission),
             Change::RetrySubmission { submission } => queue::retry(to, submission),
-            _ if self.api() == Api::Marathon => apps::plan(&long, to, may_force),
+            _ if is_root => apps::plan(&long, to, may_force),
+            _ if self.api() == Api::Marathon => {
+                apps::plan(&long, to, may_force).map_err(|stop| blame_id(self.name(), stop))
+            }
             _ => jobs::plan(&long, to),
         }?;
         for warning in expanded.iter().flat_map(Expanded::warnings).take(NAMED) {

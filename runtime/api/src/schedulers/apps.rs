@@ -374,6 +374,27 @@ pub(crate) fn path(list: &str, id: &str) -> String {
     })
 }
 
+/// Marathon's API reads some ids as the paths of other routes, whose responses have other formats.
+/// For such an id, this turns the scheduler's apparent failure into the client's mistake.
+pub(crate) fn blame_id(id: &str, stop: Stop) -> Stop {
+    let parts = Vec::from_iter(id.split('/').filter(|part| !part.is_empty()));
+    let is_other_route = matches!(
+        parts[..],
+        [] | [.., "*" | "restart" | "tasks" | "versions"] | [.., "tasks" | "versions", _]
+    );
+    match stop {
+        Stop::Refused(Refusal::Failed(_)) if is_other_route || id.contains("::") => {
+            let id = crate::query::start(id, 200);
+            let text = format!(
+                "'{id}' cannot name an app, a group or a version, because Marathon's API gives \
+                 this path another meaning. Avoid *, ::, restart, tasks and versions."
+            );
+            Refusal::Invalid(text).into()
+        }
+        stop => stop,
+    }
+}
+
 /// The query parameter that makes the scheduler report instances on unresponsive agents as unknown.
 /// It is needed because the master notifies the scheduler only once an agent is marked unreachable.
 fn silent_agents(to: &Connection<'_>) -> String {
@@ -516,7 +537,10 @@ pub(crate) fn definition_at(
     }
     if !version.is_empty() {
         let [app, pod] = to.ask([false, true].map(|is_pod| pods::version(id, version, is_pod)))?;
-        return Ok(definition(if pod.is_success() { pod } else { app }.read()?));
+        return match if pod.is_success() { pod } else { app }.read() {
+            Ok(value) => Ok(definition(value)),
+            Err(refusal) => Err(blame_id(version, refusal.into())),
+        };
     }
     let path = path("apps", id);
     let [reply] = to.ask([Call::get(format!("{path}?embed=tepui"))])?;

@@ -123,7 +123,7 @@ fn populate(cluster: &SecureCluster, client: &mut Client) {
     cluster.says(&["secret", "set", "key", "--file", value.to_str().unwrap()]);
     let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 8 } });
     let app = json!({
-        "id": "/shop/db", "cmd": "echo Hello; exec sleep 600", "cpus": 0.1,
+        "id": "/shop/db", "cmd": "mkdir logs; echo Hello; exec sleep 600", "cpus": 0.1,
         "container": { "type": "MESOS", "volumes": [volume] },
         "env": { "KEY": { "secret": "key" } }, "secrets": { "key": { "source": "key" } },
         "healthChecks": [{ "protocol": "COMMAND", "command": { "value": "true" } }],
@@ -186,7 +186,7 @@ fn assert_errors(client: &mut Client) {
         ("read_task_file?path=none", "file_not_found"),
         ("list_task_files?path=none", "file_not_found"),
         ("download_task_file?path=none", "not_found"),
-        ("read_task_file?path=data", "invalid_request"),
+        ("read_task_file?path=logs", "invalid_request"),
         (
             &format!("list_task_files?path={}", "a".repeat(256)),
             "invalid_request",
@@ -194,6 +194,20 @@ fn assert_errors(client: &mut Client) {
     ] {
         client.fails(call, &Value::Null, code);
     }
+    for id in [
+        "/",
+        "*",
+        "shop/db/tasks",
+        "shop/db/restart",
+        "shop/db/tasks/1",
+    ] {
+        let call = format!("get_app_editor?app={id}");
+        client.fails(&call, &Value::Null, "invalid_request");
+        let scale = json!({ "do": "scale", "app": id, "instances": 1 });
+        client.fails("apply_change", &scale, "invalid_request");
+    }
+    let call = "get_app_editor?app=/shop/db&version=restart";
+    client.fails(call, &Value::Null, "invalid_request");
     let restart = json!({ "do": "restart", "app": "/pod", "force": true, "expect": "0" });
     client.fails("apply_change", &restart, "preview_outdated");
     client.fails("apply_act", &json!({ "do": "fly" }), "unsupported");
@@ -217,7 +231,7 @@ fn every_operation_responds_as_described() {
     for call in [
         "search?q=db",
         "search_sandboxes?name=report",
-        "explain_waiting?app=/huge",
+        "explain_waiting?framework=marathon",
         "get_capacity?shape=cpus%3D100",
         "list_apps?status=waiting&balancers=true",
         "list_apps?definitions=true",
