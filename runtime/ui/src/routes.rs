@@ -160,9 +160,5 @@ const fn form(
         verb,
         scope,
         handler,
-        description: "",
-        query: &[],
-        request: None,
-        response: "",
     }
 }

@@ -34,6 +34,7 @@ const SILENT_AGENTS_MAX: usize = 400;
 
 /// An app as it appears in a scheduler's list of apps.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct App {
     pub id: String,
@@ -56,6 +57,7 @@ pub struct App {
 report! {
     /// How closely an app's running instances match its definition.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Progress {
         /// `running`, `deploying`, `waiting`, `delayed`, `degraded` or `suspended`.
@@ -203,6 +205,7 @@ impl App {
 report! {
     /// A warning that an app is valid but probably does not do what its author intended.
     #[derive(Clone, Debug, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     pub struct Hint {
         pub app: String => "app",
         pub text: String => "text",
@@ -211,6 +214,7 @@ report! {
 
 /// A task of an app.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Instance {
     pub id: String,
@@ -228,6 +232,7 @@ pub struct Instance {
 
 /// The state of one health check of an instance.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Check {
     pub alive: bool,
@@ -238,6 +243,7 @@ pub struct Check {
 report! {
     /// An instance's readiness, health and endpoints.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Service {
         pub outdated: bool => "outdated",
@@ -261,6 +267,7 @@ report! {
 report! {
     /// The number and the names that an instance keeps through restarts.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct InstanceIdentity {
         pub number: u32 => "number",
@@ -307,6 +314,7 @@ impl Instance {
 
 /// The most recent failure of one of the app's tasks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Failure {
     #[serde(alias = "taskId")]
@@ -320,6 +328,7 @@ pub struct Failure {
 
 /// Everything about one app.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AppDetail {
     pub scheduler: Scheduler,
     pub app: App,
@@ -339,6 +348,7 @@ pub struct AppDetail {
     /// The newest version that differs from the current one, and is not in `never_served`.
     #[serde(default)]
     pub rollback_to: Option<String>,
+    #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
     pub definition: Value,
     /// The app's volumes. Only filled in with `changes=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -362,6 +372,27 @@ pub(crate) fn path(list: &str, id: &str) -> String {
     parts.fold(format!("/v2/{list}"), |path, part| {
         format!("{path}/{}", encoded(part))
     })
+}
+
+/// Marathon's API reads some ids as the paths of other routes, whose responses have other formats.
+/// For such an id, this turns the scheduler's apparent failure into the client's mistake.
+pub(crate) fn blame_id(id: &str, stop: Stop) -> Stop {
+    let parts = Vec::from_iter(id.split('/').filter(|part| !part.is_empty()));
+    let is_other_route = matches!(
+        parts[..],
+        [] | [.., "*" | "restart" | "tasks" | "versions"] | [.., "tasks" | "versions", _]
+    );
+    match stop {
+        Stop::Refused(Refusal::Failed(_)) if is_other_route || id.contains("::") => {
+            let id = crate::query::start(id, 200);
+            let text = format!(
+                "'{id}' cannot name an app, a group or a version, because Marathon's API gives \
+                 this path another meaning. Avoid *, ::, restart, tasks and versions."
+            );
+            Refusal::Invalid(text).into()
+        }
+        stop => stop,
+    }
 }
 
 /// The query parameter that makes the scheduler report instances on unresponsive agents as unknown.
@@ -506,7 +537,10 @@ pub(crate) fn definition_at(
     }
     if !version.is_empty() {
         let [app, pod] = to.ask([false, true].map(|is_pod| pods::version(id, version, is_pod)))?;
-        return Ok(definition(if pod.is_success() { pod } else { app }.read()?));
+        return match if pod.is_success() { pod } else { app }.read() {
+            Ok(value) => Ok(definition(value)),
+            Err(refusal) => Err(blame_id(version, refusal.into())),
+        };
     }
     let path = path("apps", id);
     let [reply] = to.ask([Call::get(format!("{path}?embed=tepui"))])?;
