@@ -65,7 +65,7 @@ fn description() -> Value {
         "security": [{ "token": [] }],
         "paths": paths,
         "components": {
-            "schemas": schemas::components(generators),
+            "schemas": schemas::components(&mut generators),
             "responses": errors,
             "securitySchemes": { "token": {
                 "type": "http",

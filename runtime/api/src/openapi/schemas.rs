@@ -10,7 +10,7 @@ pub(super) const REFERENCE: &str = "#/components/schemas/";
 const SHARED: [(&str, &str); 2] = [("Amounts", "QuotaGuarantee"), ("Limit", "QuotaLimit")];
 
 /// All named schemas.
-pub(super) fn components(mut generators: Generators) -> Map<String, Value> {
+pub(super) fn components(generators: &mut Generators) -> Map<String, Value> {
     let mut requests = Value::from(generators.requests.take_definitions(true)).to_string();
     for (name, new_name) in SHARED {
         requests = requests.replace(&format!("/{name}\""), &format!("/{new_name}\""));

@@ -23,23 +23,23 @@ struct Client {
     covered: BTreeSet<String>,
 }
 
-impl Client {
-    /// Returns the method, path and description of each operation.
-    fn operations(&self) -> Vec<(String, String, Value)> {
-        let mut all = Vec::new();
-        for (path, methods) in self.document["paths"].as_object().unwrap() {
-            for (method, operation) in methods.as_object().unwrap() {
-                all.push((method.to_uppercase(), path.clone(), operation.clone()));
-            }
+/// Returns the method, path and description of each operation.
+fn operations(document: &Value) -> Vec<(String, String, &Value)> {
+    let mut all = Vec::new();
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        for (method, operation) in methods.as_object().unwrap() {
+            all.push((method.to_uppercase(), path.clone(), operation));
         }
-        all
     }
+    all
+}
 
+impl Client {
     /// Calls `ID` or `ID?QUERY`, validates the response, and returns its status and JSON. A string
     /// as the body is sent as a form.
     fn send(&mut self, call: &str, body: &Value) -> (u16, Value) {
         let (id, query) = call.split_once('?').unwrap_or((call, ""));
-        let mut operations = self.operations().into_iter();
+        let mut operations = operations(&self.document).into_iter();
         let (method, mut path, operation) =
             operations.find(|one| one.2["operationId"] == id).expect(id);
         for (name, value) in self.names.as_object().unwrap() {
@@ -227,6 +227,11 @@ fn every_operation_responds_as_described() {
         covered: BTreeSet::new(),
     };
     populate(&cluster, client);
+    let rule = json!({ "action": "run_tasks", "objects": ["ana"], "allows": true });
+    cluster.principal(
+        "old",
+        &json!({ "acls": { "rules": [rule], "permissive": false } }),
+    );
     let viewer = cluster.principal("viewer", &json!({ "may": ["view"] }));
     for call in [
         "search?q=db",
@@ -253,7 +258,7 @@ fn every_operation_responds_as_described() {
     client.succeeds("open_terminal", &json!({ "rows": 24, "columns": 80 }));
     assert_errors(client);
 
-    let operations = client.operations();
+    let operations = operations(&client.document);
     let ids = operations
         .iter()
         .map(|one| one.2["operationId"].as_str().unwrap());
