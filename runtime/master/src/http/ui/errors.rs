@@ -4,9 +4,9 @@
 //! Those errors are plain text. The commands of earlier releases recognize some of them by that
 //! text, so only a client that asks for JSON gets the other format.
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, HttpBody, to_bytes};
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Version, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use tepui_api::error::{ErrorBody, ErrorCode};
@@ -24,12 +24,21 @@ fn names_json(headers: &HeaderMap, name: &HeaderName) -> bool {
 
 /// The middleware. It must enclose the gate.
 pub async fn as_json(request: Request, next: Next) -> Response {
-    let wants_json =
-        request.uri().path().starts_with(PREFIX) && names_json(request.headers(), &header::ACCEPT);
-    let response = next.run(request).await;
+    let is_api = request.uri().path().starts_with(PREFIX);
+    let wants_json = names_json(request.headers(), &header::ACCEPT);
+    let has_body = request.version() == Version::HTTP_11 && !request.body().is_end_stream();
+    let mut response = next.run(request).await;
     let status = response.status();
-    if !wants_json || status.as_u16() < 400 || names_json(response.headers(), &header::CONTENT_TYPE)
-    {
+    if !is_api || status.as_u16() < 400 || names_json(response.headers(), &header::CONTENT_TYPE) {
+        return response;
+    }
+    // The server closes a connection on which a request's body is left unread. Announce that, or
+    // else the client would send its next request there, and lose it.
+    if has_body {
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(header::CONNECTION, close);
+    }
+    if !wants_json {
         return response;
     }
     let (mut head, body) = response.into_parts();

@@ -4,10 +4,11 @@ mod validate;
 
 use crate::support::client::Exchange;
 use crate::support::secure::SecureCluster;
-use crate::support::until;
+use crate::support::{WAIT_TIMEOUT, until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tepui_api::encoded;
+use tepui_testkit::http::Connection;
 use tepui_testkit::identity::Identity;
 use validate::{resolved, validate};
 
@@ -281,6 +282,16 @@ fn every_operation_responds_as_described() {
     }
     let uncovered = Vec::from_iter(ids.difference(&client.covered));
     assert!(uncovered.is_empty(), "these never succeeded: {uncovered:?}");
+
+    // A request that is refused before its body is read ends its connection.
+    let master = cluster.master();
+    let mut connection = Connection::open_as(&cluster.anonymous(), master, WAIT_TIMEOUT).unwrap();
+    let head = "POST /tepui/v1/act HTTP/1.1\r\nContent-Length: 2";
+    let head = format!("{head}\r\nHost: {master}\r\n\r\n");
+    connection.write_all(head.as_bytes()).unwrap();
+    let refusal = Exchange::answered(connection);
+    assert_eq!(refusal.status, 401);
+    assert_eq!(refusal.header("connection"), Some("close"));
 
     let disk = json!({ "$ref": "#/components/schemas/Disk" });
     let longer = json!({ "used": null, "sync_p99_ms": 1, "new": 1 });
