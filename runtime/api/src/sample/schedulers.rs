@@ -162,6 +162,7 @@ fn app(name: &str) -> Option<Value> {
     if name == "db" {
         let volume = json!({ "containerPath": "data", "persistent": { "size": 100 } });
         app["container"] = json!({ "volumes": [volume] });
+        app["upgradeStrategy"]["maximumOverCapacity"] = json!(0);
         app["rollout"] = json!({ "deadlineSeconds": 120 });
         app["tepui"]["setback"] = json!({
             "deploymentId": "d-0", "version": "2026-12-17T13:56:00.000Z", "outcome": "reverted",
