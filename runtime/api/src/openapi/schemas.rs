@@ -101,7 +101,7 @@ fn simplify(schema: &mut Value) {
                 all.iter_mut().for_each(simplify);
             }
             ("items", inner) | ("additionalProperties", inner @ Value::Object(_)) => {
-                simplify(inner)
+                simplify(inner);
             }
             _ => {}
         }

@@ -158,7 +158,7 @@ impl WaitingRooms {
                 loop {
                     match listener.accept().await {
                         Ok((stream, _)) => {
-                            drop(tepui_spawn::spawn(Arc::clone(&room).serve(stream)))
+                            drop(tepui_spawn::spawn(Arc::clone(&room).serve(stream)));
                         }
                         Err(_) => sleep(CONNECT_AGAIN).await,
                     }

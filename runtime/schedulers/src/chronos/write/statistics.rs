@@ -33,7 +33,7 @@ pub fn of_job(status: &JobStatus, limit: usize) -> Vec<u8> {
     let attempts = runs.flat_map(|attempts| attempts.iter().rev()).take(limit);
     object(|json| {
         json.object("histogram", |json| {
-            histogram(&status.statistics()).write(json)
+            histogram(&status.statistics()).write(json);
         });
         json.values(
             "taskStatHistory",

@@ -95,7 +95,7 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
             });
         }
         Event::VolumeDeleted(one) => {
-            to.send(VOLUME_DELETED, |json| volume::deletion(one).write(json))
+            to.send(VOLUME_DELETED, |json| volume::deletion(one).write(json));
         }
         Event::BackupMade(one) => to.send(BACKUP_MADE, |json| backup::backup(one).write(json)),
         Event::BackupDeleted(one, cause) => to.send(BACKUP_DELETED, |json| {

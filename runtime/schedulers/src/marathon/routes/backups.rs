@@ -20,10 +20,10 @@ pub async fn list(call: &Call) -> Answer {
     aside((backups.len() + statuses.len()) * 400, move || {
         json(write::object(|json| {
             json.objects("backups", &backups, |json, one| {
-                write::backup::view(one).write(json)
+                write::backup::view(one).write(json);
             });
             json.objects("volumes", &statuses, |json, one| {
-                write::backup::status(one).write(json)
+                write::backup::status(one).write(json);
             });
         }))
     })
