@@ -36,7 +36,7 @@ impl Difference<'_> {
     }
 }
 
-/// Whether a setting that is added or removed as a whole has Docker's parameters or variables in it.
+/// Whether a setting that is added or removed as a whole contains parameters or variables.
 fn contains_secrets(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.iter().any(contains_secrets),
