@@ -64,8 +64,8 @@ impl Deployments {
     }
 
     /// Pauses, resumes or promotes a deployment at a user's request. A promotion applies to the
-    /// apps of the current step that have canaries. It fails if there are none, or if a canary is
-    /// not ready and `force` is not set.
+    /// apps of the current step that have canaries. The promotion fails if no app has canaries,
+    /// or if a canary is not ready and `force` is not set.
     pub(super) fn control(
         &mut self,
         id: &DeploymentId,

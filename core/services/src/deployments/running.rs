@@ -268,9 +268,8 @@ impl Deployments {
         }
     }
 
-    /// Moves the deployment to its next step. Returns false if there is none. The caller then ends
-    /// the deployment as succeeded. Otherwise the new step is stored, so that a new leader resumes
-    /// there.
+    /// Moves the deployment to its next step, and stores that step so that a new leader resumes
+    /// there. Returns false after the last step: the caller then ends the deployment as succeeded.
     pub(super) fn advance(&mut self, id: &DeploymentId, writes: &mut Writes) -> bool {
         let Some(running) = self.running.get_mut(id) else {
             return false;

@@ -131,7 +131,7 @@ impl Given {
         wanted
     }
 
-    /// A sentence that names and counts all unmodelled rules; `None` if there are none.
+    /// Names and counts the rules that the planner does not model. `None` if it models all rules.
     #[must_use]
     pub fn unmodelled_sentence(&self) -> Option<String> {
         let task = match self.platform {
