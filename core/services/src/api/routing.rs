@@ -186,6 +186,8 @@ pub struct RoutingAlert {
     pub kind: RoutingAlertKind,
     /// The affected app. `None` for a problem of a host.
     pub app: Option<PathId>,
+    /// The name of the load balancer's host, if exactly one load balancer has the problem.
+    pub balancer: Option<String>,
     /// The cause and the fix, in whole sentences.
     pub text: String,
 }

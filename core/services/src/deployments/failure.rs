@@ -129,10 +129,23 @@ fn has_reverted_secrets(id: &PathId, apps: Apps<'_>) -> bool {
     service.has_reverted_secrets(latest, apps.secrets)
 }
 
+/// How the message for a failed deployment begins. An app's id and a colon follow. Stored messages
+/// have no other record of that app, so these words must not change.
+const FAILED_IN: &str = "The deployment failed in ";
+
+impl FailedDeployment {
+    /// The id of the app that made the deployment fail. `None` if a user ended the deployment.
+    #[must_use]
+    pub fn failed_in(&self) -> Option<&str> {
+        let (id, _) = self.why.strip_prefix(FAILED_IN)?.split_once(':')?;
+        Some(id)
+    }
+}
+
 /// Builds the message for a failed deployment from its cause, the state of the app's tasks, and
 /// any changed secrets.
 fn why_failed(service: &Service, id: &PathId, cause: &str, state: Option<String>) -> String {
-    let mut sentences = alloc::vec![format!("The deployment failed in {id}: {cause}.")];
+    let mut sentences = alloc::vec![format!("{FAILED_IN}{id}: {cause}.")];
     sentences.extend(state);
     for name in service.changed_secrets() {
         sentences.push(if service.is_secret_restart() {

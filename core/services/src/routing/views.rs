@@ -115,6 +115,7 @@ impl Routing {
             alerts.push(RoutingAlert {
                 kind,
                 app: None,
+                balancer: None,
                 text,
             });
         }
@@ -137,6 +138,7 @@ impl Routing {
             alerts.push(RoutingAlert {
                 kind: RoutingAlertKind::Route,
                 app: Some(app.id.clone()),
+                balancer: None,
                 text: NO_BALANCER.into(),
             });
         }
@@ -144,6 +146,7 @@ impl Routing {
             alerts.push(RoutingAlert {
                 kind: RoutingAlertKind::Route,
                 app: Some(app.id.clone()),
+                balancer: None,
                 text,
             });
         }

@@ -124,6 +124,16 @@ fn without_a_history_the_message_names_the_secret_and_claims_no_recovery() {
 }
 
 #[test]
+fn a_failed_deployment_names_the_app_that_failed() {
+    let mut bench = ready(&web());
+    bench.change(put(&with_cmd(&web(), "two")));
+    miss_deadline(&mut bench);
+    let failed = bench.view("/web").failed_deployment.expect("it has failed");
+    assert_eq!(failed.failed_in(), Some("/web"));
+    assert!(failed.why.starts_with("The deployment failed in /web: "));
+}
+
+#[test]
 fn no_other_rollback_and_no_label_revives_an_old_value() {
     let mut bench = ready(&web());
     store(&mut bench, 2, &[1]);

@@ -16,7 +16,12 @@ const WARNING_MILLIS_MAX: i64 = 21 * 24 * 3_600 * 1_000;
 
 fn alert(kind: RoutingAlertKind, app: Option<&PathId>, text: String) -> RoutingAlert {
     let app = app.cloned();
-    RoutingAlert { kind, app, text }
+    RoutingAlert {
+        kind,
+        app,
+        balancer: None,
+        text,
+    }
 }
 
 /// Formats a time in UTC, without fractions of a second.
@@ -61,7 +66,10 @@ impl Ingress {
             } else {
                 continue;
             };
-            alerts.push(alert(RoutingAlertKind::Route, None, text));
+            alerts.push(RoutingAlert {
+                balancer: Some(name.clone()),
+                ..alert(RoutingAlertKind::Route, None, text)
+            });
         }
         alerts
     }
@@ -95,12 +103,16 @@ impl Ingress {
         }
         let mut alerts = Vec::new();
         for ((app, text), hosts) in problems {
-            let balancer = match hosts[..] {
-                [host] => format!("The load balancer on {host} reports"),
-                _ => format!("{} load balancers report", hosts.len()),
+            let balancer = (hosts.len() == 1).then(|| String::from(hosts[0]));
+            let source = match &balancer {
+                Some(host) => format!("The load balancer on {host} reports"),
+                None => format!("{} load balancers report", hosts.len()),
             };
-            let text = format!("{balancer}: {}.", text.trim_end_matches('.'));
-            alerts.push(alert(RoutingAlertKind::Route, app, text));
+            let text = format!("{source}: {}.", text.trim_end_matches('.'));
+            alerts.push(RoutingAlert {
+                balancer,
+                ..alert(RoutingAlertKind::Route, app, text)
+            });
         }
         for (app, text) in expiring {
             let text = format!("{text} Store a new one with `tepui secret set`.");

@@ -15,8 +15,8 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::ops::ControlFlow;
-use tepui_api::schedulers::RoutingAlertKind;
 use tepui_api::schedulers::network::{Balancers, MarkedHost};
+use tepui_api::schedulers::{RoutingAlert, RoutingAlertKind};
 use tepui_api::time::SECOND;
 use tepui_api::view::AgentRow;
 
@@ -128,10 +128,10 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 }
 
 /// The problems of load balancers that concern no single app.
-fn host_problems(session: &mut Session<'_, '_>) -> Result<Vec<String>, Failure> {
+fn host_alerts(session: &mut Session<'_, '_>) -> Result<Vec<RoutingAlert>, Failure> {
     let mut alerts = alerts(session)?;
     alerts.retain(|alert| alert.kind == RoutingAlertKind::Route && alert.app.is_none());
-    Ok(alerts.into_iter().map(|alert| alert.text).collect())
+    Ok(alerts)
 }
 
 fn list(session: &mut Session<'_, '_>, all: &Balancers, as_json: bool) -> Result<(), Failure> {
@@ -248,9 +248,9 @@ fn add(
     if !consents_to_addition(session, &preview, flags.consent)? {
         return Ok(());
     }
-    let mut of_others = host_problems(session)?;
+    let mut of_others = host_alerts(session)?;
     if previous.is_some() {
-        of_others.retain(|text| !text.contains(&format!(" {name} ")));
+        of_others.retain(|alert| !alert.is_of_balancer(name));
     }
     service.call(
         session,
@@ -269,8 +269,8 @@ fn add(
         let is_registered = service
             .get::<Balancers>(session, PATH)?
             .is_registered(&host);
-        let mut problems = host_problems(session)?;
-        problems.retain(|text| !of_others.contains(text));
+        let mut problems = host_alerts(session)?;
+        problems.retain(|alert| of_others.iter().all(|other| other.text != alert.text));
         let is_current = previous.is_none() || session.now().since(began) >= RESTART;
         if !is_registered {
             unregistered_at = session.now();
@@ -290,7 +290,8 @@ fn add(
             "{name} is marked, but its load balancer has a problem. It retries automatically, \
              until you run `{undo}`."
         );
-        return Err(failed_with(&summary, &problems));
+        let texts: Vec<String> = problems.into_iter().map(|alert| alert.text).collect();
+        return Err(failed_with(&summary, &texts));
     }
     let text = format!("The load balancer on {name} listens on {ports}.");
     done(

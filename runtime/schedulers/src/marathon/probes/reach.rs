@@ -79,6 +79,7 @@ impl Unchecked {
         let alerts = hosts.into_iter().map(|(app, hosts)| RoutingAlert {
             kind: RoutingAlertKind::Network,
             app: Some(app.clone()),
+            balancer: None,
             text: explain(&hosts),
         });
         alerts.collect()

@@ -161,6 +161,7 @@ async fn a_report_reaches_the_author_the_status_and_the_metrics() {
         json!(["certificate", "/shop/web"]),
     ];
     assert_eq!(found, expected);
+    assert_eq!(alerts[0]["balancer"], "edge");
     let app = team.get("/v2/apps/shop/web?embed=tepui").await["app"]["tepui"].take();
     let not_reachable = app["notReachable"].as_str().unwrap();
     assert!(not_reachable.contains("port 80 is taken"), "{app}");

@@ -48,6 +48,7 @@ pub fn failed_deployment(view: &AppView) -> Option<FailedDeployment> {
         version: last.version.to_string(),
         outcome: outcome.into(),
         reason: Some(last.why.clone()),
+        failed_in: last.failed_in().map(String::from),
         at: last.at.into(),
         reverted_to,
         successor_id: last.successor.as_ref().map(|id| id.as_str().into()),

@@ -53,6 +53,7 @@ fn routing_alert(alert: RoutingAlert) -> api::RoutingAlert {
             RoutingAlertKind::Certificate => api::RoutingAlertKind::Certificate,
         },
         app: alert.app.map(|id| id.to_string()),
+        balancer: alert.balancer,
         text: alert.text,
     }
 }
