@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tepui_core::frameworks::TaskTemplate;
-use tepui_core::frameworks::execute::{self, Execute};
+use tepui_core::frameworks::execute::{self, Execute, InstanceState};
 use tepui_core::ids::TaskId;
 use tepui_core::model::{Capabilities, CommandInfo, FrameworkInfo, Wants};
 use tepui_core::resources::{Resources, Role};
@@ -264,7 +264,7 @@ async fn serve(
         node.input(Input::Request { body }).await;
     }
     drop(running);
-    let (_, mut ports) = node_loop.into_parts();
+    let (machine, mut ports) = node_loop.into_parts();
     leave(&mut ports).await;
     let exit = ports.exit.take();
     // Dropping the ports closes the channel of notices. [`Showing`] then reads the rest of the
@@ -279,7 +279,7 @@ async fn serve(
         return Ok(ExitCode::from(INTERRUPTED));
     }
     let exit = exit.ok_or_else(|| Failure::run("exited before its task finished"))?;
-    exit_code(&exit, output_failed, shown)
+    exit_code(&exit, machine.logic(), output_failed, shown)
 }
 
 /// Closes the connections to the masters, and waits up to `LEAVE_TIMEOUT` for the last queued
@@ -297,6 +297,7 @@ async fn leave(ports: &mut FrameworkPorts<Execute>) {
 /// lost.
 fn exit_code(
     exit: &Exit,
+    logic: &Execute,
     output_failed: bool,
     shown: Result<(), Failure>,
 ) -> Result<ExitCode, Failure> {
@@ -306,8 +307,9 @@ fn exit_code(
     } else if let Err(lost) = shown {
         report(lost.message);
     }
-    // A task's final state was already printed, so only print other messages.
-    if exit.code != 0 && !exit.message.is_empty() && !exit.message.starts_with("TASK_") {
+    // If all tasks have ended, the message repeats a final state that was already printed.
+    let is_over = |one: &InstanceState| matches!(one, InstanceState::Over { .. });
+    if exit.code != 0 && !exit.message.is_empty() && !logic.instances().iter().all(is_over) {
         report(first_line(&exit.message));
     }
     Ok(ExitCode::from(exit.code))
