@@ -218,20 +218,19 @@ impl Rehearsal {
 
     pub fn answer(&self) -> String {
         let run = self.shown();
+        let preempted = self.preempted();
+        let tasks = (!preempted.is_empty()).then(|| Preempted::in_words(preempted));
+        let stops = words::master_stops(tasks.as_deref());
         let mut sentences = vec![match &run.wrong {
-            Some(wrong) => words::goes_wrong(&self.change, run, wrong),
+            Some(wrong) => words::goes_wrong(&self.change, run, wrong) + &stops,
             None if !self.uncertainties.is_empty() => {
-                words::cannot_tell(&self.uncertainties, self.count)
+                words::cannot_tell(&self.uncertainties, self.count) + &stops
             }
-            None => words::fits(run, self.count, self.times().unwrap_or_default()),
+            None => {
+                let times = self.times().unwrap_or_default();
+                words::fits(run, self.count, times, tasks.as_deref())
+            }
         }];
-        if !self.preempted().is_empty() {
-            let tasks = Preempted::in_words(self.preempted());
-            match sentences[0].strip_prefix("Fits.") {
-                Some(rest) => sentences[0] = format!("Fits by stopping {tasks}.{rest}"),
-                None => sentences.push(format!("The master stops {tasks}.")),
-            }
-        }
         sentences.extend(self.removal.clone());
         sentences.join(" ")
     }

@@ -58,8 +58,18 @@ pub fn share(part: u32, all: u32) -> u64 {
 }
 
 /// Formats the verdict for a rehearsal in which all runs passed. The details in the text come from
-/// the run `worst`.
-pub fn fits(worst: &RunResult, runs: usize, times: [Duration; 2]) -> String {
+/// the run `worst`. `preempted` describes the tasks that the master stops, if there are any.
+pub fn fits(
+    worst: &RunResult,
+    runs: usize,
+    times: [Duration; 2],
+    preempted: Option<&str>,
+) -> String {
+    let stops = master_stops(preempted);
+    let fits = match preempted {
+        Some(tasks) => format!("Fits by stopping {tasks}."),
+        None => String::from("Fits."),
+    };
     let [median, longest] = times.map(time);
     let which = match runs {
         1 => "the only run".to_owned(),
@@ -75,19 +85,24 @@ pub fn fits(worst: &RunResult, runs: usize, times: [Duration; 2]) -> String {
             let ready = by_number(&least, "is ready", "are ready");
             format!(" At least {least} of {size} of {id} {ready} in {which}.")
         });
-        return format!("Rolls back, and is {done}.{ready} {}", ended(why));
+        return format!("Rolls back, and is {done}.{ready} {}{stops}", ended(why));
     }
     let Some((id, serving, size)) = weakest(worst) else {
-        return format!("Fits. In {which}, it is {done}.");
+        return format!("{fits} In {which}, it is {done}.");
     };
     if serving.least == 0 {
         let outage = format!("for a while no instance of {id} is ready, which is allowed");
-        return format!("Fits, but {outage} (--at-least). In {which}, it is {done}.");
+        return format!("Fits, but {outage} (--at-least). In {which}, it is {done}.{stops}");
     }
     let least = serving.least.min(size);
     let all = counted(size, "instance");
     let ready = by_number(&least, "is ready", "are ready");
-    format!("Fits. At least {least} of {all} of {id} {ready} in {which}, and it is {done}.")
+    format!("{fits} At least {least} of {all} of {id} {ready} in {which}, and it is {done}.")
+}
+
+/// The sentence about preempted tasks that follows a verdict, after a space. Empty without any.
+pub fn master_stops(preempted: Option<&str>) -> String {
+    preempted.map_or(String::new(), |tasks| format!(" The master stops {tasks}."))
 }
 
 /// The verdict if all runs passed, but uncertainties remain.
