@@ -128,6 +128,18 @@ pub struct Event {
 }
 
 impl Event {
+    /// What follows the task's id in the text of a failure. Stored events have no other record of
+    /// the task's state, so this word must not change.
+    pub const TASK_FAILED: &str = "failed";
+
+    /// The message of the failed task, which may be empty. `None` for any other event.
+    #[must_use]
+    pub fn task_failure(&self) -> Option<&str> {
+        let rest = self.text.strip_prefix(self.task_id.as_deref()?)?;
+        let rest = rest.strip_prefix(' ')?.strip_prefix(Event::TASK_FAILED)?;
+        Some(rest.trim_start_matches([':', ' ']))
+    }
+
     /// Creates an event that has no id yet, and refers to no agent, framework, task or operator.
     #[must_use]
     pub fn new(at: Moment, kind: EventKind, text: impl Into<Arc<str>>) -> Event {

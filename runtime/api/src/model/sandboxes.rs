@@ -131,8 +131,7 @@ impl Cluster {
                 && event.task_id.as_ref() == Some(&sandbox.task_id)
                 && event.framework_id.as_ref() == Some(&sandbox.framework_id)
         })?;
-        let rest = event.text.strip_prefix(&*sandbox.task_id)?;
-        let message = rest.strip_prefix(" failed")?.trim_start_matches([':', ' ']);
+        let message = event.task_failure()?;
         Some(Status {
             state: TaskState::Failed,
             at: event.at,

@@ -131,10 +131,16 @@ fn written(host: &Host) -> Option<SystemTime> {
     at.filter(|at| *at != SystemTime::UNIX_EPOCH)
 }
 
+/// Whether a master's refusal is [`tepui_core::access::why_revoked`]. The gate answers in plain
+/// text, with the same status as for any other invalid certificate.
+fn says_revoked(refusal: &str) -> bool {
+    refusal.contains(" was revoked")
+}
+
 /// Fails if the masters answer that this host was revoked.
 pub(super) async fn check_not_revoked(host: &Host) -> Result<(), Failure> {
     match tokio::time::timeout(QUIET_PERIOD, leader(host)).await {
-        Ok(Err(why)) if why.contains(" was revoked") => Err(Failure::run(format!(
+        Ok(Err(why)) if says_revoked(&why) => Err(Failure::run(format!(
             "this host was revoked. To bring it back, {}",
             Host::how_to_join_again(&host.directory)
         ))),
@@ -302,4 +308,10 @@ fn successful(answer: Answer) -> Result<Answer, String> {
         true => Ok(answer),
         false => Err(String::from_utf8_lossy(&answer.body).trim().to_owned()),
     }
+}
+
+#[test]
+fn the_refusal_of_a_revoked_host_is_recognized() {
+    use tepui_core::access::{HostId, why_revoked};
+    assert!(says_revoked(&why_revoked(HostId(7))));
 }

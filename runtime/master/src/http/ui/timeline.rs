@@ -434,7 +434,7 @@ fn of_task(notice: &Of, event: impl Fn(EventKind, String) -> Event) -> Option<Ev
         return None;
     };
     let text = match to {
-        TaskState::Failed => "failed",
+        TaskState::Failed => Event::TASK_FAILED,
         TaskState::Error => "was refused",
         TaskState::Dropped => "was dropped",
         TaskState::Lost => "is lost",
@@ -494,6 +494,20 @@ mod tests {
             tasks: 3,
         });
         timeline.add(timeline.event(Wall(number.into()), &notice).unwrap());
+    }
+
+    #[test]
+    fn a_failure_is_read_back_from_its_sentence() {
+        for (text, failure) in [
+            ("failed", Some("")),
+            ("failed: oom", Some("oom")),
+            ("is lost", None),
+        ] {
+            let mut event = Event::new(Moment(0), EventKind::Task, text);
+            event.task_id = Some(Arc::from("web.1"));
+            event.text = sentence(&event, &Cluster::default());
+            assert_eq!(event.task_failure(), failure);
+        }
     }
 
     #[test]
