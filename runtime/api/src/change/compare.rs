@@ -5,11 +5,14 @@
 use crate::schedulers::definitions::{defined_instances, definition};
 use crate::schedulers::editor::is_empty;
 use crate::schedulers::pods::is_pod;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
 use tepui_core::time::Wall;
 use tepui_formats::marathon::read::{self, AppUpdate, Problems};
 use tepui_formats::{Hints, chronos};
+use tepui_jobs::{Calendar, Job, Schedule};
 use tepui_services::{App, AppChange, Change, PathId};
 use tepui_workload::Defaults;
 
@@ -87,34 +90,96 @@ pub(super) fn settings(app: &App, written: &Value) -> Value {
     settings
 }
 
-/// All settings of the job `stored`, and of the job that results if `written` replaces it.
-pub(super) fn jobs(stored: &Value, written: &Value, release: Defaults) -> Option<[Value; 2]> {
+/// What decides the effect of a job's new definition, but is not in its current one. A scheduler of
+/// release 0.3.0 does not report it.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Basis {
+    /// The definition has only what is left of this schedule.
+    posted_schedule: String,
+    default_user: String,
+    default_cpus: f64,
+    default_mem: f64,
+    default_disk: f64,
+    default_epsilon_seconds: f64,
+}
+
+/// The key `basis` of a job's status, with which a preview reads a new definition as the scheduler
+/// would. `default_user` is the one that the scheduler shows for a job without a user.
+#[must_use]
+pub fn job_basis(job: &Job, defaults: &chronos::read::Defaults, default_user: &str) -> Value {
+    let posted = job.trigger.schedule().map_or("", Schedule::text);
+    json!(Basis {
+        posted_schedule: posted.to_string(),
+        default_user: default_user.to_string(),
+        default_cpus: defaults.cpus,
+        default_mem: defaults.mem,
+        default_disk: defaults.disk,
+        default_epsilon_seconds: defaults.epsilon.as_secs_f64(),
+    })
+}
+
+impl Basis {
+    /// Assumes that each omitted setting stays as it is in `job`.
+    fn assumed(job: &Job) -> Basis {
+        Basis {
+            posted_schedule: String::new(),
+            default_user: job.user.clone().unwrap_or_default(),
+            default_cpus: job.cpus.to_f64(),
+            default_mem: job.mem.to_f64(),
+            default_disk: job.disk.to_f64(),
+            default_epsilon_seconds: job.epsilon.as_secs_f64(),
+        }
+    }
+
+    /// Whether the job `old` keeps its scheduled times if `new` replaces it.
+    fn keeps_schedule(&self, old: &Job, new: &Job, now: Wall) -> bool {
+        let Some((shown, written)) = old.trigger.schedule().zip(new.trigger.schedule()) else {
+            return false;
+        };
+        let is_kept = |own: &Schedule| Calendar::is_remainder(own, written, now);
+        // A schedule without a start is shown with one, so only its posted text can match.
+        let posted = Schedule::parse(&self.posted_schedule, shown.zone());
+        is_kept(shown) || posted.as_ref().is_ok_and(is_kept)
+    }
+}
+
+/// All settings of the job `stored`, and of the job that results if `written` replaces it at `now`.
+pub(super) fn jobs(
+    stored: &Value,
+    written: &Value,
+    basis: Option<Basis>,
+    release: Defaults,
+    now: Wall,
+) -> Option<[Value; 2]> {
     let read = |json, defaults: &chronos::read::Defaults| {
-        let post = chronos::read::post(json, defaults, Wall(0)).ok()?;
+        let post = chronos::read::post(json, defaults, now).ok()?;
         Some(Arc::unwrap_or_clone(post.job))
     };
     let old = read(stored, &chronos::read::Defaults::default())?;
-    // The scheduler's flags decide these defaults, and it does not report them. So assume that an
-    // omitted amount stays as it is.
+    let basis = basis.unwrap_or_else(|| Basis::assumed(&old));
     let defaults = chronos::read::Defaults {
-        cpus: old.cpus.to_f64(),
-        mem: old.mem.to_f64(),
-        disk: old.disk.to_f64(),
-        epsilon: old.epsilon,
+        cpus: basis.default_cpus,
+        mem: basis.default_mem,
+        disk: basis.default_disk,
+        epsilon: Duration::try_from_secs_f64(basis.default_epsilon_seconds).ok()?,
         release,
     };
     let mut new = read(written, &defaults)?;
     // A job without a trigger runs once, now. The preview has a sentence for that.
     let has = |key: &str| !is_empty(&written[key]) && written[key] != false;
-    if !has("schedule") && !has("parents") && !has("manual") {
+    let runs_once = !has("schedule") && !has("parents") && !has("manual");
+    if runs_once || basis.keeps_schedule(&old, &new, now) {
         new.trigger = old.trigger.clone();
     }
     if new.epsilon == old.epsilon {
         new.epsilon_text.clone_from(&old.epsilon_text);
     }
-    let user = old.user.as_deref().unwrap_or_default();
+    if new.retry_delay == old.retry_delay {
+        new.retry_delay_text.clone_from(&old.retry_delay_text);
+    }
     Some([&old, &new].map(|job| {
-        let mut settings = chronos::write::definition(job, user);
+        let mut settings = chronos::write::definition(job, &basis.default_user);
         if let Some(keys) = settings.as_object_mut() {
             keys.retain(|_, value| !is_empty(value));
         }

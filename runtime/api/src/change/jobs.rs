@@ -5,7 +5,15 @@ use crate::answer::Refusal;
 use crate::link::encoded;
 use crate::schedulers::jobs::{due, found, job, status_of};
 use crate::schedulers::{Call, ChangeReport, Connection, Stop, counted};
+use serde::Deserialize;
 use serde_json::{Value, json};
+use tepui_core::time::Wall;
+
+/// The part of a job's status that only a preview reads.
+#[derive(Deserialize)]
+struct Status {
+    basis: compare::Basis,
+}
 
 pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop> {
     let name = change.name();
@@ -116,7 +124,10 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     let checked: ChangeReport = checked.unwrap_or_default();
     if let Some(current) = &current {
         plan.say(REPLACES);
-        if let Some([old, new]) = compare::jobs(current, definition, checked.cluster_defaults()) {
+        let basis = replies[0].parse().ok().map(|Status { basis }| basis);
+        let release = checked.cluster_defaults();
+        let now = Wall(to.now().0.cast_signed());
+        if let Some([old, new]) = compare::jobs(current, definition, basis, release, now) {
             plan.say_differences([&old, &new], definition);
         }
     }

@@ -13,6 +13,8 @@ mod routing;
 mod tests;
 mod volumes;
 
+pub use compare::job_basis;
+
 use crate::act::Preview;
 use crate::answer::{Context, Refusal};
 use crate::query::start;

@@ -1,6 +1,9 @@
 use super::{Plan, compare};
-use crate::schedulers::Call;
+use crate::error::ErrorCode;
+use crate::schedulers::{Call, Reply};
 use serde_json::{Value, json};
+use tepui_core::time::Wall;
+use tepui_formats::chronos;
 use tepui_workload::Defaults;
 
 fn effects([old, new]: [Value; 2], written: &Value) -> Vec<String> {
@@ -105,7 +108,79 @@ fn only_a_cluster_with_the_newer_defaults_lists_the_newer_keys() {
     let mut written = stored.clone();
     written["workdir"] = json!("/etc");
     written.as_object_mut().unwrap().remove("cpus");
-    let of_job = |release| effects(compare::jobs(&stored, &written, release).unwrap(), &written);
+    let sides = |release| compare::jobs(&stored, &written, None, release, Wall(0)).unwrap();
+    let of_job = |release| effects(sides(release), &written);
     assert_eq!(of_job(Defaults::V0_4), set);
     assert_eq!(of_job(Defaults::V0_3), [""; 0]);
+}
+
+/// What a preview lists if a job that was posted with the keys `old` gets the keys `new` instead.
+/// Its status shows the schedule `shown`, and the scheduler's default user is `cron`.
+fn job_changes(old: &Value, shown: Option<&str>, new: &Value) -> Vec<String> {
+    let [old, written] = [old, new].map(|keys| {
+        let mut job = keys.clone();
+        job["name"] = json!("report");
+        job["command"] = json!("x");
+        job
+    });
+    let now = tepui_jobs::parse_time("2030-01-10T12:00:00Z").unwrap();
+    let defaults = chronos::read::Defaults::default();
+    let job = chronos::read::post(&old, &defaults, now).unwrap().job;
+    let mut stored = chronos::write::definition(&job, "cron");
+    if let Some(shown) = shown {
+        stored["schedule"] = json!(shown);
+    }
+    let basis = serde_json::from_value(super::job_basis(&job, &defaults, "cron")).unwrap();
+    let sides = compare::jobs(&stored, &written, Some(basis), Defaults::NEWEST, now);
+    effects(sides.unwrap(), &written)
+}
+
+#[test]
+fn a_schedule_is_a_change_only_if_it_has_other_times() {
+    const DAILY: &str = "R/2030-01-01T03:00:00Z/P1D";
+    const LEFT: &str = "R/2030-01-11T03:00:00.000Z/P1D";
+    const LATER: &str = "R/2031-01-01T03:00:00.000Z/P1D";
+    for (posted, shown, written, count) in [
+        ("@daily", "@daily", "0 0 * * *", 0),
+        ("@daily", "@daily", "0 1 * * *", 1),
+        (DAILY, LEFT, DAILY, 0),
+        (DAILY, LEFT, "R/2030-01-05T04:00:00+01:00/P1D", 0),
+        (DAILY, LEFT, "R/2030-01-01T04:00:00Z/P1D", 1),
+        (DAILY, LEFT, "R20/2030-01-01T03:00:00Z/P1D", 1),
+        (DAILY, LEFT, "R//P1D", 1),
+        ("R//P1D", LEFT, "R//P1D", 0),
+        (LATER, LATER, DAILY, 1),
+    ] {
+        let [old, new] = [posted, written].map(|text| json!({ "schedule": text }));
+        let listed = job_changes(&old, Some(shown), &new);
+        assert_eq!(listed.len(), count, "{posted} to {written}: {listed:?}");
+    }
+}
+
+#[test]
+fn an_omitted_setting_of_a_job_returns_to_the_schedulers_default() {
+    let plain = json!({ "manual": true, "retryDelay": "PT1M" });
+    assert_eq!(job_changes(&plain, None, &plain), [""; 0]);
+    let own = json!({ "manual": true, "retryDelay": 60, "runAsUser": "www", "cpus": 0.5 });
+    let expected = [
+        "Changes cpus from 0.5 to 0.1.",
+        r#"Changes runAsUser from "www" to "cron"."#,
+    ];
+    assert_eq!(job_changes(&own, None, &plain), expected);
+}
+
+/// Commands that wait for a change try again after this code.
+#[test]
+fn a_follower_that_has_lost_its_leader_counts_as_unreachable() {
+    let code = |message: &str| {
+        let reply = Reply {
+            status: 503,
+            total: None,
+            body: json!({ "message": message }).to_string().into_bytes(),
+        };
+        reply.check().unwrap_err().code()
+    };
+    let lost = "No leader is available: the leader, a:8080, does not answer: refused. Try again.";
+    assert_eq!(code(lost), ErrorCode::SchedulerUnreachable);
+    assert_eq!(code("The store is full."), ErrorCode::UpstreamFailed);
 }
