@@ -1,8 +1,11 @@
 //! One test for each cause of a shortfall.
 
 use super::*;
+use crate::available::Available;
+use crate::progress::Progress;
 use crate::{Cause, Shortfall, Uncertainty};
 use alloc::format;
+use alloc::rc::Rc;
 use core::time::Duration;
 use tepui_core::master::leading::RateLimit;
 use tepui_core::model::{AgentMark, Quota};
@@ -164,6 +167,27 @@ fn an_abandoned_canary_does_not_make_an_old_instance_surplus() {
     cluster.wait(Duration::from_secs(60));
     let view = cluster.services.app(&path("/web")).expect("exists");
     assert!(view.tasks.values().all(|task| task.is_outdated));
+}
+
+#[test]
+fn a_drain_after_a_cancelled_update_still_starts_first() {
+    let mut cluster = Cluster::new(&[1, 1]);
+    let mut web = app("/web", 2, 1.0);
+    cluster.deploy(&put(&[web.clone()]));
+    web.cmd = Some("next".into());
+    assert_eq!(cluster.carry_out(&put(&[web])), Some(false));
+    cluster.cancel_deployments();
+    let export = cluster.export();
+    let mut capacity = Capacity::of(&export).expect("whole");
+    let work = Rc::get_mut(&mut capacity.apps[0]).expect("it is settled");
+    assert!(work.instances[0].task.is_outdated);
+    // The instance's host is due for maintenance, and a rolling update could stop it first.
+    work.instances[0].is_old = true;
+    work.old.push(0);
+    work.limits.min_healthy = 1;
+    let mut progress = Progress::new(&capacity.apps[0]);
+    progress.move_away(0);
+    assert!(!progress.kill(&mut Available::new(&capacity.agents)));
 }
 
 #[test]

@@ -505,4 +505,32 @@ mod tests {
         assert_eq!(effect_on_backups(&app(json!("daily")), &old), None);
         assert_eq!(effect_on_backups(&app(Value::Null), &old), None);
     }
+
+    #[test]
+    fn a_forced_scale_that_takes_over_an_update_warns_of_downtime() {
+        use tepui_capacity::sample::{app, with_volume};
+        let sides = Sides {
+            old: Some(with_volume(app("/db", 2, 1.0), 100)),
+            new: None,
+            instances: Some(2),
+        };
+        let actions = json!([{ "action": "RestartApplication", "app": "/db" }]);
+        let steps = json!({ "steps": [{ "actions": actions }] });
+        let dry_run = Reply {
+            status: 200,
+            total: None,
+            body: steps.to_string().into_bytes(),
+        };
+        let change = Change::Scale {
+            app: "/db".into(),
+            instances: 1,
+        };
+        let mut plan = Plan::new(["Scale", "Scaled"], "it", Call::get(String::new()));
+        say_steps(&mut plan, &dry_run, &change, &sides).unwrap();
+        let effects = plan.planned.preview.effects.join("\n");
+        assert!(
+            effects.contains("It is down during the update"),
+            "{effects}"
+        );
+    }
 }

@@ -102,3 +102,16 @@ fn mesos_need(method: &Method, path: &str) -> Option<Need> {
         _ => return None,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_form_under_the_prefix_of_the_api_checks_its_own_permission() {
+        let form = "/tepui/v1/secrets/set";
+        assert_eq!(web_ui_need(form), Some(Need::Named));
+        assert!(pages().any(|path| path == form));
+        assert_eq!(web_ui_need("/tepui/v1/unknown"), None);
+    }
+}

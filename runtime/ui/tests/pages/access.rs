@@ -88,6 +88,16 @@ fn only_a_submitted_and_confirmed_form_changes_something() {
 }
 
 #[test]
+fn the_forms_are_also_served_under_the_prefix_of_the_api() {
+    let (page, _) = send(TestRequest::get("/tepui/v1/secrets/set"));
+    assert_eq!(page.status, 200);
+    assert!(String::from_utf8_lossy(&page.body).contains("<form"));
+    let address = "/tepui/v1/secrets/delete?name=/shop/db";
+    let (_, changes) = send(TestRequest::post(address, "confirmed=yes&typed=shop/db"));
+    assert_eq!(changes[0].body, r#"{"name":"shop/db"}"#);
+}
+
+#[test]
 fn a_page_names_the_servers_that_it_could_not_read() {
     let cluster = sample::cluster(Size::Well);
     let only_leader = |asked: &ServerCall| match *asked.address == *cluster.about.address {

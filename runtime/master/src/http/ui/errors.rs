@@ -57,3 +57,39 @@ pub async fn as_json(request: Request, next: Next) -> Response {
         Body::from(serde_json::to_vec(&error).unwrap_or_default()),
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::Router;
+    use axum::http::StatusCode;
+    use hyper::service::Service;
+    use hyper_util::service::TowerToHyperService;
+    use serde_json::{Value, json};
+
+    const REFUSAL: &str = "This cluster is secure.";
+
+    /// Sends a request to a server that refuses everything in plain text.
+    async fn refused(path: &str, accept: &str) -> (HeaderMap, String) {
+        let router: Router = Router::new()
+            .fallback(|| async { (StatusCode::UNAUTHORIZED, REFUSAL) })
+            .layer(axum::middleware::from_fn(as_json));
+        let request = axum::http::Request::get(path).header(header::ACCEPT, accept);
+        let request = request.body(Body::empty()).unwrap();
+        let service = TowerToHyperService::new(router);
+        let (head, body) = service.call(request).await.unwrap().into_parts();
+        assert_eq!(head.status, StatusCode::UNAUTHORIZED);
+        let body = to_bytes(body, TEXT_BYTES_MAX).await.unwrap();
+        (head.headers, String::from_utf8_lossy(&body).into_owned())
+    }
+
+    #[tokio::test]
+    async fn only_a_client_of_the_api_that_asks_for_json_gets_a_plain_error_as_json() {
+        let (headers, body) = refused("/tepui/v1/apps", JSON).await;
+        assert_eq!(headers[header::CONTENT_TYPE], JSON);
+        let error: Value = serde_json::from_str(&body).unwrap();
+        assert_eq!(error, json!({ "code": "token_required", "error": REFUSAL }));
+        assert_eq!(refused("/tepui/v1/apps", "*/*").await.1, REFUSAL);
+        assert_eq!(refused("/master/state", JSON).await.1, REFUSAL);
+    }
+}
