@@ -12,6 +12,10 @@ use tepui_jobs::{AttemptEnd, Ending};
 /// The maximum number of characters of a task status message that the scheduler stores.
 const MESSAGE_MAX: usize = 240;
 
+/// The messages of a drain on an agent of release 0.3.0, which sends no cause beside them.
+const OLDER_TERMINATED: &str = "Command terminated with signal Terminated";
+const OLDER_UNSTARTED: &str = "killed before it was launched";
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     Starting,
@@ -37,7 +41,9 @@ fn shapes(kind: Kind) -> &'static [Shape] {
     match kind {
         Kind::Drained => &[
             (S::Killed, DRAINING, "Terminated", Some(143)),
+            (S::Killed, DRAINING, OLDER_TERMINATED, Some(143)),
             (S::Killed, DRAINING, "Not launched", None),
+            (S::Killed, DRAINING, OLDER_UNSTARTED, None),
         ],
         Kind::Starting => &[
             (S::Staging, ASKED, "", None),
@@ -111,6 +117,7 @@ pub(super) fn draw(
     };
     // The other statuses are those of older agents and masters, whose messages have the cause.
     let end_cause = match (kind, exit) {
+        _ if [OLDER_TERMINATED, OLDER_UNSTARTED].contains(&message.as_str()) => None,
         (Kind::Drained, Some(status)) => Some(EndCause::Signal(status - 128)),
         (Kind::Drained, None) => Some(EndCause::NeverStarted),
         _ => None,
