@@ -90,6 +90,9 @@ pub(super) fn settings(app: &App, written: &Value) -> Value {
     settings
 }
 
+/// How many times of two schedules are compared. Monthly ones then include a leap year.
+const COMPARED_TIMES: usize = 50;
+
 /// What decides the effect of a job's new definition, but is not in its current one. A scheduler of
 /// release 0.3.0 does not report it.
 #[derive(Serialize, Deserialize)]
@@ -140,7 +143,13 @@ impl Basis {
         let is_kept = |own: &Schedule| Calendar::is_remainder(own, written, now);
         // A schedule without a start is shown with one, so only its posted text can match.
         let posted = Schedule::parse(&self.posted_schedule, shown.zone());
-        is_kept(shown) || posted.as_ref().is_ok_and(is_kept)
+        let own = posted.as_ref().unwrap_or(shown);
+        // Monthly schedules of the 28th and the 31st show the same remainder in February.
+        let times = |schedule: &Schedule| {
+            let calendar = Calendar::new(schedule, now);
+            Vec::from_iter(calendar.due_times(now).take(COMPARED_TIMES))
+        };
+        (is_kept(shown) || is_kept(own)) && times(own) == times(written)
     }
 }
 

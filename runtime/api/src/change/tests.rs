@@ -150,6 +150,12 @@ fn a_schedule_is_a_change_only_if_it_has_other_times() {
         (DAILY, LEFT, "R//P1D", 1),
         ("R//P1D", LEFT, "R//P1D", 0),
         (LATER, LATER, DAILY, 1),
+        (
+            "R/2029-11-30T03:00:00Z/P3M",
+            "R/2030-02-28T03:00:00.000Z/P3M",
+            "R/2029-11-28T03:00:00Z/P3M",
+            1,
+        ),
     ] {
         let [old, new] = [posted, written].map(|text| json!({ "schedule": text }));
         let listed = job_changes(&old, Some(shown), &new);

@@ -172,6 +172,8 @@ async fn detail(api: &Api, name: &str, asked: &Parameters) -> Result<Response, R
         detail.write(json);
         json.put("runsLeft", one.runs_left());
         json.put("zoneRules", one.zone_rules());
+        let basis = tepui_api::change::job_basis(one.job(), &api.settings.defaults, api.user());
+        json.put("basis", &basis);
         json.values("missingParents", one.missing_parents());
         json.put("frameworkId", &api.instance.status().framework_id);
     })))
