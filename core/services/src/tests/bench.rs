@@ -196,7 +196,7 @@ impl Bench {
             return;
         }
         let exported = |entries: &Entries| {
-            let mut entries = export::select(entries, &|_| true).unwrap().entries;
+            let mut entries = entries.clone();
             export::redact(&mut entries, &self.config).unwrap();
             entries.retain(|key, _| {
                 key != "group:/"
@@ -208,7 +208,13 @@ impl Bench {
         // Waiting for days takes thousands of steps, and the same entries give the same exports.
         let both = [self.services.entries(), self.entries.clone()];
         if both != self.last_exported {
-            assert_eq!(exported(&both[0]), exported(&both[1]));
+            let select = |entries| export::select(entries, &|_| true).unwrap().entries;
+            let [regenerated, stored] = both.each_ref().map(select);
+            let expected = exported(&stored);
+            // Redacting is slow, and gives the same result for the same entries.
+            if regenerated != stored {
+                assert_eq!(exported(&regenerated), expected);
+            }
             self.last_exported = both;
         }
     }
