@@ -13,7 +13,7 @@ const FEATURES: &str = "tepui-features";
 /// The build runs at a lower priority than the user's other programs.
 const BUILD_NICENESS: u8 = 10;
 
-/// The script that leaves unit tests unoptimised.
+/// The script that adds compiler settings for a faster build.
 const COMPILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/compile");
 
 pub struct Package {
