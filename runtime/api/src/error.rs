@@ -74,6 +74,10 @@ const NO_SCHEDULER: [&str; 2] = ["No scheduler of ", "There is no scheduler of "
 /// What precedes the name of an action, a permission or a setting that a server cannot decode.
 const UNKNOWN_NAMES: [&str; 2] = ["unknown variant `", "unknown field `"];
 
+/// Stands between the name of an unreachable server and the reason, in an error without a code.
+/// Released commands retry after such an error, so the words must not change.
+pub const NO_ANSWER: &str = " does not answer: ";
+
 impl ErrorCode {
     /// The HTTP status of an error with this code.
     #[must_use]
@@ -130,7 +134,7 @@ impl ErrorCode {
             413 => ErrorCode::TooLarge,
             421 => ErrorCode::WrongMaster,
             429 => ErrorCode::TooManyRequests,
-            502 if text.contains(" does not answer: ") => ErrorCode::SchedulerUnreachable,
+            502 if text.contains(NO_ANSWER) => ErrorCode::SchedulerUnreachable,
             502 if text.contains("no such file") => ErrorCode::FileNotFound,
             502 => ErrorCode::UpstreamFailed,
             503 if begins(&["No master leads."]) => ErrorCode::NoLeader,

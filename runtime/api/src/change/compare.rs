@@ -111,9 +111,12 @@ pub(super) struct Basis {
 /// would. `default_user` is the one that the scheduler shows for a job without a user.
 #[must_use]
 pub fn job_basis(job: &Job, defaults: &chronos::read::Defaults, default_user: &str) -> Value {
-    let posted = job.trigger.schedule().map_or("", Schedule::text);
+    // The text of a job without a trigger is not a schedule that anybody has posted.
+    let is_as_posted =
+        |own: &&Schedule| Schedule::parse(own.text(), own.zone()).as_ref() == Ok(*own);
+    let posted = job.trigger.schedule().filter(is_as_posted);
     json!(Basis {
-        posted_schedule: posted.to_string(),
+        posted_schedule: posted.map_or("", Schedule::text).to_string(),
         default_user: default_user.to_string(),
         default_cpus: defaults.cpus,
         default_mem: defaults.mem,
@@ -143,7 +146,12 @@ impl Basis {
         let is_kept = |own: &Schedule| Calendar::is_remainder(own, written, now);
         // A schedule without a start is shown with one, so only its posted text can match.
         let posted = Schedule::parse(&self.posted_schedule, shown.zone());
-        let own = posted.as_ref().unwrap_or(shown);
+        // If the posted text has no start, only the shown one has the job's times.
+        let is_reposted = written.text() == self.posted_schedule;
+        let own = match &posted {
+            Ok(posted) if is_reposted || !posted.text().contains("//") => posted,
+            _ => shown,
+        };
         // Monthly schedules of the 28th and the 31st show the same remainder in February.
         let times = |schedule: &Schedule| {
             let calendar = Calendar::new(schedule, now);

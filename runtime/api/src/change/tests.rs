@@ -149,6 +149,8 @@ fn a_schedule_is_a_change_only_if_it_has_other_times() {
         (DAILY, LEFT, "R20/2030-01-01T03:00:00Z/P1D", 1),
         (DAILY, LEFT, "R//P1D", 1),
         ("R//P1D", LEFT, "R//P1D", 0),
+        ("R//P1D", LEFT, "R/2030-01-09T03:00:00.000Z/P1D", 0),
+        ("", "R0/2030-01-11T03:00:00.000Z/PT24H", "R1//PT24H", 1),
         (LATER, LATER, DAILY, 1),
         (
             "R/2029-11-30T03:00:00Z/P3M",

@@ -19,6 +19,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tepui_api::error::NO_ANSWER;
 use tepui_http::secure::Expect;
 use tepui_http::server::body::Bodies;
 use tokio::sync::watch;
@@ -127,7 +128,7 @@ impl Forwarder {
                 }
                 Leader::Other { address } => match self.forward(address, &head, &body).await {
                     Ok(answer) => return answer,
-                    Err(why) => format!("the leader, {address}, does not answer: {why}"),
+                    Err(why) => format!("the leader, {address},{NO_ANSWER}{why}"),
                 },
                 Leader::Unknown => {
                     String::from("no leading master has elected one; check --master")

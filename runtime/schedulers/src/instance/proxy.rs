@@ -11,6 +11,7 @@ use axum::response::Response;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use std::time::Duration;
+use tepui_api::error::NO_ANSWER;
 use tepui_http::Link;
 use tepui_http::secure::Expect;
 use tepui_process::access::Caller;
@@ -104,7 +105,7 @@ pub fn proxy(address: String, remedy: &'static str, refuse: Refuse) -> Router {
         match answer {
             Ok(answer) => answer.map(Body::new),
             Err(why) => {
-                let why = format!("{address} does not answer: {why}. {remedy}");
+                let why = format!("{address}{NO_ANSWER}{why}. {remedy}");
                 refuse(StatusCode::BAD_GATEWAY, &why)
             }
         }

@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tepui_api::error::NO_ANSWER;
 use tepui_core::model::MasterInfo;
 use tepui_http::Link;
 use tepui_http::secure::Expect;
@@ -125,7 +126,7 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &UiRequest) -> R
             leader.address
         )),
         Ok(Err(why)) => lost(format!(
-            "The leader does not answer: cannot query {}: {why}\n",
+            "The leader{NO_ANSWER}cannot query {}: {why}\n",
             leader.address
         )),
         Ok(Ok(answer)) => answer.map(|body| {
