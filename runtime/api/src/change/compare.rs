@@ -111,7 +111,7 @@ pub(super) struct Basis {
 /// would. `default_user` is the one that the scheduler shows for a job without a user.
 #[must_use]
 pub fn job_basis(job: &Job, defaults: &chronos::read::Defaults, default_user: &str) -> Value {
-    // The text of a job without a trigger is not a schedule that anybody has posted.
+    // A job without a trigger has the text of a schedule that the user has not posted.
     let is_as_posted =
         |own: &&Schedule| Schedule::parse(own.text(), own.zone()).as_ref() == Ok(*own);
     let posted = job.trigger.schedule().filter(is_as_posted);
