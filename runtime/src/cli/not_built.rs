@@ -36,7 +36,8 @@ pub(super) fn refuse(command: &Command) -> Failure {
         format!("'{name}' is not in this build, which has only the cluster. In the repository:\n");
     if has_alias {
         let alias = format!("cargo {name} ARGUMENTS");
-        message += &format!("  {alias:35}builds only the simulator and the planner, and runs it\n");
+        message +=
+            &format!("  {alias:35}builds and runs only this tool, which then reads only files\n");
     }
     message += "  cargo build --profile quick-tools  builds everything, into target/quick-tools\n";
     message += "  cargo build --release              also optimises it, into target/release";
