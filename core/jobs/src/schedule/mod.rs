@@ -122,7 +122,8 @@ impl Schedule {
 
     /// Whether the text has no START, so that the first run is scheduled for the time at which the
     /// job is posted.
-    pub(crate) fn starts_at_post(&self) -> bool {
+    #[must_use]
+    pub fn starts_at_post(&self) -> bool {
         matches!(self.rule, Rule::Repeat(_)) && self.text.contains("//")
     }
 

@@ -93,12 +93,12 @@ pub(super) fn settings(app: &App, written: &Value) -> Value {
 /// How many times of two schedules are compared. Monthly ones then include a leap year.
 const COMPARED_TIMES: usize = 50;
 
-/// What decides the effect of a job's new definition, but is not in its current one. A scheduler of
-/// release 0.3.0 does not report it.
+/// What a preview needs beside a job's current definition: the schedule as it was posted, and the
+/// scheduler's defaults. A scheduler of release 0.3.0 does not report it.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Basis {
-    /// The definition has only what is left of this schedule.
+    /// The definition shows only the part of this schedule that has not run yet.
     posted_schedule: String,
     default_user: String,
     default_cpus: f64,
@@ -111,7 +111,8 @@ pub(super) struct Basis {
 /// would. `default_user` is the one that the scheduler shows for a job without a user.
 #[must_use]
 pub fn job_basis(job: &Job, defaults: &chronos::read::Defaults, default_user: &str) -> Value {
-    // A job without a trigger has the text of a schedule that the user has not posted.
+    // Leave out the schedule that the scheduler gives to a job without a trigger: its text lacks
+    // the start that it really has.
     let is_as_posted =
         |own: &&Schedule| Schedule::parse(own.text(), own.zone()).as_ref() == Ok(*own);
     let posted = job.trigger.schedule().filter(is_as_posted);
@@ -144,12 +145,12 @@ impl Basis {
             return false;
         };
         let is_kept = |own: &Schedule| Calendar::is_remainder(own, written, now);
-        // A schedule without a start is shown with one, so only its posted text can match.
         let posted = Schedule::parse(&self.posted_schedule, shown.zone());
-        // If the posted text has no start, only the shown one has the job's times.
+        // A schedule without a start would begin now if it is read again. So its times are those
+        // of `shown`, unless the same text is posted again, which changes nothing.
         let is_reposted = written.text() == self.posted_schedule;
         let own = match &posted {
-            Ok(posted) if is_reposted || !posted.text().contains("//") => posted,
+            Ok(posted) if is_reposted || !posted.starts_at_post() => posted,
             _ => shown,
         };
         // Monthly schedules of the 28th and the 31st show the same remainder in February.

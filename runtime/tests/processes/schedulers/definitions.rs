@@ -177,6 +177,19 @@ fn run_names_the_line_of_a_mistake_and_strict_refuses_an_unknown_key() {
 }
 
 #[test]
+fn the_preview_of_a_job_uses_the_defaults_of_its_scheduler() {
+    let site = Cluster::with_masters(1, &[]);
+    let _schedulers = [site.service(&[]), site.cron(&[])];
+    find_schedulers(&site);
+    let plain = json!({ "name": "report", "cmd": "true", "schedule": "@yearly" });
+    let mut larger = plain.clone();
+    larger["cpus"] = json!(0.5);
+    says(&site, &["run", &file(&site, &larger)]);
+    let preview = says(&site, &["run", &file(&site, &plain), "--dry-run"]);
+    assert!(preview.contains("cpus from 0.5 to 0.1"), "{preview}");
+}
+
+#[test]
 fn a_backup_and_a_further_volume_are_refused_during_the_upgrade() {
     let site = Cluster::with_masters(1, &["--wire_version=5"]);
     let _schedulers = [site.service(&["--mesos_role=apps"]), site.cron(&[])];
