@@ -12,8 +12,9 @@
 //! - `access`: hosts, principals and their permissions in a secure cluster, [`access`].
 //! - `detector`: how agents and schedulers find the leading master, [`detector`].
 //! - `placement`: on which agents a task fits, and which of them is best, [`placement`].
-//! - `data`: agents, frameworks, tasks and offers ([`model`]), [`resources`], and the messages
-//!   between nodes ([`message`]).
+//! - `data`: agents, frameworks, tasks and offers ([`model`]), [`resources`], the messages
+//!   between nodes ([`message`]), and the record of a stored change of several steps
+//!   ([`procedure`]).
 //! - `base`: the basis of every state machine: [`machine`], [`outbox`], [`time`], [`timers`],
 //!   [`rng`], [`ids`], [`invariant`], [`durable`], [`journal`], [`wire`].
 //!
@@ -36,6 +37,6 @@ pub mod scheduler;
 pub use agent::executor;
 pub(crate) use base::context;
 pub use base::{durable, ids, invariant, journal, machine, outbox, rng, time, timers, wire, words};
-pub use data::{message, model, resources};
+pub use data::{message, model, procedure, resources};
 pub use master::{allocator, log, registry};
 pub use scheduler::frameworks;

@@ -2,4 +2,5 @@
 
 pub mod message;
 pub mod model;
+pub mod procedure;
 pub mod resources;
