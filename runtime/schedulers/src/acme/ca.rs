@@ -1,6 +1,6 @@
 //! Requests to the CA, with Tepui's HTTP client.
 
-use super::error::{Error, Refusal};
+use super::error::{protocol, refusal};
 use axum::body::Bytes;
 use axum::http::{self, HeaderMap, header};
 use http_body_util::{BodyExt, Full};
@@ -8,19 +8,18 @@ use instant_acme::{Account, AccountBuilder, BodyWrapper, BytesResponse, HttpClie
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tepui_http::{Http, Proxies, Request, Timeouts, Url, excerpt};
+use tepui_acme::{Error, Refusal};
+use tepui_core::time::Wall;
+use tepui_http::{Failure, Http, Proxies, Request, Timeouts, Url, excerpt};
 use tepui_security::certificates::from_pem;
 use tepui_services::Acme;
 
 /// With its key, a chain of this size stays below the 64 KiB that load balancers accept.
 const RESPONSE_BYTES_MAX: usize = 48 << 10;
-
-/// How often a request is repeated if the CA rejects its nonce. instant-acme makes three attempts
-/// each time.
-const NONCE_RETRIES_MAX: u32 = 5;
 
 const REPLAY_NONCE: &str = "replay-nonce";
 
@@ -50,6 +49,31 @@ pub struct Directory {
 pub struct Meta {
     pub terms_of_service: Option<String>,
     pub external_account_required: bool,
+}
+
+/// When the CA wants a certificate renewed (RFC 9773).
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RenewalInfo {
+    suggested_window: Window,
+    #[serde(rename = "explanationURL")]
+    pub explanation_url: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Window {
+    start: String,
+    end: String,
+}
+
+impl RenewalInfo {
+    pub fn window(&self) -> Result<Range<Wall>, Error> {
+        let parse = |text: &str| match text.parse::<jiff::Timestamp>() {
+            Ok(time) => Ok(Wall(time.as_millisecond())),
+            Err(error) => Err(protocol(error)),
+        };
+        Ok(parse(&self.suggested_window.start)?..parse(&self.suggested_window.end)?)
+    }
 }
 
 /// The member of a problem document that instant-acme does not read.
@@ -92,21 +116,10 @@ pub fn remove_invalid_nonce(headers: &mut HeaderMap) {
     }
 }
 
-/// Repeats a request while the CA rejects its nonce (RFC 8555, section 6.5).
-pub async fn with_fresh_nonce<T, F>(mut request: impl FnMut() -> F) -> Result<T, Error>
-where
-    F: Future<Output = Result<T, instant_acme::Error>>,
-{
-    let mut retries = 0;
-    loop {
-        match request().await.map_err(Error::from) {
-            Err(Error::Refused(refusal))
-                if refusal.is_bad_nonce() && retries < NONCE_RETRIES_MAX =>
-            {
-                retries += 1;
-            }
-            result => return result,
-        }
+fn unreachable_ca(failure: &Failure) -> Error {
+    Error::Unreachable {
+        failure: failure.to_string(),
+        is_temporary: failure.temporary,
     }
 }
 
@@ -154,7 +167,7 @@ impl Ca {
     /// Fetches JSON that needs no account.
     pub async fn get<T: DeserializeOwned>(&self, url: &str) -> Result<T, Error> {
         let response = self.send(url, Request::get(HeaderMap::new())).await?;
-        serde_json::from_slice(response.body()).map_err(Error::protocol)
+        serde_json::from_slice(response.body()).map_err(protocol)
     }
 
     /// Sends a request, and reads the response. An error status becomes an error here, because
@@ -162,9 +175,9 @@ impl Ca {
     async fn send(&self, url: &str, request: Request) -> Result<http::Response<Bytes>, Error> {
         let url = https_url(url)?;
         let sent = self.http.send(&url, request).await;
-        let mut response = sent.map_err(Error::Unreachable)?;
+        let mut response = sent.map_err(|failure| unreachable_ca(&failure))?;
         let body = response.read(RESPONSE_BYTES_MAX).await;
-        let body = body.map_err(Error::Unreachable)?;
+        let body = body.map_err(|failure| unreachable_ca(&failure))?;
         let mut headers = std::mem::take(&mut response.headers);
         let retry_after = retry_after(&headers, SystemTime::now());
         // instant-acme panics if it cannot add this header to the current time.
@@ -174,7 +187,7 @@ impl Ca {
             *self.requested_pause.lock() = retry_after;
         } else {
             let problem = serde_json::from_slice::<Problem>(&body);
-            let mut refusal = problem.map_or_else(|_| Refusal::default(), |one| Refusal::of(&one));
+            let mut refusal = problem.map_or_else(|_| Refusal::default(), |one| refusal(&one));
             // instant-acme repeats the request with the nonce from this response.
             if !refusal.is_bad_nonce() {
                 let instructions = serde_json::from_slice::<Instructions>(&body);

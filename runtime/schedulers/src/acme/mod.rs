@@ -1,159 +1,214 @@
-//! Orders and renews the certificates of published domains by ACME (RFC 8555).
-//!
-//! The scheduler's state machine decides which certificates are due, and stores backoffs and
-//! errors. This module talks to the CA while the instance leads. Load balancers answer the HTTP-01
-//! challenges without state, from the thumbprint of the account's key.
+//! Drives the ACME client of [`tepui_acme`], which decides how certificates are ordered and
+//! renewed. This module has its IO and its cryptography.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `queue` | which due domain gets an attempt, and when |
-//! | `attempt` | one attempt, from the self-check to the stored certificate |
-//! | `self_check` | whether a domain leads to this cluster's load balancers |
-//! | `order` | the protocol of one order |
-//! | `renewal` | when the CA wants a certificate renewed (ARI, RFC 9773) |
-//! | `account` | creating and reusing the account |
-//! | `ca`, `store` | requests to the CA, and to the masters' secrets |
+//! | `session` | executes the client's calls |
+//! | `ca`, `store`, `self_check` | requests to the CA, to the masters' secrets, and to a domain |
+//! | `account`, `certificate`, `error` | their formats |
 
 mod account;
-mod attempt;
 mod ca;
 mod certificate;
 mod error;
-mod order;
-mod queue;
-mod renewal;
 mod self_check;
+mod session;
 mod store;
 
-pub use account::Enrollment;
-pub use error::Error;
-
-use crate::instance::{Instance, Leader, Update};
+use crate::instance::{Instance, Leader, Unavailable, Update};
+use error::of_instance;
+use futures_util::FutureExt;
 use ring::rand::{SecureRandom, SystemRandom};
+use session::Session;
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::SystemTime;
-use tepui_core::time::Wall;
-use tepui_services::{Acme, Event, Output, Problem, Request, RoutingRequest, Services};
-use tokio::sync::{Mutex, Notify};
+use tepui_acme::{Call, CallId, Client, Enrollment, Error, Input, Job, Level, Output};
+use tepui_core::rng::Rng;
+use tepui_core::time::{Now, Time, Wall};
+use tepui_services::{Acme, Services};
+use tepui_spawn::SpawnBoxed;
+use tokio::sync::{Mutex, Notify, mpsc, oneshot};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep};
 
-/// The capacity of the queue of events. Each event only wakes the queue of orders.
+/// The capacity of the queue of events. Each event only wakes the client.
 const EVENTS_MAX: usize = 1_024;
 
-/// What the tasks of this module and the API's routes share. Clones are cheap.
+type Answer = oneshot::Sender<Result<Acme, Error>>;
+
+/// How the API's routes reach the client. Clones are cheap.
 #[derive(Clone)]
 pub struct Handle {
-    instance: Instance<Services>,
-    signals: Arc<Signals>,
-}
-
-#[derive(Default)]
-struct Signals {
-    /// A domain or the account may have changed.
-    routes_changed: Notify,
-    /// An operator does not want to wait for the next self-check.
-    retry_requested: Notify,
-    /// A certificate was recorded, so the CA can be asked when to renew it.
-    issued: Notify,
-    /// Held while the account changes, so that its key and its thumbprint stay a pair.
-    account: Mutex<()>,
+    enrollments: mpsc::Sender<(Enrollment, Answer)>,
+    retry_requested: Arc<Notify>,
 }
 
 /// Starts the tokio tasks that order and renew certificates whenever `instance` is the leader.
 pub fn start(instance: &Instance<Services>) -> Handle {
-    let handle = Handle {
+    let (enrollments, requests) = mpsc::channel(1);
+    let retry_requested = Arc::new(Notify::new());
+    let routes_changed = Arc::new(Notify::new());
+    tepui_spawn::spawn(follow_routes(instance.clone(), Arc::clone(&routes_changed)));
+    let driver = Driver {
         instance: instance.clone(),
-        signals: Arc::default(),
+        client: Client::new(Rng::from_seed(u64::from_le_bytes(random()), "acme")),
+        epoch: Instant::now(),
+        routes_changed,
+        retry_requested: Arc::clone(&retry_requested),
+        jobs: BTreeMap::new(),
+        calls: JoinSet::new(),
+        enabling: None,
     };
-    tepui_spawn::spawn(handle.clone().follow_routes());
-    tepui_spawn::spawn(handle.clone().follow_leadership());
-    handle
+    tepui_spawn::spawn(driver.run(requests));
+    Handle {
+        enrollments,
+        retry_requested,
+    }
 }
 
 impl Handle {
-    async fn follow_routes(self) {
-        while self.instance.statuses().has_changed().is_ok() {
-            let mut updates = self.instance.subscribe(EVENTS_MAX, None, may_need_order);
-            // Events may have been missed before the subscription began.
-            self.signals.routes_changed.notify_one();
-            while let Some(update) = updates.next().await {
-                if matches!(update, Update::Output(_)) {
-                    self.signals.routes_changed.notify_one();
-                }
-            }
+    /// Creates or reuses an account, stores its key, and starts ordering certificates. Returns the
+    /// new settings. The work continues if the caller stops waiting.
+    pub async fn enable(&self, mut enrollment: Enrollment) -> Result<Acme, Error> {
+        account::check(&mut enrollment)?;
+        let (answer, answered) = oneshot::channel();
+        if self.enrollments.try_send((enrollment, answer)).is_err() {
+            return Err(of_instance(Unavailable::Busy));
         }
-    }
-
-    async fn follow_leadership(self) {
-        let mut statuses = self.instance.statuses();
-        loop {
-            let leader = statuses.borrow_and_update().leader.clone();
-            let working = async {
-                if matches!(leader, Leader::This { .. }) {
-                    tokio::join!(queue::run(&self), renewal::run(&self));
-                }
-                std::future::pending::<()>().await;
-            };
-            // The end of the term drops `working`, which cancels all requests to the CA. A change
-            // of the leading master does not.
-            let term_ends = async {
-                let changed = statuses.wait_for(|status| status.leader != leader).await;
-                changed.is_ok()
-            };
-            tokio::select! {
-                () = working => {}
-                is_running = term_ends => if !is_running { return },
-            }
-        }
+        answered
+            .await
+            .map_err(|_| of_instance(Unavailable::Unconfirmed))?
     }
 
     /// Makes the next self-checks start at once.
     pub fn retry_now(&self) {
-        self.signals.retry_requested.notify_one();
+        self.retry_requested.notify_one();
     }
+}
 
-    /// Sends a request to the scheduler, unless `is_current` returns false immediately before it.
-    async fn ask_if(
-        &self,
-        request: RoutingRequest,
-        is_current: impl FnOnce(&Services) -> bool + Send + 'static,
-    ) -> Result<(), Error> {
-        let prepare = move |services: &Services, _| {
-            if is_current(services) {
-                Ok(Request::Routing(request))
-            } else {
-                let why = "The ACME settings changed during the request. Try again.";
-                let problems = vec![Problem::new("/", why)];
-                Err(Err(tepui_services::Error::Invalid(problems)))
+async fn follow_routes(instance: Instance<Services>, routes_changed: Arc<Notify>) {
+    while instance.statuses().has_changed().is_ok() {
+        let mut updates = instance.subscribe(EVENTS_MAX, None, tepui_acme::may_need_order);
+        // Events may have been missed before the subscription began.
+        routes_changed.notify_one();
+        while let Some(update) = updates.next().await {
+            if matches!(update, Update::Output(_)) {
+                routes_changed.notify_one();
             }
-        };
-        self.instance.ask_prepared(prepare).await??;
-        Ok(())
-    }
-}
-
-/// Whether a certificate may have become due. The queue finds other cases by its timer.
-fn may_need_order(output: &Output) -> bool {
-    match output {
-        Output::Event(_, Event::RoutesChanged(None)) => true,
-        Output::Event(_, Event::StepStarted(plan, 0)) => {
-            let versions = plan.apps.iter().filter_map(|app| app.after.as_ref());
-            let mut sites = versions.flat_map(|version| version.app.routing.sites());
-            sites.any(|site| site.tls == tepui_services::Tls::Automatic)
         }
-        _ => false,
     }
 }
 
-/// Whether both settings are for the same account at the same CA.
-fn is_same_account(current: Option<&Acme>, other: &Acme) -> bool {
-    current.is_some_and(|current| {
-        current.directory == other.directory && current.thumbprint == other.thumbprint
-    })
+#[derive(Default)]
+struct Running {
+    session: Arc<Mutex<Session>>,
+    call: Option<AbortHandle>,
 }
 
-fn now() -> Wall {
-    let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    Wall(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
+struct Driver {
+    instance: Instance<Services>,
+    client: Client,
+    /// The start of the client's monotonic clock.
+    epoch: Instant,
+    routes_changed: Arc<Notify>,
+    retry_requested: Arc<Notify>,
+    jobs: BTreeMap<Job, Running>,
+    calls: JoinSet<Input>,
+    /// Who waits for the enrollment. There is one at a time, so that the account's key and its
+    /// thumbprint stay a pair.
+    enabling: Option<Answer>,
+}
+
+impl Driver {
+    /// Runs until the instance stops.
+    async fn run(mut self, mut enrollments: mpsc::Receiver<(Enrollment, Answer)>) {
+        let mut statuses = self.instance.statuses();
+        let mut leader = Leader::Unknown;
+        loop {
+            // A change of the leading master does not end the term.
+            let current = statuses.borrow_and_update().leader.clone();
+            if current != leader {
+                leader = current;
+                self.handle(Input::Leading(matches!(leader, Leader::This { .. })));
+            }
+            let deadline = self.client.deadline();
+            let wait = deadline.unwrap_or_default().since(self.now().mono);
+            let input = tokio::select! {
+                changed = statuses.changed() => match changed {
+                    Ok(()) => continue,
+                    Err(_) => return,
+                },
+                () = sleep(wait), if deadline.is_some() => Input::Timeout,
+                () = self.routes_changed.notified() => Input::RoutesChanged,
+                () = self.retry_requested.notified() => Input::Retry,
+                Some(ended) = self.calls.join_next() => match ended {
+                    Ok(result) => result,
+                    Err(_cancelled) => continue,
+                },
+                Some((enrollment, answer)) = enrollments.recv() => {
+                    if self.enabling.is_some() {
+                        let _ = answer.send(Err(of_instance(Unavailable::Busy)));
+                        continue;
+                    }
+                    self.enabling = Some(answer);
+                    Input::Enable(enrollment)
+                }
+            };
+            self.handle(input);
+        }
+    }
+
+    fn now(&self) -> Now {
+        let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        Now {
+            mono: Time::ZERO + self.epoch.elapsed(),
+            wall: Wall(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)),
+        }
+    }
+
+    fn handle(&mut self, input: Input) {
+        let now = self.now();
+        for output in self.client.handle(now, input) {
+            match output {
+                Output::Call(job, id, call) => self.call(job, id, call),
+                Output::End(job) => {
+                    if let Some(call) = self.jobs.remove(&job).and_then(|running| running.call) {
+                        call.abort();
+                    }
+                }
+                Output::Enabled(result) => {
+                    if let Some(answer) = self.enabling.take() {
+                        // The caller may have stopped waiting.
+                        let _ = answer.send(result);
+                    }
+                }
+                Output::Log(Level::Debug, text) => tracing::debug!("{text}"),
+                Output::Log(Level::Info, text) => tracing::info!("{text}"),
+                Output::Log(Level::Warning, text) => tracing::warn!("{text}"),
+            }
+        }
+    }
+
+    fn call(&mut self, job: Job, id: CallId, call: Call) {
+        let running = self.jobs.entry(job).or_default();
+        let session = Arc::clone(&running.session);
+        let instance = self.instance.clone();
+        let calling = self.calls.spawn_boxed(async move {
+            let mut session = session.lock().await;
+            // Without a result, the job would wait forever.
+            let executing = AssertUnwindSafe(session.execute(&instance, call)).catch_unwind();
+            let why = "the request has caused a panic. Report it with the scheduler's log";
+            let result = executing
+                .await
+                .unwrap_or_else(|_| Err(Error::Invalid(why.into())));
+            Input::Result(id, result)
+        });
+        if let Some(previous) = running.call.replace(calling) {
+            previous.abort();
+        }
+    }
 }
 
 fn random<const N: usize>() -> [u8; N] {

@@ -1,12 +1,12 @@
 //! Reads and writes the masters' secrets that hold the account and the certificates.
 
-use super::certificate::Certificate;
-use super::error::Error;
+use super::certificate;
 use crate::instance::Instance;
 use axum::http::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use tepui_acme::{Certificate, Error};
 use tepui_core::access::{NAME_BYTES_MAX, check_secret_name};
 use tepui_http::cluster;
 use tepui_security::certificates::from_pem;
@@ -60,9 +60,10 @@ pub async fn read_certificate(
         return Ok(None);
     };
     let chain = from_pem(&stored.pem).unwrap_or_default();
-    Ok(chain
+    let parsed = chain
         .first()
-        .and_then(|der| Certificate::parse(der, domain)))
+        .and_then(|der| certificate::parse(der, domain));
+    Ok(parsed.map(|(certificate, _)| certificate))
 }
 
 pub async fn write(instance: &Instance<Services>, name: &str, value: &[u8]) -> Result<(), Error> {

@@ -1,19 +1,15 @@
 //! Tests the parts that need no CA. The tests of the binary order certificates from Pebble.
 
-use super::Enrollment;
-use super::ca::{remove_invalid_nonce, retry_after};
-use super::certificate::Certificate;
-use super::error::Refusal;
-use super::renewal::{RenewalInfo, Watch};
-use super::self_check::{self, Failure, Problem};
-use super::{queue, store};
+use super::ca::{RenewalInfo, remove_invalid_nonce, retry_after};
+use super::error::refusal;
+use super::{account, certificate, self_check, store};
 use axum::http::{HeaderMap, header};
 use rcgen::{CertificateParams, KeyIdMethod, KeyPair};
 use serde_json::json;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
+use tepui_acme::{AddressProblem as Problem, Enrollment, Error, Refusal};
 use tepui_core::time::Wall;
-use tepui_services::Acme;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -39,12 +35,8 @@ async fn server(response: &'static str) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn the_self_check_names_the_one_wrong_address() {
+async fn the_self_check_tells_what_is_wrong_with_an_address() {
     let good = server("HTTP/1.0 200 OK\r\n\r\nTOKEN.thumb\n").await;
-    assert_eq!(
-        self_check::check("shop.test", &[good], "thumb").await,
-        Ok(())
-    );
     let unused = TcpSocket::new_v4().unwrap();
     unused.bind("127.0.0.2:0".parse().unwrap()).unwrap();
     let redirect = "HTTP/1.0 302 Found\r\nLocation: http://127.0.0.1:1/private\r\n\r\n";
@@ -60,26 +52,10 @@ async fn the_self_check_names_the_one_wrong_address() {
         ),
         (server("SSH-2.0-private\r\n").await, Problem::Foreign),
         (server(redirect).await, Problem::Redirect),
-        // Without the check, this would reach the good server.
-        (
-            SocketAddr::from(([0, 0, 0, 0], good.port())),
-            Problem::Reserved,
-        ),
     ] {
-        let failure = self_check::check("shop.test", &[good, bad], "thumb").await;
-        let failure = failure.unwrap_err();
-        let text = failure.to_string();
-        let address = bad.ip();
-        assert!(text.starts_with(&format!("its A record points to {address}, ")));
-        assert!(!text.contains("private"), "{text}");
-        assert_eq!(failure, Failure::Address { address, problem });
+        let results = self_check::fetch("shop.test", &[good, bad], "thumb").await;
+        assert_eq!(results, [Ok(()), Err(problem)]);
     }
-}
-
-#[test]
-fn self_checks_slow_down_but_continue() {
-    let pauses = [0, 80, 1_000_000].map(|seconds| queue::pause(Duration::from_secs(seconds)));
-    assert_eq!(pauses.map(|pause| pause.as_millis()), [250, 10_000, 60_000]);
 }
 
 #[test]
@@ -105,7 +81,7 @@ fn problems_get_a_cause_and_a_fix() {
         for problem in [part, compound] {
             let refusal = Refusal {
                 is_of_challenge,
-                ..Refusal::of(&serde_json::from_value(problem).unwrap())
+                ..refusal(&serde_json::from_value(problem).unwrap())
             };
             let text = refusal.to_string();
             assert!(text.contains(expected), "{text}");
@@ -123,7 +99,7 @@ fn a_paused_account_gets_the_whole_link_that_unpauses_it() {
         "type": "urn:ietf:params:acme:error:rateLimited",
         "detail": format!("{}Please visit: {link}", "It is paused. ".repeat(30)),
     });
-    let text = Refusal::of(&serde_json::from_value(problem).unwrap()).to_string();
+    let text = refusal(&serde_json::from_value(problem).unwrap()).to_string();
     assert!(text.contains(&format!(" {link} ")), "{text}");
     assert!(text.ends_with("run `tepui acme retry`"), "{text}");
     assert!(
@@ -163,46 +139,39 @@ fn a_certificate_has_the_id_of_rfc_9773() {
     params.key_identifier_method = KeyIdMethod::PreSpecified(vec![0x69, 0x88, 0x5b, 0x6b]);
     params.use_authority_key_identifier_extension = true;
     let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-    let certificate = Certificate::parse(signed.der(), "shop.test").unwrap();
+    let (parsed, _) = certificate::parse(signed.der(), "shop.test").unwrap();
     // The serial number keeps the zero byte that makes it positive.
-    assert_eq!(certificate.id.unwrap().to_string(), "aYhbaw.AIdlQyE");
-    assert_eq!(Certificate::parse(signed.der(), "blog.test"), None);
+    assert_eq!(parsed.id.unwrap(), "aYhbaw.AIdlQyE");
+    assert_eq!(certificate::parse(signed.der(), "blog.test"), None);
 }
 
 #[test]
-fn enabling_again_keeps_the_ca_and_stores_no_key() {
+fn the_client_has_the_same_names_as_the_driver() {
+    let default = instant_acme::LetsEncrypt::Production.url();
+    assert_eq!(tepui_acme::DEFAULT_DIRECTORY, default);
+    let secret = tepui_security::secrets::ACME_ACCOUNT_SECRET;
+    assert!(Error::LostKey.to_string().contains(secret));
+}
+
+#[test]
+fn enabling_stores_no_key_and_only_one_email_address() {
     let key = KeyPair::generate().unwrap();
     let root = CertificateParams::default().self_signed(&key).unwrap();
-    let first = Enrollment {
-        directory: Some("https://ca.test/dir".into()),
+    let mut enrollment = Enrollment {
         email: Some("ana@shop.test".into()),
         trusted_roots: Some(key.serialize_pem() + &root.pem()),
         ..Enrollment::default()
     };
-    let current = first.settings(None).unwrap();
-    assert_eq!(current.trusted_roots, Some(root.pem()));
-    let again = Enrollment::default().settings(Some(&current));
-    assert_eq!(again.unwrap(), current);
-    let other = Enrollment {
-        directory: Some("https://other.test/dir".into()),
-        ..Enrollment::default()
-    };
-    let expected = Acme {
-        directory: "https://other.test/dir".into(),
-        ..Acme::default()
-    };
-    assert_eq!(other.settings(Some(&current)).unwrap(), expected);
+    account::check(&mut enrollment).unwrap();
+    assert_eq!(enrollment.trusted_roots, Some(root.pem()));
     for email in [
         "ana",
         "a@b.test,c@d.test",
         "a@b.test?subject=x",
         "a b@c.test",
     ] {
-        let invalid = Enrollment {
-            email: Some(email.into()),
-            ..Enrollment::default()
-        };
-        assert!(invalid.settings(Some(&current)).is_err(), "{email}");
+        enrollment.email = Some(email.into());
+        assert!(account::check(&mut enrollment).is_err(), "{email}");
     }
 }
 
@@ -214,7 +183,7 @@ fn a_domain_must_fit_into_the_name_of_its_secret() {
 }
 
 #[test]
-fn a_renewal_window_must_not_be_empty() {
+fn a_renewal_window_has_two_timestamps() {
     let window = |start: &str, end: &str| {
         let info = json!({ "suggestedWindow": { "start": start, "end": end } });
         serde_json::from_value::<RenewalInfo>(info)
@@ -225,26 +194,5 @@ fn a_renewal_window_must_not_be_empty() {
     let start = "1970-01-01T00:00:01.500000001Z";
     let end = "1970-01-01T01:00:02+01:00";
     assert_eq!(window(start, end), Some(Wall(1_500)..Wall(2_000)));
-    assert_eq!(window(end, start), None);
-    assert_eq!(window(end, end), None);
     assert_eq!(window("soon", end), None);
-}
-
-#[test]
-fn renewals_follow_the_window_without_flooding_the_ca() {
-    let now = Wall(1_000_000);
-    let planned = Wall(9_000_000);
-    let future = Wall(2_000_000)..Wall(3_000_000);
-    let past = Wall(0)..Wall(1_000);
-    let mut watch = Watch::default();
-    let chosen = watch.choose(&future, planned, now).unwrap();
-    assert!(future.contains(&chosen));
-    assert_eq!(watch.choose(&future, chosen, now), None);
-
-    let times = [(); 3].map(|()| watch.choose(&past, planned, now).unwrap().0 - now.0);
-    assert_eq!(times, [0, 60_000, 120_000]);
-    // Asking again about the same certificate does not postpone its renewal.
-    assert_eq!(watch.choose(&past, Wall(now.0 + 120_000), now), None);
-    watch.choose(&future, planned, now);
-    assert_eq!(watch.choose(&past, planned, now), Some(now));
 }

@@ -17,7 +17,7 @@ const IDS: [&str; 5] = ["/shop/web", "/blog/cart", "/shop/db", "/blog/db", "/too
 const WITH_IDENTITY: &str = "/shop/db";
 const DOMAINS: [&str; 2] = ["shop.example", "blog.example"];
 
-fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
+pub(super) fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
     items[rng.below(items.len() as u64) as usize].clone()
 }
 
@@ -135,16 +135,31 @@ fn put(app: App) -> Request {
     })
 }
 
-/// The request that enables the network or ACME, if one of them is still disabled.
-pub(super) fn setup(leader: &Services, rng: &mut Rng) -> Option<Request> {
-    let request = if leader.network().settings().is_none() {
-        RoutingRequest::SetNetwork(Some(settings(rng)))
-    } else if leader.acme().is_none() {
-        RoutingRequest::SetAcme(Some(draw_acme(rng)))
-    } else {
+/// The request that enables the network, or that publishes this many further domains, if that is
+/// still to be done.
+pub(super) fn setup(leader: &Services, domains: u32, rng: &mut Rng) -> Option<Request> {
+    if leader.network().settings().is_none() {
+        return Some(Request::Routing(RoutingRequest::SetNetwork(Some(
+            settings(rng),
+        ))));
+    }
+    let id = path("/sites");
+    if domains == 0 || leader.app(&id).is_some() {
         return None;
-    };
-    Some(Request::Routing(request))
+    }
+    let mut app = rebuilt(first(&id), rng);
+    for number in 0..domains {
+        let site = Site {
+            domain: format!("site-{number}.example"),
+            tls: Tls::Automatic,
+            ..Site::default()
+        };
+        app.routing.published.push(Publication {
+            listener: Listener::Domain(site),
+            target: TargetPort::First,
+        });
+    }
+    Some(put(app))
 }
 
 /// A random request. `None` if the chosen kind has nothing to act on.

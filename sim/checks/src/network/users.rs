@@ -1,8 +1,8 @@
 //! The logic `network`: users who change apps and their routes at random, three hosts, and a CA.
 
-use super::ca::{self, CA_TOKEN, Ca};
+use super::acme::{ACME_TOKEN, Certificates};
 use super::checks::Checks;
-use super::hosts::{HOSTS_TOKEN, Host};
+use super::hosts::{HOSTS_TOKEN, Host, Outage, wake_hosts};
 use super::{Context, requests};
 use crate::successor;
 use serde::{Deserialize, Serialize};
@@ -27,15 +27,19 @@ const WARM_UP_MAX: Duration = Duration::from_secs(2);
 
 /// The settings that a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Settings {
     /// The mean time between two requests of the simulated users.
     every: Duration,
+    /// How many further domains one app publishes all the time.
+    domains: u32,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
             every: Duration::from_secs(1),
+            domains: 0,
         }
     }
 }
@@ -43,11 +47,13 @@ impl Default for Settings {
 #[derive(Debug)]
 pub(crate) struct NetworkUsers {
     every: Duration,
+    domains: u32,
     defaults: tepui_workload::Defaults,
     rng: Rng,
     hosts: Vec<Host>,
+    outage: Outage,
     addresses: Addresses,
-    ca: Ca,
+    certificates: Certificates,
     checks: Checks,
     /// When each process begins to pass its readiness check.
     ready_at: BTreeMap<TaskId, Duration>,
@@ -64,7 +70,10 @@ impl NetworkUsers {
         {
             cx.violate("network.a-new-leader-continues", found);
         }
-        let mut request = requests::setup(leader, &mut self.rng);
+        if self.outage.act(cx, term) {
+            return;
+        }
+        let mut request = requests::setup(leader, self.domains, &mut self.rng);
         if request.is_none() && !cx.is_healed() {
             self.crash_process(cx);
             request = requests::draw(leader, &mut self.rng);
@@ -92,22 +101,7 @@ impl NetworkUsers {
     }
 
     fn wake_hosts(&mut self, cx: &mut Context<'_>) {
-        for host in &mut self.hosts {
-            let Some(expected) = host.on_wake(cx) else {
-                continue;
-            };
-            self.checks.on_update(cx, host, &expected);
-            // Containers cannot outlive their host's subnet, which another host may get after an
-            // operator has forgotten this one.
-            for (task_id, process) in cx.processes() {
-                if process.hostname == host.name
-                    && let Some((address, subnet)) = self.addresses.of(task_id).zip(host.subnet)
-                    && !subnet.contains(address)
-                {
-                    cx.end_process(task_id, 1);
-                }
-            }
-        }
+        wake_hosts(cx, &mut self.hosts, &self.checks);
     }
 
     fn on_probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
@@ -184,9 +178,11 @@ impl Users for NetworkUsers {
         let is_secure = rng.chance(1, 2);
         NetworkUsers {
             every: settings.every,
+            domains: settings.domains,
             hosts: Vec::from_iter((1..=HOSTS).map(|number| Host::new(number, is_secure, &rng))),
+            outage: Outage::draw(rng.fork("outage")),
             addresses: Addresses::new(rng.chance(1, 3)),
-            ca: Ca::new(rng.fork("ca")),
+            certificates: Certificates::new(rng.fork("ca")),
             checks: Checks::default(),
             ready_at: BTreeMap::new(),
             defaults: crate::draw_defaults(&rng),
@@ -213,11 +209,11 @@ impl Users for NetworkUsers {
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
         match token {
             HOSTS_TOKEN => self.wake_hosts(cx),
-            CA_TOKEN => self.ca.on_wake(cx),
+            ACME_TOKEN => self.certificates.on_wake(cx),
             _ => {
                 if cx.now().is_zero() {
                     self.wake_hosts(cx);
-                    self.ca.on_wake(cx);
+                    self.certificates.on_wake(cx);
                 }
                 self.act(cx);
             }
@@ -226,13 +222,14 @@ impl Users for NetworkUsers {
 
     fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
         let is_accepted = matches!(result, Ok(Ok(_)));
-        self.ca.on_answer(cx, id, is_accepted);
+        self.certificates.on_answer(cx, id, &result);
         for host in &mut self.hosts {
             host.on_answer(cx, id, is_accepted);
         }
     }
 
     fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
+        self.certificates.on_output(cx, &output);
         match output {
             Output::Probe(probe) => self.on_probe(cx, term, probe),
             Output::Event(_, Event::NetworkChanged) => {
@@ -254,9 +251,9 @@ impl Users for NetworkUsers {
         }
     }
 
-    fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
+    fn on_leader(&mut self, cx: &mut Context<'_>, _term: u64) {
         self.checks.on_leader();
-        self.ca.on_leader(cx, term);
+        self.certificates.on_wake(cx);
         for host in &mut self.hosts {
             host.release(cx);
         }
@@ -270,12 +267,14 @@ impl Users for NetworkUsers {
 
     fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
         let task_id = &process.task.task_id;
-        let host = self.hosts.iter().find(|one| one.name == process.hostname);
-        let subnet = host.and_then(|host| host.subnet);
-        if self.addresses.is_on_network(process)
-            && self.addresses.assign(cx, process, subnet).is_none()
-        {
-            return cx.end_process(task_id, 1);
+        if self.addresses.is_on_network(process) {
+            let mut hosts = self.hosts.iter_mut();
+            let host = hosts.find(|one| one.name == process.hostname);
+            let subnet = host.as_ref().and_then(|host| host.subnet());
+            let Some((host, address)) = host.zip(self.addresses.assign(cx, process, subnet)) else {
+                return cx.end_process(task_id, 1);
+            };
+            host.on_process_start(cx, process, address);
         }
         let warm_up = self.rng.between(Duration::ZERO, WARM_UP_MAX);
         self.ready_at.insert(task_id.clone(), cx.now() + warm_up);
@@ -284,15 +283,19 @@ impl Users for NetworkUsers {
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {
         self.ready_at.remove(&process.task.task_id);
         self.addresses.on_process_end(cx, process);
+        for host in &mut self.hosts {
+            host.on_process_end(process);
+        }
     }
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
         let leader = cx.leader()?;
-        if let Some(host) = self.hosts.iter().find(|one| one.view != *leader.network()) {
+        let view = leader.network();
+        if let Some(host) = self.hosts.iter().find(|one| !one.has_view(view)) {
             return Some(format!("{} does not have the leader's view", host.name));
         }
-        if let Some(domain) = ca::uncertified(leader, cx.wall()) {
-            return Some(format!("{domain} has no certificate"));
+        if let Some(found) = self.certificates.missing(cx, leader) {
+            return Some(found);
         }
         self.misrouted(cx, leader)
     }

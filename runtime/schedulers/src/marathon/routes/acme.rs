@@ -1,11 +1,11 @@
 //! `/v2/acme`: the CA from which domains get their certificates. Marathon has no such path.
 
 use super::call::{Answer, Call};
-use crate::acme::{self, Enrollment};
 use crate::marathon::error::Error;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use tepui_acme::{self as acme, Enrollment};
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::Account;
 use tepui_formats::marathon::read::Problems;
@@ -65,7 +65,7 @@ fn refusal(error: acme::Error) -> Error {
             error.body["message"] = json!(message);
             return error;
         }
-        acme::Error::Unavailable(why) => return why.into(),
+        acme::Error::Unavailable(why) => return crate::node::unavailable(&why).into(),
         acme::Error::Rejected(why) => return why.into(),
         acme::Error::Secrets {
             is_temporary: true, ..
