@@ -7,7 +7,8 @@
 //! - Each app has DNS names, which also exist under [`SUFFIX`]. [`View::lookup`] resolves them.
 //!
 //! The app scheduler keeps the authoritative [`View`] in a [`Feed`]. Each host reports its state
-//! with a [`Poll`], receives an [`Update`], and applies it to its own copy of the view.
+//! with a [`Poll`], receives an [`Update`], and applies it to its own copy of the view. The
+//! machines in [`host`] decide how.
 
 #![no_std]
 
@@ -17,6 +18,7 @@ extern crate std;
 
 mod domains;
 mod feed;
+pub mod host;
 mod lookup;
 mod names;
 mod protocol;
@@ -28,7 +30,7 @@ pub use domains::Overlap;
 pub use feed::{Feed, Update, Version};
 pub use lookup::Lookup;
 pub use names::{SUFFIX, Zone, candidates, split_instance_name};
-pub use protocol::{HostReport, JOIN_NAME, Join, POLL_PATH, POLL_WAIT, Poll};
+pub use protocol::{HeldPoll, HostReport, JOIN_NAME, Join, POLL_PATH, POLL_WAIT, Poll};
 pub use settings::{Settings, SettingsError, Tunnel};
 pub use subnet::{Subnet, SubnetError};
 pub use view::{AppEntry, AppNames, Change, HostEntry, InstanceEntry, View};

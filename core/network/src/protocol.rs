@@ -1,6 +1,6 @@
 //! What hosts send to the app scheduler, and what a launch tells the host.
 
-use crate::{Subnet, Version};
+use crate::{Subnet, Update, Version};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -9,11 +9,15 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 
 /// The route of the app scheduler to which an agent posts a [`Poll`] as JSON. The response is an
-/// [`Update`](crate::Update).
+/// [`Update`].
 pub const POLL_PATH: &str = "/v2/network/poll";
 
 /// How long the scheduler delays its response to a [`Poll`] while nothing changes.
 pub const POLL_WAIT: Duration = Duration::from_secs(7);
+
+/// The wait of a host that has not adopted its subnet yet. It is not zero, because a host that
+/// never adopts it would then poll in a tight loop.
+const ADOPTION_WAIT: Duration = Duration::from_millis(100);
 
 /// The name of the cluster network in a task's `NetworkInfo`. It is not a valid CNI name, so no
 /// network of an operator can have it.
@@ -29,6 +33,40 @@ pub struct Poll {
     pub applied: Option<Version>,
     /// The host's state.
     pub report: HostReport,
+}
+
+/// Decides how long the scheduler delays its response to a [`Poll`].
+#[derive(Clone, Copy, Debug)]
+pub struct HeldPoll {
+    /// The version from which the response starts.
+    pub applied: Option<Version>,
+    subnet: Option<Subnet>,
+    has_problem: bool,
+}
+
+impl HeldPoll {
+    /// Keeps what the decision needs of a poll.
+    #[must_use]
+    pub fn of(poll: &Poll) -> HeldPoll {
+        HeldPoll {
+            applied: poll.applied,
+            subnet: poll.report.subnet,
+            has_problem: poll.report.problem.is_some(),
+        }
+    }
+
+    /// How long after the poll's arrival `update` is sent, unless the view changes before. `None`
+    /// if it is sent at once.
+    #[must_use]
+    pub fn delay(&self, update: &Update) -> Option<Duration> {
+        if update.is_snapshot || !update.changes.is_empty() {
+            None
+        } else if update.subnet != self.subnet && !self.has_problem {
+            Some(ADOPTION_WAIT)
+        } else {
+            Some(POLL_WAIT)
+        }
+    }
 }
 
 /// What a host reports about itself.

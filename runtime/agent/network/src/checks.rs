@@ -1,6 +1,5 @@
 //! Checks whether a host can use the network. None of them changes the host.
 
-use crate::layout::Layout;
 use crate::programs::{BRIDGE, CONNTRACK, IP, NFT, UNSHARE, WG, first_line, items};
 use crate::{CNI_PLUGINS, DEVICE, Problem, device, rules};
 use rustix::process::geteuid;
@@ -10,7 +9,8 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::PathBuf;
 use tepui_isolation::network::Children;
-use tepui_network::{Settings, Subnet, Tunnel, View};
+use tepui_network::host::Layout;
+use tepui_network::{Settings, Subnet, Tunnel};
 
 /// Routes with a shorter prefix stand for the default route. VPNs use two with the prefix 1.
 const ROUTE_PREFIX_MIN: u8 = 8;
@@ -112,18 +112,6 @@ fn foreign_route(route: &Value) -> Option<String> {
         Some("local") => Some(format!("this host's address {destination} on {device}")),
         Some(_) => None,
     }
-}
-
-/// Finds hosts inside the subnet, which this host may reach through its default route.
-pub fn no_host_inside(view: &View, subnet: Subnet) -> Result<(), Problem> {
-    for host in view.hosts().values() {
-        let address = host.address.parse();
-        if address.is_ok_and(|address| subnet.contains(address)) {
-            let other = format!("the address {} of {}", host.address, host.hostname);
-            return Err(Problem::Overlap { subnet, other });
-        }
-    }
-    Ok(())
 }
 
 pub fn answers_pings() -> Result<(), Problem> {

@@ -1,13 +1,13 @@
 //! The tunnel's device, its address, and the routes of the whole network.
 
-use crate::layout::Layout;
 use crate::programs::{IP, WG, first_line, items};
-use crate::{DEVICE, Problem, checks};
+use crate::{DEVICE, Problem, checks, file_problem};
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use tepui_isolation::network::{Children, link_details};
+use tepui_network::host::Layout;
 use tepui_network::{Subnet, Tunnel};
 
 /// Marks the route that outlives the device. No routing daemon has registered this number.
@@ -68,7 +68,7 @@ pub fn read(children: &dyn Children) -> Result<Option<Device>, Problem> {
 /// The destinations of the routes through the device.
 pub fn routes() -> Result<BTreeSet<Subnet>, Problem> {
     let table =
-        fs::read_to_string(ROUTES).map_err(|error| Problem::file(Path::new(ROUTES), &error))?;
+        fs::read_to_string(ROUTES).map_err(|error| file_problem(Path::new(ROUTES), &error))?;
     Ok(table.lines().filter_map(parse_route).collect())
 }
 

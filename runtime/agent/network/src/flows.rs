@@ -6,16 +6,9 @@
 use crate::Problem;
 use crate::programs::CONNTRACK;
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use tepui_isolation::network::Children;
 use tepui_network::Settings;
-
-/// A virtual address, and an address to which it is or was translated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Translation {
-    pub service: Ipv4Addr,
-    pub backend: Ipv4Addr,
-}
+use tepui_network::host::Translation;
 
 /// Deletes the conntrack entries of UDP flows, and of TCP connections that the backend has not
 /// answered. The next packet of each goes to a current backend. Open TCP connections are kept.

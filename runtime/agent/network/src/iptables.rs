@@ -3,10 +3,10 @@
 //! Docker and ufw drop packets there by default, and a packet must pass all tables. These rules
 //! accept broadly, because the network's own nftables table enforces the policy.
 
-use crate::layout::Layout;
 use crate::programs::Program;
 use crate::{DEVICE, DNS_PORT, Problem};
 use tepui_isolation::network::Children;
+use tepui_network::host::Layout;
 
 const FORWARD: &str = "TEPUI-FORWARD";
 const INPUT: &str = "TEPUI-INPUT";

@@ -1,12 +1,13 @@
 //! The host's WireGuard key.
 
-use crate::Problem;
 use crate::programs::WG;
+use crate::{Problem, file_problem};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use tepui_isolation::network::Children;
+use tepui_network::host::is_key;
 
 const FILE: &str = "wireguard.key";
 
@@ -24,15 +25,15 @@ impl KeyPair {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let text = WG.run(children, "genkey", "")?;
-                store(directory, &text).map_err(|error| Problem::file(&path, &error))?;
+                store(directory, &text).map_err(|error| file_problem(&path, &error))?;
                 text
             }
-            Err(error) => return Err(Problem::file(&path, &error)),
+            Err(error) => return Err(file_problem(&path, &error)),
         };
         let private = text.trim().to_owned();
         if !is_key(&private) {
             let reason = "it is not a WireGuard key. Delete it, and the agent creates a new one";
-            return Err(Problem::file(&path, &reason));
+            return Err(file_problem(&path, &reason));
         }
         let public = WG.run(children, "pubkey", &private)?.trim().to_owned();
         Ok(KeyPair { private, public })
@@ -52,16 +53,6 @@ fn store(directory: &Path, key: &str) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(&temporary, directory.join(FILE))?;
     File::open(directory)?.sync_all()
-}
-
-/// Whether `wg` accepts this text as a key: 32 bytes in canonical Base64.
-pub fn is_key(text: &str) -> bool {
-    let [digits @ .., last, b'='] = text.as_bytes() else {
-        return false;
-    };
-    let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/".contains(byte);
-    // The last digit has two unused bits, which must be zero.
-    digits.len() == 42 && digits.iter().all(is_digit) && b"AEIMQUYcgkosw048".contains(last)
 }
 
 #[cfg(test)]
@@ -87,14 +78,5 @@ mod tests {
 
         fs::write(&path, "damaged").unwrap();
         assert!(open().unwrap_err().to_string().contains("Delete it"));
-    }
-
-    #[test]
-    fn keys_that_wg_rejects_are_recognized() {
-        let start = "A".repeat(42);
-        assert!(is_key(&format!("{start}E=")));
-        for text in ["", "=", &format!("{start}B="), &format!("\n{start}E=")] {
-            assert!(!is_key(text), "{text}");
-        }
     }
 }

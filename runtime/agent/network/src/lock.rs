@@ -1,6 +1,6 @@
 //! Keeps two agents in one network namespace from undoing each other's changes.
 
-use crate::Problem;
+use crate::{Problem, file_problem};
 use rustix::process::geteuid;
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -21,18 +21,18 @@ impl Lock {
             return Err(Problem::NotRoot);
         }
         let namespace =
-            fs::metadata(NAMESPACE).map_err(|error| Problem::file(Path::new(NAMESPACE), &error))?;
+            fs::metadata(NAMESPACE).map_err(|error| file_problem(Path::new(NAMESPACE), &error))?;
         let path = PathBuf::from(format!("/run/tepui-net-{}.lock", namespace.ino()));
         let opened = File::options()
             .create(true)
             .append(true)
             .mode(0o600)
             .open(&path);
-        let file = opened.map_err(|error| Problem::file(&path, &error))?;
+        let file = opened.map_err(|error| file_problem(&path, &error))?;
         match file.try_lock() {
             Ok(()) => Ok(Lock { path, file }),
             Err(TryLockError::WouldBlock) => Err(Problem::OtherAgent),
-            Err(TryLockError::Error(error)) => Err(Problem::file(&path, &error)),
+            Err(TryLockError::Error(error)) => Err(file_problem(&path, &error)),
         }
     }
 }

@@ -1,24 +1,21 @@
 //! The handle that the agent uses, and the threads behind it.
 
-use crate::host::Host;
-use crate::probe::{self, Probes, TICK};
-use crate::{CNI_NAME, Problem, flows};
+use crate::kernel::Kernel;
+use crate::probe::{self, Probes};
+use crate::{CNI_NAME, Problem, flows, monotonic_now};
 use parking_lot::Mutex;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
 use tepui_isolation::network::Children;
-use tepui_network::{Subnet, Update, Zone};
-use tracing::warn;
-
-const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
-const INSPECTION_INTERVAL: Duration = Duration::from_secs(4);
+use tepui_network::host::{Setup, Status, TICK};
+use tepui_network::{Update, Zone};
+use tracing::{info, warn};
 
 /// What [`HostNetwork::start`] needs.
 #[derive(Clone, Debug)]
@@ -32,21 +29,6 @@ pub struct Options {
     pub containers: BTreeMap<Ipv4Addr, Zone>,
 }
 
-/// The state of a host's network, for its [`tepui_network::HostReport`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Status {
-    /// The subnet that the host's containers use.
-    pub subnet: Option<Subnet>,
-    /// The host's own address on the network, once it is configured.
-    pub gateway: Option<Ipv4Addr>,
-    /// Why no new container should be placed on this host.
-    pub problem: Option<Problem>,
-    /// The hosts that do not respond through the tunnel.
-    pub unresponsive: BTreeSet<Subnet>,
-    /// The hosts that respond only to small packets.
-    pub drop_large_packets: BTreeSet<Subnet>,
-}
-
 /// Keeps the kernel in line with the network's view. Its threads probe the other hosts, and repair
 /// what other programs remove. Dropping it stops them, and leaves the kernel as it is.
 ///
@@ -55,6 +37,19 @@ pub struct HostNetwork {
     shared: Arc<Shared>,
     state_dir: PathBuf,
     threads: Vec<JoinHandle<()>>,
+}
+
+struct Host {
+    setup: Setup,
+    kernel: Kernel,
+}
+
+impl Host {
+    fn execute_all(&mut self) {
+        while let Some(operation) = self.setup.next_operation(monotonic_now()) {
+            self.setup.complete(self.kernel.execute(operation));
+        }
+    }
 }
 
 struct Shared {
@@ -75,9 +70,17 @@ impl HostNetwork {
     pub fn start(options: Options, children: Arc<dyn Children>) -> Result<HostNetwork, Problem> {
         let state_dir = options.state_dir.clone();
         let probes = Arc::default();
-        let host = Host::new(options, Arc::clone(&children), Arc::clone(&probes));
+        let host = Host {
+            setup: Setup::new(monotonic_now(), options.containers),
+            kernel: Kernel::new(
+                options.state_dir,
+                options.plugins_dirs,
+                Arc::clone(&children),
+                Arc::clone(&probes),
+            ),
+        };
         let shared = Shared {
-            status: Mutex::new(host.status()),
+            status: Mutex::new(host.setup.status()),
             host: Mutex::new(host),
             probes,
             children,
@@ -107,7 +110,7 @@ impl HostNetwork {
     #[must_use]
     pub fn public_key(&self) -> String {
         let mut host = self.shared.host.lock();
-        match host.key() {
+        match host.kernel.key() {
             Ok(key) => key.public.clone(),
             Err(_) => String::new(),
         }
@@ -116,7 +119,7 @@ impl HostNetwork {
     /// Applies an update to the kernel. The first one must be a snapshot. A failure shows in
     /// [`Status::problem`], and is retried. A view without settings removes the network.
     pub fn apply(&self, update: &Update) {
-        self.shared.change(|host| host.apply(update));
+        self.shared.change(|setup| setup.apply(update));
     }
 
     /// The CNI configuration list for a new container, as JSON.
@@ -124,7 +127,7 @@ impl HostNetwork {
     /// # Errors
     /// If the network is not set up on this host.
     pub fn cni_config(&self) -> Result<String, Problem> {
-        let layout = self.shared.host.lock().usable_layout()?;
+        let layout = self.shared.host.lock().setup.usable_layout()?;
         let addresses = json!({
             "type": "host-local",
             "ranges": [[{"subnet": layout.own.to_string()}]],
@@ -149,12 +152,16 @@ impl HostNetwork {
     /// # Errors
     /// If the rules cannot be changed. The container must then not start.
     pub fn add_container(&self, address: Ipv4Addr, zone: &Zone) -> Result<(), Problem> {
-        self.shared.change(|host| host.add_container(address, zone))
+        self.shared.change_host(|host| {
+            host.setup.add_container(address, zone.clone());
+            host.execute_all();
+            host.setup.confirm_container(address)
+        })
     }
 
     /// Call this before the CNI plugins free the container's address.
     pub fn remove_container(&self, address: Ipv4Addr) {
-        self.shared.change(|host| host.remove_container(address));
+        self.shared.change(|setup| setup.remove_container(address));
     }
 
     /// The current state. This does not wait for programs.
@@ -169,15 +176,21 @@ impl HostNetwork {
 
     /// Removes the device, the routes and the rules. A later snapshot sets them up again.
     pub fn teardown(&self) {
-        self.shared.change(Host::teardown);
+        self.shared.change(Setup::tear_down);
     }
 }
 
 impl Shared {
-    fn change<T>(&self, work: impl FnOnce(&mut Host) -> T) -> T {
+    /// Passes an input to the machine, and executes the operations that it causes.
+    fn change<T>(&self, input: impl FnOnce(&mut Setup) -> T) -> T {
+        self.change_host(|host| input(&mut host.setup))
+    }
+
+    fn change_host<T>(&self, work: impl FnOnce(&mut Host) -> T) -> T {
         let mut host = self.host.lock();
         let result = work(&mut host);
-        let status = host.status();
+        host.execute_all();
+        let status = host.setup.status();
         let previous = std::mem::replace(&mut *self.status.lock(), status.clone());
         if status.problem != previous.problem
             && let Some(problem) = status.problem
@@ -197,24 +210,25 @@ impl Shared {
         }
     }
 
+    fn follow_probes(&self, setup: &mut Setup) {
+        let avoided = self.probes.lock().schedule.avoided();
+        for host in avoided.symmetric_difference(setup.avoided()) {
+            let responds = !avoided.contains(host);
+            info!(subnet = %host, responds, "a host's state on the cluster network has changed");
+        }
+        setup.avoid(avoided);
+    }
+
     fn maintain(&self) {
-        let mut repaired_at = Instant::now();
-        let mut inspected_at = Instant::now();
         while self.is_running() {
-            self.change(Host::follow_probes);
-            if inspected_at.elapsed() >= INSPECTION_INTERVAL {
-                self.change(|host| {
-                    host.adopt_layout();
-                    host.inspect();
-                });
-                inspected_at = Instant::now();
-            }
-            if repaired_at.elapsed() >= REPAIR_INTERVAL {
-                self.change(Host::repair);
-                repaired_at = Instant::now();
-            }
+            self.change(|setup| self.follow_probes(setup));
+            self.change(|setup| {
+                if monotonic_now() >= setup.deadline() {
+                    setup.tick(monotonic_now());
+                }
+            });
             // `conntrack` searches all of the host's connections, so it runs without the lock.
-            let Some(translation) = self.change(Host::next_retired) else {
+            let Some(translation) = self.change(Setup::next_retired) else {
                 thread::park_timeout(TICK);
                 continue;
             };

@@ -1,52 +1,13 @@
 //! Tells the tunnel's device where the other hosts are.
 
 use crate::device::{self, mac_address};
-use crate::key::{KeyPair, is_key};
-use crate::layout::Layout;
+use crate::key::KeyPair;
 use crate::programs::{BRIDGE, IP, WG};
 use crate::{DEVICE, Problem};
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use tepui_isolation::network::Children;
-use tepui_network::{Subnet, Tunnel, View};
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Peer {
-    pub address: IpAddr,
-    public_key: String,
-}
-
-/// The other hosts, by their subnets.
-pub type Peers = BTreeMap<Subnet, Peer>;
-
-/// The other hosts that the tunnel can reach. One host with unusable values must not make the
-/// configuration of all others fail, so it is left out. Probes then report it as unresponsive.
-pub fn reachable(view: &View, layout: &Layout) -> Peers {
-    let network = layout.settings.subnet;
-    let mut peers = Peers::new();
-    for (subnet, host) in view.hosts() {
-        let Ok(address) = host.address.parse::<IpAddr>() else {
-            continue;
-        };
-        let is_inside = matches!(address, IpAddr::V4(address) if network.contains(address));
-        let is_unicast = !address.is_unspecified() && !address.is_multicast();
-        let suits_tunnel = match layout.settings.tunnel {
-            Tunnel::WireGuard => is_key(&host.public_key),
-            // A VXLAN device uses one IP version.
-            Tunnel::Vxlan => address.is_ipv4() == layout.address.is_ipv4(),
-        };
-        let is_peer = *subnet != layout.own && network.overlaps(*subnet);
-        if is_peer && is_unicast && suits_tunnel && !is_inside {
-            let public_key = host.public_key.clone();
-            let peer = Peer {
-                address,
-                public_key,
-            };
-            peers.insert(*subnet, peer);
-        }
-    }
-    peers
-}
+use tepui_network::Tunnel;
+use tepui_network::host::{Layout, Peers};
 
 /// Sets the WireGuard device's key, port and peers. `wg syncconf` changes only what differs, so
 /// sessions continue.

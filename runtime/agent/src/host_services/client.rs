@@ -10,14 +10,11 @@ use std::time::Duration;
 use tepui_core::model::HostServices;
 use tepui_http::secure::Expect;
 use tepui_http::{Link, excerpt};
-use tepui_network::{POLL_PATH, POLL_WAIT, Poll, Update};
+use tepui_network::host::RESPONSE_TIMEOUT;
+use tepui_network::{POLL_PATH, Poll, Update};
 use tokio::time::timeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The time limit for the head of a response. The scheduler counts a host as polling for eight
-/// seconds beyond [`POLL_WAIT`], so the next attempt is still in time.
-const RESPONSE_TIMEOUT: Duration = POLL_WAIT.saturating_add(Duration::from_secs(4));
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 

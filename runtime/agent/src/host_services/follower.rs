@@ -4,28 +4,21 @@ use super::client::{Client, PollError};
 use super::network::ClusterNetwork;
 use super::{address, blocking};
 use crate::node::history::SharedHistory;
+use std::future::pending;
 use std::net::IpAddr;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_core::model::{BalancerHost, HostAssignment, HostRef};
+use tepui_host_network::monotonic_now;
 use tepui_http::secure::Name;
-use tepui_network::{HostReport, Poll, Update};
+use tepui_network::host::{Identity, Poller, PollerInput, PollerOutput};
+use tepui_network::{Poll, Update};
 use tepui_process::cli::security;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
-/// How often the host's state is checked, and reported if it has changed.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The pause after a failed poll doubles from the first of these to the second. It starts short,
-/// because a new leader refuses polls for a moment, and kills wait for this host.
-const RETRY_MIN: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(2);
-
-/// The minimum time between two polls if the first one has brought no change.
-const IDLE_POLL_GAP: Duration = Duration::from_millis(100);
+pub(super) use tepui_network::host::CHECK_INTERVAL;
 
 pub(super) type AssignmentReceiver = watch::Receiver<Option<Arc<HostAssignment>>>;
 
@@ -83,13 +76,8 @@ struct Session {
     address: IpAddr,
 }
 
-/// How a poll has ended.
-enum Outcome {
-    Answered(Result<Update, PollError>),
-    /// The host's state has changed, and must be reported at once.
-    Outdated,
-    Reassigned,
-}
+/// An open poll. It returns the client, whose connection the next poll uses.
+type Response = Pin<Box<dyn Future<Output = (Client, Result<Update, PollError>)> + Send>>;
 
 impl Follower {
     pub(super) fn new(
@@ -107,53 +95,65 @@ impl Follower {
 
     /// Follows the assignments until the future is dropped.
     pub(super) async fn run(mut self, mut assignments: AssignmentReceiver) {
+        let mut poller = Poller::default();
         loop {
             let assignment = assignments.borrow_and_update().clone();
             match assignment {
-                Some(assignment) => self.follow(assignment, &mut assignments).await,
+                Some(assignment) => self.follow(&mut poller, assignment, &mut assignments).await,
                 None => changed(&mut assignments).await,
             }
         }
     }
 
-    /// Returns when the assignment has changed. The change never interrupts an update, so the host
-    /// always reports the version that it has.
-    async fn follow(&mut self, assignment: Arc<HostAssignment>, next: &mut AssignmentReceiver) {
-        let mut client = Client::new(assignment.scheduler.clone());
+    /// Returns when the assignment has changed.
+    async fn follow(
+        &mut self,
+        poller: &mut Poller,
+        assignment: Arc<HostAssignment>,
+        next: &mut AssignmentReceiver,
+    ) {
         let session = Session {
             address: self.own_address(&assignment).await,
             assignment,
         };
-        let mut retry = RETRY_MIN;
+        let mut idle: Option<Client> = None;
+        let mut response: Response = Box::pin(pending());
+        let mut input = PollerInput::Assigned;
         loop {
-            let began = Instant::now();
-            let mut resume_at = began;
-            match self.check(&session).await {
-                None => resume_at += CHECK_INTERVAL,
-                Some(poll) => match self.poll(&mut client, &poll, &session, next).await {
-                    Outcome::Reassigned => return,
-                    Outcome::Outdated => {}
-                    Outcome::Answered(Ok(update)) => {
-                        if update.changes.is_empty() {
-                            resume_at += IDLE_POLL_GAP;
-                        }
-                        retry = RETRY_MIN;
-                        self.note_error(None);
-                        let network = self.network.clone();
-                        blocking(move || network.apply(&update)).await;
-                    }
-                    Outcome::Answered(Err(error)) => {
-                        resume_at = Instant::now() + retry;
-                        retry = RETRY_MAX.min(retry * 2);
-                        self.note_error(Some(error));
-                    }
-                },
+            match poller.handle(monotonic_now(), input) {
+                Some(PollerOutput::Check) => {
+                    input = PollerInput::Checked(self.check(&session).await.map(Box::new));
+                    continue;
+                }
+                Some(PollerOutput::Apply(update)) => {
+                    let network = self.network.clone();
+                    blocking(move || network.apply(&update)).await;
+                    input = PollerInput::Applied;
+                    continue;
+                }
+                Some(PollerOutput::Send(poll)) => {
+                    let connect = || Client::new(session.assignment.scheduler.clone());
+                    let mut client = idle.take().unwrap_or_else(connect);
+                    response = Box::pin(async move {
+                        let result = client.poll(&poll).await;
+                        (client, result)
+                    });
+                }
+                Some(PollerOutput::Abandon) => response = Box::pin(pending()),
+                None => {}
             }
-            tokio::select! {
+            let deadline = poller.deadline().expect("the poller has an assignment");
+            input = tokio::select! {
                 biased;
                 () = changed(next) => return,
-                () = sleep_until(resume_at) => {}
-            }
+                (client, result) = &mut response => {
+                    idle = Some(client);
+                    response = Box::pin(pending());
+                    self.note_error(result.as_ref().err().cloned());
+                    result.map_or(PollerInput::Failed, PollerInput::Answered)
+                }
+                () = sleep(deadline.since(monotonic_now())) => PollerInput::Due,
+            };
         }
     }
 
@@ -173,53 +173,14 @@ impl Follower {
     async fn check(&self, session: &Session) -> Option<Poll> {
         let has_network = session.assignment.services.has_network;
         let network = self.network.clone();
-        let state = blocking(move || network.maintain(has_network)).await;
-        if !has_network && self.host.balancer(&session.assignment).is_none() {
-            return None;
-        }
-        let mut problem = state.problem;
-        if problem.is_none() && session.address.is_loopback() && state.has_remote_hosts {
-            problem = Some(format!(
-                "other hosts cannot reach the agent's address {}: start the agent with --ip or \
-                 --advertise_ip",
-                session.address
-            ));
-        }
-        let report = HostReport {
+        let report = blocking(move || network.maintain(has_network)).await;
+        report.into_poll(Identity {
             agent_id: self.host.agent_id()?,
             hostname: self.host.hostname.clone(),
-            address: session.address.to_string(),
-            public_key: state.public_key,
-            subnet: state.kernel.subnet,
-            problem,
-            unresponsive: state.kernel.unresponsive,
-            drop_large_packets: state.kernel.drop_large_packets,
+            address: session.address,
+            has_balancer: self.host.balancer(&session.assignment).is_some(),
             balancer_problem: self.balancer_problem.borrow().clone(),
-        };
-        Some(Poll {
-            applied: state.applied,
-            report,
         })
-    }
-
-    async fn poll(
-        &self,
-        client: &mut Client,
-        poll: &Poll,
-        session: &Session,
-        next: &mut AssignmentReceiver,
-    ) -> Outcome {
-        let mut response = pin!(client.poll(poll));
-        loop {
-            tokio::select! {
-                result = &mut response => return Outcome::Answered(result),
-                () = changed(next) => return Outcome::Reassigned,
-                () = sleep(CHECK_INTERVAL) => {}
-            }
-            if self.check(session).await.as_ref() != Some(poll) {
-                return Outcome::Outdated;
-            }
-        }
     }
 
     fn note_error(&mut self, error: Option<PollError>) {
@@ -239,6 +200,6 @@ impl Follower {
 /// Waits for a new assignment. There is none after the agent's node has stopped.
 pub(super) async fn changed(assignments: &mut AssignmentReceiver) {
     if assignments.changed().await.is_err() {
-        std::future::pending::<()>().await;
+        pending::<()>().await;
     }
 }

@@ -17,7 +17,8 @@ pub use balancer::Options as BalancerOptions;
 pub use companion::Companions;
 pub use follower::Host;
 pub use internal_ports::{Options as InternalPortOptions, follow_hosts};
-pub use network::{ClusterNetwork, Membership, Options as NetworkOptions};
+pub use network::{ClusterNetwork, Options as NetworkOptions, read_membership};
+pub use tepui_network::host::Membership;
 
 use balancer::Balancer;
 use follower::Follower;

@@ -4,9 +4,8 @@ use crate::instance::{Instance, Subscription, Unavailable};
 use crate::marathon::error::Error;
 use axum::body::{Body, Bytes};
 use std::convert::Infallible;
-use std::time::Duration;
 use tepui_core::model::HostRef;
-use tepui_network::{Change, POLL_WAIT, Poll, Update, Version};
+use tepui_network::{Change, HeldPoll, Poll, Update, Version};
 use tepui_services::{Event, Output, Request, RoutingRequest, Services};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
@@ -17,10 +16,6 @@ const QUEUED_MAX: usize = 64;
 
 /// How many notices of changes may wait. If there are more, all polls are woken anyway.
 const NOTICES_MAX: usize = 4_096;
-
-/// The wait of a host that has not adopted its subnet yet. It is not zero, because a host that
-/// never adopts it would then poll in a tight loop.
-const ADOPTION_WAIT: Duration = Duration::from_millis(100);
 
 /// The shared snapshot is replaced once this many changes must be sent after it.
 const APPENDED_MAX: usize = 512;
@@ -68,12 +63,11 @@ impl Polls {
     }
 
     /// Records a host's report, and returns the JSON of its [`Update`] as soon as there is a
-    /// change, or else after [`POLL_WAIT`].
+    /// change, or else after [`tepui_network::POLL_WAIT`].
     pub async fn answer(&self, host: HostRef, poll: Poll) -> Result<Body, Error> {
         let began = Instant::now();
-        let applied = poll.applied;
-        let reported_subnet = poll.report.subnet;
-        let has_problem = poll.report.problem.is_some();
+        let held = HeldPoll::of(&poll);
+        let applied = held.applied;
         self.report(host.clone(), poll).await?;
 
         let snapshot = self.current_snapshot(&host).await?;
@@ -85,13 +79,8 @@ impl Polls {
             // Do this before reading, so that a change after the read ends the wait.
             changed.mark_unchanged();
             let update = self.update(&host, applied).await?;
-            if update.is_snapshot || !update.changes.is_empty() {
+            let Some(wait) = held.delay(&update) else {
                 return Ok(Body::from(to_json(&update)));
-            }
-            let wait = if update.subnet != reported_subnet && !has_problem {
-                ADOPTION_WAIT
-            } else {
-                POLL_WAIT
             };
             match timeout_at(began + wait, changed.changed()).await {
                 Ok(Ok(())) => {}

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tepui_agent::host_services::Membership;
+use tepui_agent::host_services::{Membership, read_membership};
 use tepui_host_network::{HostNetwork, Options};
 use tepui_isolation::network::OwnChildren;
 use tepui_process::cli::{Failure, report};
@@ -28,7 +28,7 @@ pub(super) async fn report_problem(host: &Host) {
     let settings = host.settings(Role::Agent);
     let began = Instant::now();
     let problem = loop {
-        match Membership::read(Path::new(&settings["work_dir"])) {
+        match read_membership(Path::new(&settings["work_dir"])) {
             Membership::Joined => return,
             Membership::Disabled if began.elapsed() > NOTICE_TIMEOUT => return,
             Membership::Joining if began.elapsed() > JOIN_TIMEOUT => {

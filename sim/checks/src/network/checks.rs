@@ -9,7 +9,8 @@ use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::Replicated;
-use tepui_network::{View, Zone};
+use tepui_network::host::Translation;
+use tepui_network::{Subnet, Update, Version, View, Zone};
 use tepui_services::{App, AppView, KillCause, PathId, Services, Site, Task};
 
 /// A kill stops waiting for the hosts after five seconds of the leader's clock, which may be fast.
@@ -18,18 +19,23 @@ const KILL_WAITS: Duration = Duration::from_millis(4_900);
 /// The groups from which connections are tried.
 pub(super) const GROUPS: [&str; 3] = ["/", "/shop", "/blog"];
 
-/// The leader's view and definitions at one moment.
+/// The leader's view and definitions when it sent an update.
 #[derive(Debug)]
 pub(super) struct Snapshot {
-    view: View,
+    pub view: View,
+    pub version: Version,
+    /// The subnet of the host that has polled.
+    pub subnet: Option<Subnet>,
     apps: Vec<Arc<App>>,
 }
 
 impl Snapshot {
-    pub fn of(leader: &Services) -> Snapshot {
+    pub fn of(leader: &Services, update: &Update) -> Snapshot {
         let views = leader.apps(&PathId::root()).into_iter();
         Snapshot {
             view: leader.network().clone(),
+            version: update.version,
+            subnet: update.subnet,
             apps: views.map(|one| Arc::clone(&one.definition.app)).collect(),
         }
     }
@@ -75,10 +81,8 @@ impl Checks {
         self.kills.clear();
     }
 
-    /// Checks where a host sends connections after it has applied an update.
-    pub fn on_update(&self, cx: &mut Context<'_>, host: &Host, expected: &Snapshot) {
-        let name = &host.name;
-        let view = &host.view;
+    /// Checks a host's view after an update. The host compares its kernel with the same snapshot.
+    pub fn on_update(&self, cx: &mut Context<'_>, name: &str, view: &View, expected: &Snapshot) {
         if *view != expected.view {
             let found = format!("{name} has {view:?} instead of {:?}", expected.view);
             cx.violate("network.views-converge", found);
@@ -115,9 +119,16 @@ impl Checks {
             return cx.probe("network.kill-timed-out");
         }
         cx.probe("network.kill-confirmed");
+        let apps = cx.leader().map(|leader| leader.network().apps());
+        let Some(app) = apps.and_then(|apps| apps.get(task.app_id().as_str())) else {
+            return;
+        };
+        let translation = Translation {
+            service: app.address(),
+            backend: address,
+        };
         for host in hosts.iter().filter(|one| kill.awaited.contains(&one.name)) {
-            let backends = host.view.backends(task.app_id().as_str(), &BTreeSet::new());
-            if backends.contains(&address) {
+            if host.translates(translation) {
                 let found = format!("{} is signalled while {} routes to it", task.id, host.name);
                 cx.violate("network.kills-wait-for-hosts", found);
             }

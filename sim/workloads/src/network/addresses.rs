@@ -7,7 +7,7 @@ use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::Replicated;
 use tepui_mesos_v1::{protobuf, v1};
-use tepui_network::Subnet;
+use tepui_network::{JOIN_NAME, Join, Subnet};
 use tepui_services::{Event, Task};
 use tepui_sim::replicated::{Context, Process};
 
@@ -48,6 +48,16 @@ fn status_details(task_id: &TaskId, address: Ipv4Addr) -> Arc<[u8]> {
         ..Default::default()
     };
     protobuf::encode(&status).into()
+}
+
+/// How the launch of a single task joins the cluster network.
+#[must_use]
+pub fn join_of(process: &Process) -> Option<Join> {
+    let task: v1::TaskInfo = protobuf::decode(&process.task.verbatim).ok()?;
+    let mut networks = task.container?.network_infos.into_iter();
+    let network = networks.find(|one| one.name.as_deref() == Some(JOIN_NAME))?;
+    let labels = network.labels?.labels.into_iter();
+    Join::from_labels(&labels.filter_map(|one| one.key.zip(one.value)).collect())
 }
 
 impl Addresses {

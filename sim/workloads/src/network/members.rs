@@ -36,22 +36,6 @@ impl AppScheduler for Services {
     }
 }
 
-/// The report of a host without problems.
-#[must_use]
-pub fn report(agent_id: &AgentId, entry: HostEntry, subnet: Option<Subnet>) -> HostReport {
-    HostReport {
-        agent_id: agent_id.clone(),
-        hostname: entry.hostname,
-        address: entry.address,
-        public_key: entry.public_key,
-        subnet,
-        problem: None,
-        unresponsive: BTreeSet::new(),
-        drop_large_packets: BTreeSet::new(),
-        balancer_problem: None,
-    }
-}
-
 #[derive(Clone, Debug)]
 struct Host {
     identity: HostRef,
@@ -170,8 +154,17 @@ impl NetworkHosts {
                 continue;
             };
             applied = Some(leader.network_update(&host.identity, applied).version);
-            let mut report = report(agent_id, host.entry, Some(host.subnet));
-            report.problem = host.problem;
+            let report = HostReport {
+                agent_id: agent_id.clone(),
+                hostname: host.entry.hostname,
+                address: host.entry.address,
+                public_key: host.entry.public_key,
+                subnet: Some(host.subnet),
+                problem: host.problem,
+                unresponsive: BTreeSet::new(),
+                drop_large_packets: BTreeSet::new(),
+                balancer_problem: None,
+            };
             let request = RoutingRequest::Poll {
                 host: host.identity,
                 poll: Poll { applied, report },

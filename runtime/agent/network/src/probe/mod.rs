@@ -1,20 +1,16 @@
 //! Finds the hosts that do not respond through the tunnel, or only to small packets.
 
-mod schedule;
 mod socket;
 
-pub use schedule::{Schedule, TICK};
-
-use crate::layout::Layout;
-use crate::{Problem, device};
+use crate::{Problem, device, monotonic_now};
 use parking_lot::Mutex;
-use schedule::Size;
 use socket::EchoSocket;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tepui_isolation::network::Children;
+use tepui_network::host::{Layout, Schedule, Size, TICK};
 use tepui_network::{Settings, Subnet};
 
 /// How often [`check_peers`] repeats an unanswered probe, and how long it waits each time.
@@ -54,7 +50,7 @@ pub fn tick(probes: &Mutex<Probes>) {
         thread::sleep(TICK);
         return;
     };
-    let due = probes.lock().schedule.due(Instant::now());
+    let due = probes.lock().schedule.due(monotonic_now());
     let replies = socket.exchange(&due, TICK);
     let mut probes = probes.lock();
     for (host, size) in replies {

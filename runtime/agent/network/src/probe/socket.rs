@@ -1,7 +1,6 @@
 //! Sends ICMP echo requests to the gateway addresses of other hosts. Their kernels reply, so a host
 //! also responds while its agent restarts.
 
-use super::schedule::Size;
 use crate::Problem;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
@@ -9,6 +8,7 @@ use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, Socket
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
+use tepui_network::host::Size;
 use tepui_network::{Settings, Subnet};
 
 const ECHO_REPLY: u8 = 0;

@@ -7,28 +7,27 @@ mod elements;
 #[cfg(test)]
 mod tests;
 
-pub use elements::{Facts, Subject};
-
-use crate::flows::Translation;
-use crate::layout::Layout;
 use crate::programs::NFT;
 use crate::{DEVICE, DNS_PORT, Problem};
-use elements::{Element, ZoneNumbers};
+use nix::unistd::User;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 use tepui_isolation::network::Children;
 use tepui_network::Tunnel;
+use tepui_network::host::{Difference, Element, Layout};
+
+/// Besides root, the processes of these users may connect to containers from the host. They run
+/// health checks and load balancers.
+const USERS: [&str; 3] = ["tepui", "tepui-proxy", "haproxy"];
 
 const TABLE: &str = "inet tepui";
 
 /// Deleting a table fails if it does not exist, and adding one succeeds if it does.
 const DELETE_TABLE: &str = "add table inet tepui\ndelete table inet tepui\n";
 
-/// The contents of the kernel's table.
+/// What the kernel's table has besides its elements.
 #[derive(Debug)]
 pub struct Rules {
-    elements: BTreeMap<Subject, BTreeSet<Element>>,
-    zones: ZoneNumbers,
     /// How many apps have each number of backends. Each of these numbers has a chain.
     chains: BTreeMap<usize, usize>,
     revision: u32,
@@ -36,89 +35,65 @@ pub struct Rules {
     pub users: BTreeSet<u32>,
 }
 
-/// A change of the table.
-#[derive(Debug, Default)]
-pub struct Transaction {
-    /// The input for `nft`. Empty if nothing changes.
-    script: String,
-    /// The translations that new connections no longer use.
-    pub retired: BTreeSet<Translation>,
+/// The IDs of the users whose processes may connect to containers from the host.
+pub fn trusted_users() -> BTreeSet<u32> {
+    let mut ids = BTreeSet::from([0]);
+    for name in USERS {
+        if let Ok(Some(user)) = User::from_name(name) {
+            ids.insert(user.uid.as_raw());
+        }
+    }
+    ids
 }
 
-impl Transaction {
-    /// After an error, the [`Rules`] that produced the transaction no longer match the kernel.
-    pub fn commit(&self, children: &dyn Children) -> Result<(), Problem> {
-        if !self.script.is_empty() {
-            NFT.run(children, "-f -", &self.script)?;
-        }
-        Ok(())
-    }
+/// Runs a script as one transaction. After an error, the [`Rules`] that produced the script no
+/// longer match the kernel.
+pub fn commit(children: &dyn Children, script: &str) -> Result<(), Problem> {
+    NFT.run(children, "-f -", script).map(drop)
 }
 
 impl Rules {
-    /// The transaction replaces whatever table the kernel has. Conntrack entries are not part of
-    /// the table, so connections continue.
-    pub fn build(facts: &Facts<'_>, users: BTreeSet<u32>) -> (Rules, Transaction) {
+    /// The script replaces whatever table the kernel has. Conntrack entries are not part of the
+    /// table, so connections continue.
+    pub fn build(layout: &Layout, added: Vec<Element>, users: BTreeSet<u32>) -> (Rules, String) {
         // Start with a number that the saved table of an earlier process is unlikely to have.
         let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let mut rules = Rules {
-            elements: BTreeMap::new(),
-            zones: ZoneNumbers::default(),
             chains: BTreeMap::new(),
             revision: since_1970.as_micros() as u32,
             users,
         };
-        let mut script = empty_table(facts.layout, &rules.users);
-        script += &rules.change(facts, &facts.subjects()).script;
+        let removed = Vec::new();
+        let mut script = empty_table(layout, &rules.users);
+        script += &rules.change(&Difference { removed, added });
         script += &format!("add element {TABLE} revision {{ {} }}\n", rules.revision);
-        let retired = BTreeSet::new();
-        (rules, Transaction { script, retired })
+        (rules, script)
     }
 
-    /// Brings the elements of these subjects up to date.
-    pub fn update(&mut self, facts: &Facts<'_>, subjects: &BTreeSet<Subject>) -> Transaction {
-        let mut transaction = self.change(facts, subjects);
-        if !transaction.script.is_empty() {
-            let previous = self.revision;
-            self.revision = previous.wrapping_add(1);
-            transaction.script += &format!(
-                "delete element {TABLE} revision {{ {previous} }}\n\
-                 add element {TABLE} revision {{ {} }}\n",
-                self.revision
-            );
-        }
-        transaction
+    /// The script that changes the table's elements.
+    pub fn update(&mut self, difference: &Difference) -> String {
+        let previous = self.revision;
+        self.revision = previous.wrapping_add(1);
+        let mut script = self.change(difference);
+        script += &format!(
+            "delete element {TABLE} revision {{ {previous} }}\n\
+             add element {TABLE} revision {{ {} }}\n",
+            self.revision
+        );
+        script
     }
 
-    fn change(&mut self, facts: &Facts<'_>, subjects: &BTreeSet<Subject>) -> Transaction {
-        let mut before = BTreeSet::new();
-        let mut after = BTreeSet::new();
-        for subject in subjects {
-            let elements = facts.elements(subject, &mut self.zones);
-            before.extend(self.elements.remove(subject).unwrap_or_default());
-            after.extend(elements.iter().copied());
-            if !elements.is_empty() {
-                self.elements.insert(subject.clone(), elements);
-            }
-        }
-        let removed: Vec<Element> = before.difference(&after).copied().collect();
-        let added: Vec<Element> = after.difference(&before).copied().collect();
-
-        let mut script = statements("delete", &removed, Element::key);
-        for count in added.iter().filter_map(Element::backend_count) {
+    fn change(&mut self, difference: &Difference) -> String {
+        let Difference { removed, added } = difference;
+        let mut script = statements("delete", removed, elements::key);
+        for count in added.iter().filter_map(elements::backend_count) {
             script += &self.use_chain(count);
         }
-        script += &statements("add", &added, Element::text);
-        for count in removed.iter().filter_map(Element::backend_count) {
+        script += &statements("add", added, elements::text);
+        for count in removed.iter().filter_map(elements::backend_count) {
             script += &self.release_chain(count);
         }
-
-        let mut retired: BTreeSet<_> = removed.iter().filter_map(Element::translation).collect();
-        // A backend whose index has changed was removed and added.
-        for translation in added.iter().filter_map(Element::translation) {
-            retired.remove(&translation);
-        }
-        Transaction { script, retired }
+        script
     }
 
     fn use_chain(&mut self, count: usize) -> String {
@@ -141,22 +116,6 @@ impl Rules {
         format!("flush chain {TABLE} one_of_{count}\ndelete chain {TABLE} one_of_{count}\n")
     }
 
-    /// The subjects that have elements.
-    pub fn subjects(&self) -> impl Iterator<Item = &Subject> {
-        self.elements.keys()
-    }
-
-    /// The translations that new connections use.
-    pub fn translations(&self) -> BTreeSet<Translation> {
-        let all = self.elements.values().flatten();
-        all.filter_map(Element::translation).collect()
-    }
-
-    /// Whether the table should be built again, to free the numbers of zones that no longer exist.
-    pub fn has_many_unused_zones(&self) -> bool {
-        self.zones.count() > 10_000 + 100 * self.elements.len()
-    }
-
     /// Whether the kernel still has this table, and not an older copy or none.
     pub fn is_current(&self, children: &dyn Children) -> Result<bool, Problem> {
         let arguments = format!("get element {TABLE} revision {{ {} }}", self.revision);
@@ -171,7 +130,7 @@ pub fn has_rules(children: &dyn Children) -> Result<bool, Problem> {
 }
 
 pub fn remove(children: &dyn Children) -> Result<(), Problem> {
-    NFT.run(children, "-f -", DELETE_TABLE).map(drop)
+    commit(children, DELETE_TABLE)
 }
 
 /// A script that uses all the features of nftables that the network needs.
@@ -213,11 +172,11 @@ fn chain_for(count: usize) -> String {
     )
 }
 
-/// One statement for each set. `elements` must be sorted.
-fn statements(verb: &str, elements: &[Element], text: fn(&Element) -> String) -> String {
+/// One statement for each set. `all` must be sorted.
+fn statements(verb: &str, all: &[Element], text: fn(&Element) -> String) -> String {
     let mut script = String::new();
-    for group in elements.chunk_by(|a, b| a.set() == b.set()) {
-        let set = group[0].set();
+    for group in all.chunk_by(|a, b| elements::set(a) == elements::set(b)) {
+        let set = elements::set(&group[0]);
         let texts: Vec<String> = group.iter().map(text).collect();
         script += &format!("{verb} element {TABLE} {set} {{ {} }}\n", texts.join(", "));
     }

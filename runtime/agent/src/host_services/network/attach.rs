@@ -5,16 +5,11 @@ use rustix::process::geteuid;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tepui_host_network::{Problem, monotonic_now};
 use tepui_isolation::network::{Attached, Dns, Join as Request, Networks};
-use tepui_network::{JOIN_NAME, Join, Version, Zone};
-
-/// How long a launch waits for the host to be on the network.
-const WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// How long a launch waits if another one has just given up. A waiting launch occupies one of the
-/// few threads that start containers, including those on other networks.
-const SHORT_WAIT_MAX: Duration = Duration::from_secs(1);
+use tepui_network::host::{Admission, Readiness};
+use tepui_network::{JOIN_NAME, Join, Settings, Zone};
 
 /// How often a waiting launch checks whether it was cancelled.
 const CANCEL_POLL: Duration = Duration::from_millis(100);
@@ -48,15 +43,6 @@ pub(super) fn recover_members(networks: &Networks) -> BTreeMap<String, Member> {
     members
 }
 
-/// Whether a host that has applied the first version will still receive the second.
-fn is_behind(applied: Version, wanted: Version) -> bool {
-    if wanted.has_leader_of(applied) {
-        applied.changes < wanted.changes
-    } else {
-        applied.term < wanted.term
-    }
-}
-
 /// The resolver settings of a container. With `ndots:0`, a name such as `db` is tried as it is,
 /// before the search domains are appended.
 fn container_dns(name_server: Ipv4Addr, mut outside: Dns) -> Dns {
@@ -85,7 +71,7 @@ impl ClusterNetwork {
         let networks = &self.0.options.networks;
         let attached = networks.attach_with(container, request, &configuration);
         let mut state = self.0.state.lock();
-        state.attaching -= 1;
+        state.follower.end_attaching();
         let attached = attached.map_err(|error| failed(error.to_string()))?;
         let admitted = self.admit(&mut state, container, &attached, join.group);
         drop(state);
@@ -99,7 +85,7 @@ impl ClusterNetwork {
     }
 
     /// Waits until the host is on the network, and returns the CNI configuration. The caller must
-    /// decrement `attaching` afterwards.
+    /// call `end_attaching` afterwards.
     fn begin_attaching(
         &self,
         join: &Join,
@@ -108,64 +94,41 @@ impl ClusterNetwork {
         if !geteuid().is_root() {
             return Err(String::from(NEEDS_ROOT));
         }
-        let began = Instant::now();
         let mut state = self.0.state.lock();
-        let wait_max = match state.gave_up_at {
-            Some(at) if at.elapsed() < WAIT_MAX => SHORT_WAIT_MAX,
-            _ => WAIT_MAX,
-        };
+        let deadline = state.follower.launch_deadline(monotonic_now());
         loop {
-            match self.configuration(&state, join) {
-                Ok(configuration) => {
-                    state.attaching += 1;
-                    state.gave_up_at = None;
-                    return Ok(configuration);
+            let list = match &state.kernel {
+                Some(kernel) => kernel.cni_config(),
+                None => Err(Problem::NotJoined),
+            };
+            let host = Readiness {
+                setup_problem: list.as_ref().err().cloned(),
+                has_name_server: state.name_server.is_running(),
+                name_server_problem: state.name_server.problem(),
+                poll_error: self.0.poll_error.lock().clone(),
+            };
+            match state.follower.admit(monotonic_now(), deadline, join, host) {
+                Admission::Granted(settings) => {
+                    let list = list.expect("a container is admitted only without a problem");
+                    return Ok(self.with_dns(&list, &settings));
                 }
-                Err(reason) if is_cancelled() => return Err(reason),
-                Err(reason) if began.elapsed() >= wait_max => {
-                    state.gave_up_at = Some(Instant::now());
-                    return Err(reason);
-                }
-                Err(_) => {
+                Admission::Refused(reason) => return Err(reason),
+                Admission::Delayed(reason) if is_cancelled() => return Err(reason),
+                Admission::Delayed(_) => {
                     self.0.changed.wait_for(&mut state, CANCEL_POLL);
                 }
             }
         }
     }
 
-    /// The CNI configuration for a new container, or why it cannot be attached now.
-    fn configuration(&self, state: &State, join: &Join) -> Result<String, String> {
-        if !state.is_enabled {
-            return Err(String::from(
-                "it is not enabled, or no master has told this agent about it: see `tepui network`",
-            ));
-        }
-        let late = || {
-            let poll_error = self.0.poll_error.lock().clone();
-            let reason = poll_error.or_else(|| state.problem.clone());
-            reason.unwrap_or_else(|| {
-                String::from("this host has not received its current state: see `tepui network`")
-            })
-        };
-        let (Some(kernel), Some(settings), Some(applied)) =
-            (&state.kernel, state.settings, state.version)
-        else {
-            return Err(late());
-        };
-        if !state.is_current || join.version.is_some_and(|one| is_behind(applied, one)) {
-            return Err(late());
-        }
-        let text = kernel.cni_config();
-        let text = text.map_err(|problem| problem.to_string())?;
-        if !state.name_server.is_running() {
-            return Err(state.name_server.problem().unwrap_or_else(late));
-        }
+    /// Adds a container's resolver settings to a CNI configuration list.
+    fn with_dns(&self, list: &str, settings: &Settings) -> String {
         // The first plugin copies these settings into its result. They are stored with it, so
         // nested containers get them even while the agent has no view.
         let dns = container_dns(settings.name_server(), self.0.outside_dns());
-        let mut list: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+        let mut list: Value = serde_json::from_str(list).expect("the list is JSON");
         list["plugins"][0]["dns"] = json!(dns);
-        Ok(list.to_string())
+        list.to_string()
     }
 
     /// Registers a container's address with the firewall and the name server.
@@ -212,22 +175,6 @@ impl ClusterNetwork {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_launch_waits_only_for_a_version_that_will_come() {
-        let version = |term, began, changes| Version {
-            term,
-            began,
-            changes,
-        };
-        let applied = version(5, 100, 10);
-        assert!(is_behind(applied, version(5, 100, 11)));
-        assert!(is_behind(applied, version(6, 200, 0)));
-        assert!(!is_behind(applied, version(5, 100, 10)));
-        assert!(!is_behind(applied, version(4, 50, 99)));
-        // The masters were restored from a backup, and the term has repeated.
-        assert!(!is_behind(applied, version(5, 70, 99)));
-    }
 
     #[test]
     fn a_container_keeps_the_search_domains_but_tries_names_as_they_are() {

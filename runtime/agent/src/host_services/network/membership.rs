@@ -1,50 +1,34 @@
 //! Tells `tepui join` whether this host could join the cluster network. That command has no
 //! permission to ask the app scheduler.
 
-use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use tepui_network::host::Membership;
 
 /// The path of the file in the agent's work directory. It exists unless the network is disabled.
 const FILE: &str = "meta/network-membership.json";
 
-/// How far this host is on the cluster network.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Membership {
-    /// The cluster has no network, or no master has mentioned one yet.
-    #[default]
-    Disabled,
-    /// The host waits for its subnet.
-    Joining,
-    /// The kernel is configured.
-    Joined,
-    /// The cause and the fix.
-    Failed(String),
+/// What the agent with this work directory has last written.
+#[must_use]
+pub fn read_membership(work_dir: &Path) -> Membership {
+    let json = fs::read(work_dir.join(FILE)).unwrap_or_default();
+    serde_json::from_slice(&json).unwrap_or_default()
 }
 
-impl Membership {
-    /// What the agent with this work directory has last written.
-    #[must_use]
-    pub fn read(work_dir: &Path) -> Membership {
-        let json = fs::read(work_dir.join(FILE)).unwrap_or_default();
-        serde_json::from_slice(&json).unwrap_or_default()
-    }
-
-    /// Replaces the file. A failure is only logged, because the network does not depend on it.
-    pub(super) fn write(&self, work_dir: &Path) {
-        let path = work_dir.join(FILE);
-        let result = if *self == Membership::Disabled {
-            fs::remove_file(&path)
-        } else {
-            let json = serde_json::to_vec(self).expect("plain data can be written");
-            let fresh = path.with_extension("new");
-            fs::write(&fresh, json).and_then(|()| fs::rename(&fresh, &path))
-        };
-        if let Err(error) = result
-            && error.kind() != ErrorKind::NotFound
-        {
-            tracing::debug!("cannot replace {}: {error}", path.display());
-        }
+/// Replaces the file. A failure is only logged, because the network does not depend on it.
+pub(super) fn write(membership: &Membership, work_dir: &Path) {
+    let path = work_dir.join(FILE);
+    let result = if *membership == Membership::Disabled {
+        fs::remove_file(&path)
+    } else {
+        let json = serde_json::to_vec(membership).expect("plain data can be written");
+        let fresh = path.with_extension("new");
+        fs::write(&fresh, json).and_then(|()| fs::rename(&fresh, &path))
+    };
+    if let Err(error) = result
+        && error.kind() != ErrorKind::NotFound
+    {
+        tracing::debug!("cannot replace {}: {error}", path.display());
     }
 }

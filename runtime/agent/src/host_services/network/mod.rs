@@ -10,7 +10,7 @@ mod blocked;
 mod membership;
 mod name_server;
 
-pub use membership::Membership;
+pub use membership::read_membership;
 
 use super::companion::Companions;
 use name_server::NameServer;
@@ -18,15 +18,15 @@ use parking_lot::{Condvar, Mutex};
 use rustix::process::geteuid;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
-use tepui_host_network::{HostNetwork, Status};
+use tepui_host_network::HostNetwork;
 use tepui_http::BlockedAddresses;
 use tepui_isolation::network::{Children, Dns, Networks, host_dns};
-use tepui_network::{Change, Settings, Update, Version, Zone};
+use tepui_network::host::{Follower, Maintenance, Membership, Observation, Report};
+use tepui_network::{Update, Zone};
 
 /// A file in the state directory that exists while the kernel may have this agent's setup.
 const CONFIGURED: &str = "configured";
@@ -79,34 +79,13 @@ struct Member {
 
 #[derive(Debug)]
 struct State {
-    is_enabled: bool,
+    follower: Follower,
     kernel: Option<HostNetwork>,
     name_server: NameServer,
-    /// The version of the latest update, and the settings in that version.
-    version: Option<Version>,
-    settings: Option<Settings>,
-    /// Whether the kernel has received all updates up to `version`.
-    is_current: bool,
-    has_remote_hosts: bool,
-    /// Why the host cannot run containers on the network.
+    /// The problem that was last logged.
     problem: Option<String>,
     /// What was last written for `tepui join`.
     membership: Membership,
-    /// The number of containers for which CNI plugins are running.
-    attaching: usize,
-    /// When a launch last gave up waiting for the network.
-    gave_up_at: Option<Instant>,
-}
-
-/// The network's part of a poll.
-#[derive(Debug, Default)]
-pub(super) struct NetworkReport {
-    pub(super) applied: Option<Version>,
-    pub(super) public_key: String,
-    pub(super) problem: Option<String>,
-    pub(super) kernel: Status,
-    /// Whether some host of the network has an address other than loopback.
-    pub(super) has_remote_hosts: bool,
 }
 
 impl ClusterNetwork {
@@ -120,19 +99,13 @@ impl ClusterNetwork {
         for member in members.values() {
             name_server.set_group(member.address, Some(member.group.clone()));
         }
-        Membership::Disabled.write(&options.companions.work_dir);
+        membership::write(&Membership::Disabled, &options.companions.work_dir);
         let state = State {
             membership: Membership::Disabled,
-            is_enabled: false,
+            follower: Follower::default(),
             kernel: None,
             name_server,
-            version: None,
-            settings: None,
-            is_current: false,
-            has_remote_hosts: false,
             problem: None,
-            attaching: 0,
-            gave_up_at: None,
         };
         ClusterNetwork(Arc::new(Shared {
             options,
@@ -149,52 +122,43 @@ impl ClusterNetwork {
 
     /// Prepares the network if it is enabled, and otherwise removes it once no container uses it.
     /// Also restarts the name server if necessary. Call this regularly.
-    pub(super) fn maintain(&self, is_enabled: bool) -> NetworkReport {
+    pub(super) fn maintain(&self, is_enabled: bool) -> Report {
         let shared = &*self.0;
         let mut state = shared.state.lock();
-        state.is_enabled = is_enabled;
-        let mut problem = None;
-        if is_enabled {
-            problem = shared.start_kernel(&mut state).err();
-        } else if state.attaching == 0 && shared.members.lock().is_empty() {
-            shared.tear_down(&mut state);
+        let has_containers = !shared.members.lock().is_empty();
+        let is_marked = shared.options.state_dir.join(CONFIGURED).exists();
+        match state
+            .follower
+            .maintain(is_enabled, has_containers, is_marked)
+        {
+            Some(Maintenance::Start) => {
+                let result = shared.start_kernel(&mut state);
+                state.follower.on_start(result);
+            }
+            Some(Maintenance::Remove) => shared.tear_down(&mut state),
+            None => {}
         }
         shared.keep_name_server(&mut state);
-        let mut report = NetworkReport {
-            applied: state.version,
-            has_remote_hosts: state.has_remote_hosts,
-            ..NetworkReport::default()
-        };
-        if is_enabled && let Some(kernel) = &state.kernel {
-            report.public_key = kernel.public_key();
-            report.kernel = kernel.status();
-            problem = report.kernel.problem.as_ref().map(ToString::to_string);
-            problem = problem.or_else(|| state.name_server.problem());
-            if state.settings.is_some() && !state.is_current {
-                // The kernel has missed updates, so it needs a snapshot.
-                report.applied = None;
-            }
-        }
-        if problem != state.problem {
-            match &problem {
-                // `HostNetwork` logs its own problems.
-                Some(_) if report.kernel.problem.is_some() => {}
+        let observed = state.kernel.as_ref().map(|kernel| Observation {
+            public_key: kernel.public_key(),
+            status: kernel.status(),
+            name_server_problem: state.name_server.problem(),
+        });
+        // `HostNetwork` logs its own problems.
+        let is_logged = (observed.as_ref()).is_some_and(|one| one.status.problem.is_some());
+        let report = state.follower.report(observed);
+        if report.problem != state.problem {
+            match &report.problem {
+                Some(_) if is_logged => {}
                 Some(problem) => tracing::warn!("the cluster network has a problem: {problem}"),
                 None => tracing::info!("the problem of the cluster network has ended"),
             }
-            state.problem.clone_from(&problem);
+            state.problem.clone_from(&report.problem);
         }
-        let membership = match &problem {
-            _ if !is_enabled => Membership::Disabled,
-            Some(problem) => Membership::Failed(problem.clone()),
-            None if report.kernel.gateway.is_some() => Membership::Joined,
-            None => Membership::Joining,
-        };
-        if membership != state.membership {
-            membership.write(&shared.options.companions.work_dir);
-            state.membership = membership;
+        if report.membership != state.membership {
+            membership::write(&report.membership, &shared.options.companions.work_dir);
+            state.membership = report.membership.clone();
         }
-        report.problem = problem;
         shared.changed.notify_all();
         report
     }
@@ -203,43 +167,15 @@ impl ClusterNetwork {
     pub(super) fn apply(&self, update: &Update) {
         let shared = &*self.0;
         let mut state = shared.state.lock();
-        state.note(update);
-        let is_complete = update.is_snapshot || state.is_current;
-        // An update without settings would remove the network at once, also from under running
-        // containers. `maintain` removes it once they have ended.
-        let is_usable = is_complete && state.is_enabled && state.settings.is_some();
-        state.is_current = false;
-        if is_usable && let Some(kernel) = &state.kernel {
-            if let Some(settings) = state.settings {
-                let options = &shared.options;
-                blocked::set(&options.state_dir, &options.blocked, settings.subnet);
-            }
-            kernel.apply(update);
+        if let Some(settings) = state.follower.on_update(update) {
+            let options = &shared.options;
+            blocked::set(&options.state_dir, &options.blocked, settings.subnet);
+            let kernel = state.kernel.as_ref();
+            kernel.expect("it was started").apply(update);
             state.name_server.apply(update);
-            state.is_current = true;
             shared.keep_name_server(&mut state);
         }
         shared.changed.notify_all();
-    }
-}
-
-impl State {
-    fn note(&mut self, update: &Update) {
-        if update.is_snapshot {
-            self.settings = None;
-            self.has_remote_hosts = false;
-        }
-        for change in &update.changes {
-            match change {
-                Change::Settings(settings) => self.settings = *settings,
-                Change::Host(_, Some(host)) => {
-                    let address = host.address.parse::<IpAddr>();
-                    self.has_remote_hosts |= address.is_ok_and(|ip| !ip.is_loopback());
-                }
-                Change::Host(_, None) | Change::App(..) | Change::Instance(..) => {}
-            }
-        }
-        self.version = Some(update.version);
     }
 }
 
@@ -274,15 +210,13 @@ impl Shared {
         Ok(())
     }
 
-    /// Removes what this agent has set up, in this process or a previous one. Another agent of the
-    /// same host may run a network too, which must stay.
+    /// Removes what this agent has set up, in this process or a previous one.
     fn tear_down(&self, state: &mut State) {
         let marker = self.options.state_dir.join(CONFIGURED);
-        if state.kernel.is_none() && (!marker.exists() || self.start_kernel(state).is_err()) {
+        if self.start_kernel(state).is_err() {
             return;
         }
         state.name_server.stop();
-        state.is_current = false;
         if let Some(kernel) = state.kernel.take() {
             kernel.teardown();
         }

@@ -1,8 +1,8 @@
 //! Why a host cannot use the cluster network.
 
-use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
-use tepui_network::{Subnet, Tunnel};
+use crate::{Subnet, Tunnel};
+use alloc::string::String;
+use core::net::Ipv4Addr;
 use thiserror::Error;
 
 /// Why a host cannot use the cluster network. The message includes the fix.
@@ -37,7 +37,7 @@ pub enum Problem {
         reason: String,
     },
     /// The kernel does not describe the tunnel's device.
-    #[error("cannot read the settings of the device {device}: {0}", device = crate::DEVICE)]
+    #[error("cannot read the settings of the device {device}: {0}", device = super::DEVICE)]
     Device(String),
     /// The kernel or `nft` lacks a feature that the rules use.
     #[error(
@@ -101,10 +101,10 @@ pub enum Problem {
     #[error("cannot open an ICMP socket to probe other hosts ({0}): allow CAP_NET_RAW")]
     Socket(String),
     /// A file cannot be read or written.
-    #[error("cannot use {}: {reason}", .path.display())]
+    #[error("cannot use {path}: {reason}")]
     File {
         /// The file.
-        path: PathBuf,
+        path: String,
         /// The cause.
         reason: String,
     },
@@ -119,15 +119,6 @@ pub enum Problem {
     /// A thread cannot be started.
     #[error("cannot start a thread for the cluster network: {0}")]
     Thread(String),
-}
-
-impl Problem {
-    pub(crate) fn file(path: &Path, reason: &dyn std::fmt::Display) -> Problem {
-        Problem::File {
-            path: path.to_owned(),
-            reason: reason.to_string(),
-        }
-    }
 }
 
 fn fix(tunnel: Tunnel) -> &'static str {

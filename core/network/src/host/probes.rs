@@ -3,9 +3,11 @@
 //! Verdicts count unanswered probes, and not the time since the last reply. If this process is
 //! stalled, it sends no probes, and so it does not blame the other hosts.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
-use tepui_network::Subnet;
+use crate::Subnet;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::time::Time;
 
 /// How often [`Schedule::due`] is called.
 pub const TICK: Duration = Duration::from_millis(100);
@@ -31,8 +33,10 @@ const LARGE_MISSES_MAX: u32 = 4;
 /// While full-size probes are lost.
 const LARGE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The size of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Size {
+    /// Without a payload.
     Small,
     /// As large as the network's MTU.
     Full,
@@ -41,26 +45,25 @@ pub enum Size {
 /// The probes of one size to one host.
 #[derive(Debug, Default)]
 struct Series {
-    sent_at: Option<Instant>,
+    sent_at: Option<Time>,
     is_waiting: bool,
     /// How many probes in a row were not answered in time.
     misses: u32,
 }
 
 impl Series {
-    fn has_age(&self, age: Duration, now: Instant) -> bool {
-        self.sent_at
-            .is_none_or(|sent_at| now.duration_since(sent_at) >= age)
+    fn has_age(&self, age: Duration, now: Time) -> bool {
+        self.sent_at.is_none_or(|sent_at| now.since(sent_at) >= age)
     }
 
-    fn expire(&mut self, now: Instant) {
+    fn expire(&mut self, now: Time) {
         if self.is_waiting && self.has_age(TIMEOUT, now) {
             self.is_waiting = false;
             self.misses = self.misses.saturating_add(1);
         }
     }
 
-    fn send(&mut self, now: Instant) {
+    fn send(&mut self, now: Time) {
         self.sent_at = Some(now);
         self.is_waiting = true;
     }
@@ -75,7 +78,7 @@ struct Target {
 }
 
 impl Target {
-    fn is_small_due(&self, now: Instant) -> bool {
+    fn is_small_due(&self, now: Time) -> bool {
         let interval = match self.small.misses {
             0 if !self.has_instances => IDLE_INTERVAL,
             1..MISSES_MAX => TIMEOUT,
@@ -85,7 +88,7 @@ impl Target {
     }
 
     /// A lost full-size probe means something only while small ones are answered.
-    fn is_full_due(&self, now: Instant) -> bool {
+    fn is_full_due(&self, now: Time) -> bool {
         let interval = match self.full.misses {
             0 => LARGE_INTERVAL,
             1..LARGE_MISSES_MAX => BUSY_INTERVAL,
@@ -96,6 +99,14 @@ impl Target {
     }
 }
 
+/// A change of the hosts that a [`Schedule`] probes.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Targets {
+    /// The new and the changed hosts, and whether each has instances.
+    pub(super) present: BTreeMap<Subnet, bool>,
+    pub(super) removed: Vec<Subnet>,
+}
+
 /// The probes' state for all other hosts, by their subnets.
 #[derive(Debug, Default)]
 pub struct Schedule {
@@ -103,22 +114,19 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Adds a host, or updates it.
-    pub fn insert(&mut self, host: Subnet, has_instances: bool) {
-        self.targets.entry(host).or_default().has_instances = has_instances;
-    }
-
-    pub fn remove(&mut self, host: Subnet) {
-        self.targets.remove(&host);
-    }
-
-    pub fn hosts(&self) -> BTreeSet<Subnet> {
-        self.targets.keys().copied().collect()
+    /// Adds, updates and removes hosts.
+    pub fn retarget(&mut self, targets: &Targets) {
+        for (host, has_instances) in &targets.present {
+            self.targets.entry(*host).or_default().has_instances = *has_instances;
+        }
+        for host in &targets.removed {
+            self.targets.remove(host);
+        }
     }
 
     /// The probes to send now. The caller must first pass all waiting replies to
     /// [`Self::on_reply`].
-    pub fn due(&mut self, now: Instant) -> Vec<(Subnet, Size)> {
+    pub fn due(&mut self, now: Time) -> Vec<(Subnet, Size)> {
         let mut waiting = Vec::new();
         for (host, target) in &mut self.targets {
             target.small.expire(now);
@@ -155,11 +163,13 @@ impl Schedule {
     }
 
     /// The hosts that must not get new connections.
+    #[must_use]
     pub fn avoided(&self) -> BTreeSet<Subnet> {
         self.select(|target| target.small.misses >= MISSES_MAX)
     }
 
     /// The avoided hosts that the operator should be told about.
+    #[must_use]
     pub fn unresponsive(&self) -> BTreeSet<Subnet> {
         self.select(|target| match target.has_replied {
             true => target.small.misses >= MISSES_MAX,
@@ -167,6 +177,8 @@ impl Schedule {
         })
     }
 
+    /// The hosts that respond only to small packets.
+    #[must_use]
     pub fn drop_large_packets(&self) -> BTreeSet<Subnet> {
         self.select(|target| {
             target.full.misses >= LARGE_MISSES_MAX && target.small.misses < MISSES_MAX
@@ -182,21 +194,24 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_network::Settings;
+    use crate::Settings;
 
     struct Case {
         schedule: Schedule,
-        now: Instant,
+        now: Time,
     }
 
     impl Case {
         fn new(hosts: u32, has_instances: bool) -> Case {
-            let mut schedule = Schedule::default();
+            let mut targets = Targets::default();
             for index in 0..hosts {
                 let address = Settings::DEFAULT_SUBNET.address(index * 256);
-                schedule.insert(Settings::host_subnet_of(address), has_instances);
+                let host = Settings::host_subnet_of(address);
+                targets.present.insert(host, has_instances);
             }
-            let now = Instant::now();
+            let mut schedule = Schedule::default();
+            schedule.retarget(&targets);
+            let now = Time::ZERO;
             Case { schedule, now }
         }
 
@@ -204,7 +219,7 @@ mod tests {
         fn run(&mut self, ticks: u32, answered: &[Size]) -> usize {
             let mut sent = 0;
             for _ in 0..ticks {
-                self.now += TICK;
+                self.now = self.now + TICK;
                 for (host, size) in self.schedule.due(self.now) {
                     sent += 1;
                     if answered.contains(&size) {
@@ -239,7 +254,7 @@ mod tests {
         let mut case = Case::new(1, true);
         case.run(20, BOTH);
         case.run(10, &[]);
-        case.now += Duration::from_secs(60);
+        case.now = case.now + Duration::from_secs(60);
         case.run(1, &[]);
         assert!(case.schedule.avoided().is_empty());
     }

@@ -1,0 +1,160 @@
+//! Failing programs, other programs that change the kernel, and operators who disable the network.
+
+use super::Host;
+use crate::network::Context;
+use std::ops::Range;
+use std::time::Duration;
+use tepui_core::rng::Rng;
+use tepui_services::{Change, PathId, Request, RoutingRequest};
+
+const FAULT_LASTS_MAX: Duration = Duration::from_secs(20);
+
+/// The manual says "within about a second" and "within 5 s". Slow operations may come on top.
+const RESTORED_WITHIN: Duration = Duration::from_secs(3);
+const INSPECTED_WITHIN: Duration = Duration::from_secs(7);
+
+/// What fails on a host for a while.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The agent cannot write its mark.
+    Start,
+    /// The host cannot use new settings.
+    Settings,
+    Table,
+    /// The table can be replaced, but not changed.
+    Change,
+    Firewall,
+    Tunnel,
+    Socket,
+    /// No packet passes the tunnel.
+    Cut,
+}
+
+const FAULTS: [Fault; 8] = [
+    Fault::Start,
+    Fault::Settings,
+    Fault::Table,
+    Fault::Change,
+    Fault::Firewall,
+    Fault::Tunnel,
+    Fault::Socket,
+    Fault::Cut,
+];
+
+#[derive(Debug)]
+pub(super) struct Faults {
+    pub loses_responses: bool,
+    is_faulty: bool,
+    current: Option<(Fault, Range<Duration>)>,
+    /// Until then, the kernel may lack what another program has removed.
+    pub damaged_until: Duration,
+    /// From then on, the agent must have repaired all effects of earlier faults.
+    pub sound_from: Duration,
+}
+
+impl Faults {
+    pub fn draw(rng: &mut Rng) -> Faults {
+        Faults {
+            loses_responses: rng.chance(2, 3),
+            is_faulty: rng.chance(2, 3),
+            current: None,
+            damaged_until: Duration::ZERO,
+            sound_from: Duration::ZERO,
+        }
+    }
+
+    /// When the fault began, if the host has it now.
+    pub fn began(&self, fault: Fault) -> Option<Duration> {
+        let (current, period) = self.current.as_ref()?;
+        (*current == fault).then_some(period.start)
+    }
+
+    pub fn has(&self, fault: Fault) -> bool {
+        self.began(fault).is_some()
+    }
+
+    pub fn is_cut(&self) -> bool {
+        self.has(Fault::Cut)
+    }
+}
+
+impl Host {
+    pub(super) fn inject_faults(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now();
+        let faults = &mut self.faults;
+        if faults.current.is_some() && !faults.is_cut() && !faults.has(Fault::Change) {
+            faults.sound_from = now + INSPECTED_WITHIN;
+        }
+        (faults.current).take_if(|(_, period)| period.end <= now || cx.is_healed());
+        if cx.is_healed() || !faults.is_faulty {
+            return;
+        }
+        if faults.current.is_none() && self.rng.chance(1, 20) {
+            let fault = FAULTS[self.rng.below(FAULTS.len() as u64) as usize];
+            let lasts = self.rng.between(Duration::ZERO, FAULT_LASTS_MAX);
+            cx.note(|| format!("{} has the fault {fault:?} for {lasts:?}", self.name));
+            faults.current = Some((fault, now..now + lasts));
+            if fault != Fault::Cut && fault != Fault::Change {
+                faults.sound_from = now + INSPECTED_WITHIN;
+            }
+        }
+        let kernel = &mut self.kernel;
+        let (part, within) = match (self.rng.below(120), &mut kernel.table) {
+            (0, table) => {
+                *table = None;
+                kernel.is_firewall_open = false;
+                ("table", RESTORED_WITHIN)
+            }
+            (1, Some(table)) => {
+                table.has_rules = false;
+                ("rules", INSPECTED_WITHIN)
+            }
+            (2, _) => {
+                kernel.tunnel = None;
+                ("device", RESTORED_WITHIN)
+            }
+            (3, _) => {
+                kernel.is_firewall_open = false;
+                ("firewall's exceptions", INSPECTED_WITHIN)
+            }
+            _ => return,
+        };
+        cx.probe("network.kernel-damaged");
+        cx.note(|| format!("another program removes the {part} of {}", self.name));
+        faults.damaged_until = faults.damaged_until.max(now + within);
+        faults.sound_from = faults.sound_from.max(now + within);
+    }
+}
+
+/// A period in which the operator deletes all apps, and disables the network.
+#[derive(Debug)]
+pub(in crate::network) struct Outage(Range<Duration>);
+
+impl Outage {
+    /// In most runs, the period is empty.
+    pub fn draw(mut rng: Rng) -> Outage {
+        if !rng.chance(1, 4) {
+            return Outage(Duration::ZERO..Duration::ZERO);
+        }
+        let start = rng.between(Duration::from_secs(10), Duration::from_secs(25));
+        Outage(start..start + Duration::from_secs(18))
+    }
+
+    /// Returns whether the period lasts, in which the operator does nothing else.
+    pub fn act(&self, cx: &mut Context<'_>, term: u64) -> bool {
+        if !self.0.contains(&cx.now()) || cx.is_healed() {
+            return false;
+        }
+        let apps = cx.leader().map(|leader| leader.apps(&PathId::root()));
+        for view in apps.unwrap_or_default() {
+            let request = Request::Change {
+                change: Change::DeleteApp(view.definition.app.id.clone()),
+                force: true,
+                dry_run: false,
+            };
+            cx.request_in(term, request);
+        }
+        cx.request_in(term, Request::Routing(RoutingRequest::SetNetwork(None)));
+        true
+    }
+}

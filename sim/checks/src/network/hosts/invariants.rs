@@ -1,0 +1,482 @@
+//! The invariants about a host's kernel, polls and launches, which follow the manual's reference of
+//! the cluster network. They read none of the machines' state.
+//!
+//! | invariant | meaning |
+//! |---|---|
+//! | `views-converge` | the kernel has each version that the host confirms without a problem |
+//! | `kernels-are-restored` | and has it again soon after a fault or a foreign change |
+//! | `hosts-catch-up` | a host in contact with the leader confirms each version within 10 s |
+//! | `polls-back-off` | a failed poll is repeated after a pause, which grows |
+//! | `problems-are-reported` | a problem reaches the scheduler within 8 s, and so does its end |
+//! | `lost-hosts-are-reported` | within 16 s, and only after five lost probes |
+//! | `flows-move` | no UDP flow stays for 4 s with an instance that gets no new connections |
+//! | `rules-come-first` | no device is created without the table that filters its packets |
+//! | `containers-join-ready-hosts` | with the launch's view, a table, a device and their zone |
+//! | `launches-wait` | for 1 to 10 s, and a sound host refuses none |
+//! | `removal-waits-for-containers` | and follows within 3 s once the last one has ended |
+
+use super::Host;
+use super::agent::{Agent, Assignment, Launch};
+use super::faults::Fault;
+use super::kernel::Table;
+use crate::network::Context;
+use crate::network::checks::Snapshot;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+use tepui_network::host::{Admission, Element, Operation, Translation};
+use tepui_network::{Poll, Settings, Subnet, Version, View, Zone};
+
+/// A host keeps up if a leader has accepted a poll that it sent within this time.
+const KEEPS_UP_WITHIN: Duration = Duration::from_secs(8);
+
+// Each of these is the manual's time, plus a margin for slow operations and responses.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(10);
+const REPORTED_WITHIN: Duration = Duration::from_secs(8);
+const AVOIDED_WITHIN: Duration = Duration::from_secs(6);
+const USED_AGAIN_WITHIN: Duration = Duration::from_secs(3);
+const LOSS_REPORTED_WITHIN: Duration = Duration::from_secs(16);
+const MOVED_WITHIN: Duration = Duration::from_secs(4);
+const REMOVED_WITHIN: Duration = Duration::from_secs(3);
+const LAUNCH_WAITS_MIN: Duration = Duration::from_secs(1);
+const LAUNCH_WAITS_MAX: Duration = Duration::from_secs(12);
+
+const LOST_PROBES: u32 = 5;
+
+#[derive(Debug, Default)]
+struct Peer {
+    /// How many probes in a row were lost.
+    lost: u32,
+    may_be_avoided_until: Duration,
+    /// Since when it has had instances, and packets have not reached it.
+    lost_since: Option<Duration>,
+}
+
+/// What has happened around a host.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// When the latest poll that a leader has accepted was sent.
+    pub accepted: Option<Duration>,
+    /// The latest poll of the agent's process.
+    poll: Option<Poll>,
+    /// Whether the host has reported a problem, and has confirmed no version since.
+    has_reported_problem: bool,
+    /// Since when nothing has kept the host from following the leader.
+    contact_since: Duration,
+    /// A version of the leader, and when it was current.
+    awaited: Option<(Version, Duration)>,
+    /// How many polls in a row have failed, and when the last one did.
+    failures: u32,
+    failed_at: Duration,
+    /// When the host last had a reason to keep the network.
+    needed_at: Duration,
+    peers: BTreeMap<Subnet, Peer>,
+}
+
+fn includes(applied: Option<Version>, wanted: Version) -> bool {
+    applied.is_some_and(|one| one.has_leader_of(wanted) && one.changes >= wanted.changes)
+}
+
+impl Watch {
+    pub fn on_restart(&mut self, now: Duration) {
+        self.poll = None;
+        self.contact_since = now;
+        self.needed_at = now;
+        self.restart_probes();
+    }
+
+    pub fn on_assignment(&mut self) {
+        self.failures = 0;
+    }
+
+    pub fn on_response(&mut self, now: Duration, is_update: bool) {
+        if is_update {
+            self.failures = 0;
+        } else {
+            self.failures += 1;
+            self.failed_at = now;
+            self.contact_since = now;
+        }
+    }
+
+    pub fn on_probe(&mut self, host: Subnet, is_answered: bool) {
+        let peer = self.peers.entry(host).or_default();
+        peer.lost = if is_answered { 0 } else { peer.lost + 1 };
+    }
+
+    pub fn restart_probes(&mut self) {
+        for peer in self.peers.values_mut() {
+            peer.lost_since = None;
+        }
+    }
+
+    pub fn on_view(&mut self, view: &View) {
+        for (subnet, peer) in &mut self.peers {
+            if view.instances_on(*subnet).next().is_none() {
+                peer.lost_since = None;
+            }
+        }
+    }
+
+    /// The latest update, if the latest poll has confirmed it, and it puts the host on the network.
+    fn confirmed<'a>(&self, agent: &'a Agent) -> Option<&'a Snapshot> {
+        let received = agent.received.as_deref()?;
+        let is_confirmed = self.poll.as_ref()?.applied == Some(received.version);
+        (is_confirmed && received.subnet.is_some()).then_some(received)
+    }
+
+    pub fn is_confirmed(&self, agent: &Agent) -> bool {
+        self.confirmed(agent).is_some() && !self.has_reported_problem
+    }
+
+    fn may_avoid(&self, host: Subnet, now: Duration) -> bool {
+        let peer = self.peers.get(&host);
+        peer.is_some_and(|peer| now < peer.may_be_avoided_until)
+    }
+
+    fn is_lost_for(&self, host: Subnet, time: Duration, now: Duration) -> bool {
+        let since = self.peers.get(&host).and_then(|peer| peer.lost_since);
+        since.is_some_and(|since| now > since + time)
+    }
+}
+
+impl Host {
+    pub fn keeps_up(&self, now: Duration) -> bool {
+        (self.watch.accepted).is_some_and(|at| now < at + KEEPS_UP_WITHIN)
+    }
+
+    /// Whether the kernel uses this translation, although the host reports no problem.
+    pub fn translates(&self, translation: Translation) -> bool {
+        let mut all = self.kernel.table.iter().flat_map(Table::translations);
+        all.any(|one| one == translation) && !self.watch.has_reported_problem
+    }
+
+    fn violate(&self, cx: &mut Context<'_>, invariant: &'static str, found: &str) {
+        cx.violate(invariant, format!("{} {found}", self.name));
+    }
+
+    /// Records the conditions under which the deadlines run.
+    pub(super) fn observe(&mut self, cx: &Context<'_>, responsive: &BTreeSet<Subnet>) {
+        let now = cx.now();
+        let (agent, watch) = (&self.agent, &mut self.watch);
+        let has_network = agent.assignment.is_some_and(|one| one.has_network);
+        let is_leader_ready = cx.is_subscribed() && (cx.is_stored() || cx.faults() == 0);
+        let is_in_contact = has_network
+            && self.is_connected
+            && is_leader_ready
+            && agent.assignment == Assignment::current(cx)
+            && cx
+                .node(&self.name)
+                .is_some_and(|node| cx.agent_id(node).is_some())
+            && !agent
+                .connection
+                .as_ref()
+                .is_some_and(|one| one.is_stuck(now));
+        if !is_in_contact {
+            watch.contact_since = now;
+        }
+        let is_used = !self.containers.is_empty() || !agent.launches.is_empty();
+        if has_network || is_used || agent.assignment.is_none() {
+            watch.needed_at = now;
+        }
+        for subnet in agent.names.hosts().keys() {
+            let peer = watch.peers.entry(*subnet).or_default();
+            let has_instances = agent.names.instances_on(*subnet).next().is_some();
+            let is_other = Some(*subnet) != self.kernel.subnet;
+            let is_sound = now >= self.faults.sound_from;
+            if is_other && is_sound && has_instances && !responsive.contains(subnet) {
+                peer.lost_since.get_or_insert(now);
+            } else {
+                peer.lost_since = None;
+            }
+        }
+        for peer in watch.peers.values_mut() {
+            if peer.lost >= LOST_PROBES {
+                peer.may_be_avoided_until = now + USED_AGAIN_WITHIN;
+            }
+        }
+    }
+
+    pub(super) fn check_poll(&mut self, cx: &mut Context<'_>, poll: &Poll) {
+        let now = cx.now();
+        let pause = match self.watch.failures {
+            0 => Duration::ZERO,
+            1..6 => Duration::from_millis(100),
+            _ => Duration::from_secs(1),
+        };
+        if now < self.watch.failed_at + pause {
+            self.violate(cx, "network.polls-back-off", "repeats a failed poll early");
+        }
+        for host in &poll.report.unresponsive {
+            cx.probe("network.lost-host-reported");
+            if !self.watch.may_avoid(*host, now) {
+                let found = format!("reports {host}, which responds");
+                self.violate(cx, "network.lost-hosts-are-reported", &found);
+            }
+        }
+        self.watch.poll = Some(poll.clone());
+        if poll.report.problem.is_some() {
+            cx.probe("network.problem-reported");
+            self.watch.has_reported_problem = true;
+        } else if let Some(expected) = self.watch.confirmed(&self.agent) {
+            self.watch.has_reported_problem = false;
+            if now >= self.faults.damaged_until
+                && let Err(found) = self.compare_kernel(now, expected)
+            {
+                self.violate(cx, "network.views-converge", &found);
+            }
+        }
+    }
+
+    /// Checks the deadlines. The agent is between two jobs.
+    pub(super) fn audit(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now();
+        let is_sound = now >= self.faults.sound_from;
+        let has_network = self.agent.assignment.is_some_and(|one| one.has_network);
+        let expected = self.watch.confirmed(&self.agent);
+        if let Some(expected) = expected.filter(|_| is_sound && has_network) {
+            if let Err(found) = self.compare_kernel(now, expected) {
+                self.violate(cx, "network.kernels-are-restored", &found);
+            } else if !self.kernel.is_firewall_open {
+                self.violate(cx, "network.kernels-are-restored", "has a closed firewall");
+            }
+        }
+        let kernel = &mut self.kernel;
+        if !is_sound || !has_network || self.agent.version.is_none() {
+            kernel.flows.values_mut().for_each(|at| *at = now);
+        }
+        for translation in kernel.table.iter().flat_map(Table::translations) {
+            kernel.flows.insert(translation, now);
+        }
+        let mut flows = self.kernel.flows.iter();
+        if let Some((flow, _)) = flows.find(|(_, at)| now > **at + MOVED_WITHIN) {
+            self.violate(cx, "network.flows-move", &format!("keeps {flow:?}"));
+        }
+        if now > self.watch.needed_at + REMOVED_WITHIN && !self.kernel.is_empty() {
+            let found = "keeps a disabled network without containers";
+            self.violate(cx, "network.removal-waits-for-containers", found);
+        }
+        self.audit_polls(cx);
+    }
+
+    fn audit_polls(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now();
+        let since = self.watch.contact_since;
+        let (Some(poll), Some(leader)) = (&self.watch.poll, cx.leader()) else {
+            if now > since + CONFIRMED_WITHIN {
+                self.violate(cx, "network.hosts-catch-up", "does not poll");
+            }
+            return;
+        };
+        match self.watch.awaited {
+            Some((version, at)) if at > since && !includes(poll.applied, version) => {
+                if now > at + CONFIRMED_WITHIN {
+                    let found = format!("has not confirmed {version:?}");
+                    self.violate(cx, "network.hosts-catch-up", &found);
+                }
+            }
+            _ => {
+                let update = leader.network_update(&self.identity(poll), poll.applied);
+                self.watch.awaited = Some((update.version, now));
+            }
+        }
+        if now < since + REPORTED_WITHIN {
+            return;
+        }
+        let began = self.faults.began(Fault::Firewall);
+        match &poll.report.problem {
+            Some(problem) if now > self.faults.sound_from + Duration::from_secs(1) => {
+                let found = format!("still reports: {problem}");
+                self.violate(cx, "network.problems-are-reported", &found);
+            }
+            None if began.is_some_and(|at| now > at + REPORTED_WITHIN) => {
+                self.violate(cx, "network.problems-are-reported", "hides its firewall");
+            }
+            _ => {}
+        }
+        for host in self.watch.peers.keys() {
+            if self.watch.is_lost_for(*host, LOSS_REPORTED_WITHIN, now)
+                && !poll.report.unresponsive.contains(host)
+            {
+                let found = format!("does not report {host}");
+                self.violate(cx, "network.lost-hosts-are-reported", &found);
+            }
+        }
+    }
+
+    pub(super) fn check_operation(&self, cx: &mut Context<'_>, operation: &Operation) {
+        match operation {
+            Operation::Connect { layout, .. } => {
+                let table = self.kernel.table.as_ref();
+                let is_filtered = table.is_some_and(|table| table.layout == *layout);
+                if !is_filtered && cx.now() >= self.faults.damaged_until {
+                    self.violate(cx, "network.rules-come-first", "connects without a table");
+                }
+            }
+            Operation::Remove { .. } if !self.containers.is_empty() => {
+                let found = "removes the network from under its containers";
+                self.violate(cx, "network.removal-waits-for-containers", found);
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn check_admission(&self, cx: &mut Context<'_>, launch: &Launch, got: &Admission) {
+        let now = cx.now();
+        let waited = now - launch.began;
+        match got {
+            Admission::Granted(_) => {
+                let has_view = match (self.agent.version, launch.join.version) {
+                    (None, _) => false,
+                    (Some(_), None) => true,
+                    (Some(own), Some(wanted)) => {
+                        own.term > wanted.term || includes(Some(own), wanted)
+                    }
+                };
+                let is_set_up = self.kernel.table.is_some() && self.kernel.tunnel.is_some();
+                if !has_view || (!is_set_up && now >= self.faults.damaged_until) {
+                    let found = format!("admits {:?} too early", launch.join);
+                    self.violate(cx, "network.containers-join-ready-hosts", &found);
+                }
+            }
+            Admission::Delayed(reason) => {
+                if waited > LAUNCH_WAITS_MAX {
+                    self.violate(cx, "network.launches-wait", &format!("delays: {reason}"));
+                }
+            }
+            Admission::Refused(reason) => {
+                cx.probe("network.launch-refused");
+                // After a launch has given up, the next ones wait only briefly.
+                let calm_since = self.watch.contact_since.max(self.faults.sound_from);
+                if waited < LAUNCH_WAITS_MIN || now > calm_since + 2 * LAUNCH_WAITS_MAX {
+                    self.violate(cx, "network.launches-wait", &format!("refuses: {reason}"));
+                }
+            }
+        }
+    }
+
+    pub(super) fn check_attached(&self, cx: &mut Context<'_>, address: Ipv4Addr) {
+        let table = self.kernel.table.as_ref();
+        let has_zone = table.is_some_and(|table| {
+            table.layout.own.contains(address) && table.zone_of(address).is_some()
+        });
+        if !has_zone && cx.now() >= self.faults.damaged_until {
+            let found = format!("starts {address} without a zone");
+            self.violate(cx, "network.containers-join-ready-hosts", &found);
+        }
+    }
+
+    /// Describes the first thing in the kernel that does not follow from the leader's state.
+    fn compare_kernel(&self, now: Duration, expected: &Snapshot) -> Result<(), String> {
+        let view = &expected.view;
+        let (Some(table), Some(tunnel)) = (&self.kernel.table, &self.kernel.tunnel) else {
+            return Err("lacks the table or the device".into());
+        };
+        let layout = table.layout;
+        let is_right =
+            Some(&layout.settings) == view.settings() && Some(layout.own) == expected.subnet;
+        if !is_right || tunnel.layout != layout || !table.has_rules {
+            return Err(format!("has {table:?} and {:?}", tunnel.layout));
+        }
+        let mut others = view.hosts().clone();
+        others.remove(&layout.own);
+        let wanted = others
+            .iter()
+            .map(|(subnet, host)| (subnet, host.address.clone()));
+        let routed = tunnel
+            .peers
+            .iter()
+            .map(|(subnet, peer)| (subnet, peer.address.to_string()));
+        if !routed.eq(wanted) {
+            return Err(format!("routes {:?} instead of {others:?}", tunnel.peers));
+        }
+        let mut unexplained = table.elements.clone();
+        for peer in tunnel.peers.values() {
+            if !unexplained.remove(&Element::Member(peer.address)) {
+                return Err(format!("drops the packets of {}", peer.address));
+            }
+        }
+        for (id, app) in view.apps() {
+            let service = app.address();
+            let mut backends = Vec::new();
+            for element in &table.elements {
+                if let Element::Backend { to, index } = element
+                    && to.service == service
+                    && *index == backends.len()
+                {
+                    backends.push(to.backend);
+                    unexplained.remove(element);
+                }
+            }
+            let has_service = unexplained.remove(&Element::Service {
+                address: service,
+                backends: backends.len(),
+            });
+            if has_service == backends.is_empty() || !self.may_use(now, view, id, &backends) {
+                return Err(format!("routes {id} to {backends:?}"));
+            }
+        }
+        let zones = self.compare_zones(table, view)?;
+        let is_left_over = |element: &&Element| match element {
+            Element::Zone { container, .. }
+            | Element::Allowed { container, .. }
+            | Element::Public(container)
+            | Element::Hairpin(container) => !zones.contains_key(container),
+            _ => true,
+        };
+        match unexplained.iter().find(is_left_over) {
+            Some(element) => Err(format!("keeps {element:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether these are an app's ready instances, without those on lost hosts unless all are.
+    fn may_use(&self, now: Duration, view: &View, app: &str, backends: &[Ipv4Addr]) -> bool {
+        let ready = view.instances_of(app).filter(|(_, one)| one.is_ready);
+        let ready: Vec<Ipv4Addr> = ready.map(|(address, _)| address).collect();
+        let host = Settings::host_subnet_of;
+        let may_avoid = |address: &Ipv4Addr| self.watch.may_avoid(host(*address), now);
+        let is_lost = |one: &Ipv4Addr| self.watch.is_lost_for(host(*one), AVOIDED_WITHIN, now);
+        let has_choice = !ready.iter().all(may_avoid);
+        backends.iter().all(|one| ready.contains(one))
+            && ready
+                .iter()
+                .all(|one| backends.contains(one) || may_avoid(one))
+            && ready.is_empty() == backends.is_empty()
+            && !(has_choice && backends.iter().any(is_lost))
+    }
+
+    /// Tries a connection between each two containers. Returns the containers with their zones.
+    fn compare_zones(
+        &self,
+        table: &Table,
+        view: &View,
+    ) -> Result<BTreeMap<Ipv4Addr, Zone>, String> {
+        let listed = view.instances();
+        let listed = listed.map(|(address, one)| (address, Zone::of_app(&one.app)));
+        let listed: BTreeMap<Ipv4Addr, Zone> = listed.collect();
+        let mut zones = listed.clone();
+        for (address, container) in &self.containers {
+            if table.layout.own.contains(*address) {
+                zones.insert(*address, container.zone.clone());
+            }
+        }
+        for (client, from) in &zones {
+            let number = table.zone_of(*client);
+            let number = number.ok_or_else(|| format!("has no zone for {client}"))?;
+            let has_hairpin = table.elements.contains(&Element::Hairpin(*client));
+            if has_hairpin != table.layout.own.contains(*client) {
+                return Err(format!("has the wrong hairpin for {client}"));
+            }
+            for (server, to) in &zones {
+                // The view may still list the previous container with this address.
+                let is_listed = listed.get(server) == Some(to);
+                let is_allowed = from == to || (is_listed && view.admits(from, *server));
+                if table.admits(number, *server) != is_allowed {
+                    return Err(format!("admits {client} to {server}: {}", !is_allowed));
+                }
+            }
+        }
+        Ok(zones)
+    }
+}

@@ -1,0 +1,230 @@
+//! Hosts that run the agent's machines from [`tepui_network::host`] on a simulated kernel.
+//!
+//! Only IO is simulated: the kernel, the connection to the scheduler, the masters' heartbeats and
+//! the probes' packets. Hosts use VXLAN, have no load balancer, and their clocks are exact.
+
+mod agent;
+mod connection;
+mod faults;
+mod invariants;
+mod kernel;
+
+pub(super) use faults::Outage;
+
+use super::Context;
+use super::checks::Checks;
+use agent::{Agent, ContainerId, Job};
+use faults::Faults;
+use invariants::Watch;
+use kernel::Kernel;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+use tepui_core::rng::Rng;
+use tepui_network::host::{Size, TICK, Time};
+use tepui_network::{Join, Subnet, View, Zone};
+use tepui_sim::replicated::Process;
+use tepui_sim_workloads::network::join_of;
+
+/// The token of the wake-ups at which [`wake_hosts`] must be called.
+pub(super) const HOSTS_TOKEN: u64 = 1;
+
+/// How often faults are drawn, and deadlines are checked.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+struct Container {
+    id: ContainerId,
+    zone: Zone,
+}
+
+#[derive(Debug)]
+pub(super) struct Host {
+    pub name: String,
+    number: u64,
+    has_certificate: bool,
+    rng: Rng,
+    /// It outlasts the agent's process, as do the containers.
+    kernel: Kernel,
+    containers: BTreeMap<Ipv4Addr, Container>,
+    faults: Faults,
+    agent: Agent,
+    /// How many times the agent has started. `None` while it is down.
+    starts: Option<u64>,
+    is_connected: bool,
+    watch: Watch,
+    tick_at: Duration,
+    audit_at: Duration,
+}
+
+fn time(cx: &Context<'_>) -> Time {
+    Time::ZERO + cx.now()
+}
+
+/// Does all work that is due, and plans the next wake-up. Call this once at the start of a run.
+pub(super) fn wake_hosts(cx: &mut Context<'_>, hosts: &mut [Host], checks: &Checks) {
+    let now = cx.now();
+    for index in 0..hosts.len() {
+        hosts[index].follow_restarts(cx);
+        if now >= hosts[index].tick_at {
+            let peers = hosts.iter().filter(|peer| hosts[index].reaches(cx, peer));
+            let responsive = peers.filter_map(Host::subnet).collect();
+            hosts[index].tick(cx, &responsive);
+        }
+        hosts[index].work(cx, checks);
+    }
+    let next = hosts.iter().map(Host::next_wake).min();
+    cx.wake_after(next.expect("there are hosts") - now, HOSTS_TOKEN);
+}
+
+impl Host {
+    pub fn new(number: u64, has_certificate: bool, rng: &Rng) -> Host {
+        let name = format!("agent-{number}");
+        let mut rng = rng.fork(&name);
+        Host {
+            name,
+            number,
+            has_certificate,
+            kernel: Kernel::default(),
+            containers: BTreeMap::new(),
+            faults: Faults::draw(&mut rng),
+            agent: Agent::default(),
+            starts: None,
+            is_connected: false,
+            watch: Watch::default(),
+            tick_at: Duration::ZERO,
+            audit_at: Duration::ZERO,
+            rng,
+        }
+    }
+
+    /// The subnet from which new containers get their addresses.
+    pub fn subnet(&self) -> Option<Subnet> {
+        self.kernel.subnet
+    }
+
+    /// Whether the host has confirmed this view, and reports no problem.
+    pub fn has_view(&self, view: &View) -> bool {
+        self.agent.names == *view && self.watch.is_confirmed(&self.agent)
+    }
+
+    /// Lets a process join the network. Its address is already reported, but the process is stopped
+    /// if the agent does not admit it.
+    pub fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process, address: Ipv4Addr) {
+        self.follow_restarts(cx);
+        let join = join_of(process).expect("the launch names the network");
+        let id = ContainerId::Task(process.task.task_id.clone());
+        self.launch(cx, id, address, join);
+    }
+
+    pub fn on_process_end(&mut self, process: &Process) {
+        if process.hostname == self.name {
+            self.end_container(&ContainerId::Task(process.task.task_id.clone()));
+        }
+    }
+
+    fn stop_container(&mut self, cx: &mut Context<'_>, id: &ContainerId) {
+        match id {
+            ContainerId::Task(task_id) => cx.end_process(task_id, 1),
+            ContainerId::Job => self.end_container(id),
+        }
+    }
+
+    fn follow_restarts(&mut self, cx: &mut Context<'_>) {
+        let node = cx.node(&self.name);
+        let running = node.filter(|_| cx.reserved_on(&self.name).is_some());
+        let starts = running.map(|node| cx.starts_of(node));
+        if starts == self.starts {
+            return;
+        }
+        self.starts = starts;
+        let previous = std::mem::take(&mut self.agent);
+        if previous.received.is_some() {
+            cx.probe("network.agent-restarted");
+        }
+        for job in &previous.jobs {
+            if let Job::Leave(id) = job {
+                self.containers.retain(|_, container| container.id != *id);
+            }
+        }
+        for id in previous.launches.keys() {
+            self.stop_container(cx, id);
+        }
+        if self.containers.is_empty() && self.rng.chance(1, 2) {
+            self.kernel.reboot();
+        }
+        self.watch.on_restart(cx.now());
+    }
+
+    /// Whether packets pass through the tunnel to another host, and back.
+    fn reaches(&self, cx: &Context<'_>, peer: &Host) -> bool {
+        let is_cut = self.faults.is_cut() || peer.faults.is_cut();
+        let are_routed = self.kernel.routes(&peer.kernel) && peer.kernel.routes(&self.kernel);
+        let nodes = cx.node(&self.name).zip(cx.node(&peer.name));
+        are_routed && !is_cut && nodes.is_some_and(|(one, other)| cx.are_linked(one, other))
+    }
+
+    fn tick(&mut self, cx: &mut Context<'_>, responsive: &BTreeSet<Subnet>) {
+        let now = cx.now();
+        self.tick_at = now + TICK;
+        self.is_connected = cx.connected_agents().contains(&self.name.as_str());
+        for (host, size) in self.agent.schedule.due(time(cx)) {
+            if responsive.contains(&host) {
+                self.agent.schedule.on_reply(host, size);
+            }
+            if size == Size::Small {
+                self.watch.on_probe(host, responsive.contains(&host));
+            }
+        }
+        self.observe(cx, responsive);
+        let is_idle = self.agent.jobs.is_empty() && self.agent.running.is_none();
+        if now >= self.audit_at && is_idle {
+            self.audit_at = now + AUDIT_INTERVAL;
+            self.audit(cx);
+            self.inject_faults(cx);
+            self.run_job(cx);
+        }
+        if !self
+            .agent
+            .jobs
+            .iter()
+            .any(|job| matches!(job, Job::Maintain))
+        {
+            self.agent.jobs.push_back(Job::Maintain);
+        }
+        // Containers cannot outlive their host's subnet, which another host may get after an
+        // operator has forgotten this one.
+        let mut containers = self.containers.iter();
+        if let Some(subnet) = self.subnet()
+            && let Some((_, foreign)) = containers.find(|(address, _)| !subnet.contains(**address))
+        {
+            let id = foreign.id.clone();
+            self.stop_container(cx, &id);
+        }
+    }
+
+    /// Sometimes starts or stops a container that the view does not list, as that of a job.
+    fn run_job(&mut self, cx: &mut Context<'_>) {
+        if !self.rng.chance(1, 8) {
+            return;
+        }
+        let exists = self.agent.launches.contains_key(&ContainerId::Job)
+            || (self.containers.values()).any(|one| one.id == ContainerId::Job);
+        if exists {
+            self.end_container(&ContainerId::Job);
+        } else if let Some(subnet) = self.subnet() {
+            let join = Join {
+                group: "/shop".into(),
+                version: None,
+            };
+            // No instance gets this address.
+            self.launch(cx, ContainerId::Job, subnet.address(255), join);
+        }
+    }
+
+    /// Everything else that is due waits for the next tick.
+    fn next_wake(&self) -> Duration {
+        let operation = self.agent.running.as_ref().map(|(_, ends)| *ends);
+        operation.map_or(self.tick_at, |ends| ends.min(self.tick_at))
+    }
+}
