@@ -118,7 +118,9 @@ impl MasterNode {
                 }
             }
             log::Effect::Changed { token, state } => {
-                out.fx.push(Effect::MastersChange { token, state });
+                if let Some(state) = self.on_masters_change(out.now, token, state) {
+                    out.fx.push(Effect::MastersChange { token, state });
+                }
             }
             log::Effect::Notice(notice) => out.notice(Notice::Log(notice)),
             log::Effect::Halt(fatal) => out.fx.push(Effect::Halt(fatal)),

@@ -67,6 +67,24 @@ pub const INVARIANTS: &[Invariant<MasterNode>] = &[
             _ => Ok(()),
         },
     },
+    Invariant {
+        id: "master.procedures-are-exclusive",
+        why: "At most one drain, rebalance or removal acts on an agent.",
+        cost: Cost::Linear,
+        holds: |node| match &node.state {
+            MasterState::Leading(serving) => serving.procedures.are_exclusive(),
+            _ => Ok(()),
+        },
+    },
+    Invariant {
+        id: "master.procedures-are-stored-and-timed",
+        why: "The number of procedures is bounded, and each running one is stored and has a timer.",
+        cost: Cost::Linear,
+        holds: |node| match &node.state {
+            MasterState::Leading(serving) => serving.procedures.are_sound(&node.registry),
+            _ => Ok(()),
+        },
+    },
 ];
 
 fn operators_are_answered_once(node: &MasterNode) -> Result<(), String> {
@@ -78,7 +96,7 @@ fn operators_are_answered_once(node: &MasterNode) -> Result<(), String> {
         .filter(|held| matches!(held, leading::Input::Operator { .. }))
         .count();
     let asked = node.asked.len();
-    let open = serving.leading.requests() + held;
+    let open = serving.leading.requests() + serving.procedures.requests() + held;
     if asked == open {
         return Ok(());
     }

@@ -7,6 +7,7 @@ use super::leading::Leading;
 use super::node::MasterNode;
 use super::notice::Notice;
 use super::out::Out;
+use super::procedures::{Procedures, STORE_NAME};
 use super::state::{MasterState, Recording, Serving};
 use crate::log::{self, Ballot, Demotion};
 use crate::message::operator;
@@ -91,15 +92,18 @@ impl MasterNode {
         // The leading instances of replicated schedulers may have failed together with the previous
         // leading master. Check whether they still accept connections, to shorten the wait for dead
         // ones.
-        for record in registry.schedulers().values() {
-            let address = record.term().address.clone();
-            out.fx.push(Effect::CheckListening { address });
+        for (name, record) in registry.schedulers() {
+            if name != STORE_NAME {
+                let address = record.term().address.clone();
+                out.fx.push(Effect::CheckListening { address });
+            }
         }
         let masters = self.members();
         self.state = MasterState::Leading(Box::new(Serving {
             registrar,
             leading,
             elections: Elections::new(self.config.ping_interval),
+            procedures: Procedures::recover(registry, out.now),
             alive: Alive::new(out.now.mono, self.config.alive_interval, masters),
             gc_at: out.now.mono + self.config.registry.gc_interval,
             held: held.into(),

@@ -4,10 +4,11 @@
 //! computation. The recorder therefore stores each result, and a replay returns the stored result.
 //! Outside this module, only the launch reader computes results from such bytes.
 
+use super::ProcedureEntry;
 use crate::log::{self, Action};
 use crate::message::replicated::Transaction;
 use crate::registry::{self, Batch, Registry, snapshot};
-use crate::wire::Format;
+use crate::wire::{self, Format};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use core::fmt;
@@ -47,6 +48,13 @@ pub trait Opaque: Sync {
     /// Decodes the joined parts of a scheduler's transaction.
     fn transaction(&self, parts: &[u8]) -> Result<Transaction, OpaqueError>;
 
+    /// Returns the bytes to store for `encoded`, a transaction about procedures that this master
+    /// has encoded.
+    fn own_transaction(&self, encoded: Arc<[u8]>) -> Arc<[u8]>;
+
+    /// Decodes an entry of such a transaction.
+    fn procedure_entry(&self, value: &[u8]) -> Result<ProcedureEntry, OpaqueError>;
+
     /// The digest of the log after `action`, given the digest before it.
     fn digest(&self, before: u64, action: &Action) -> u64;
 }
@@ -71,6 +79,14 @@ impl Opaque for Direct {
 
     fn transaction(&self, parts: &[u8]) -> Result<Transaction, OpaqueError> {
         registry::decode_transaction(parts).map_err(|message| OpaqueError { message })
+    }
+
+    fn own_transaction(&self, encoded: Arc<[u8]>) -> Arc<[u8]> {
+        encoded
+    }
+
+    fn procedure_entry(&self, value: &[u8]) -> Result<ProcedureEntry, OpaqueError> {
+        wire::decode(value).map_err(|error| OpaqueError::new(&error))
     }
 
     fn digest(&self, before: u64, action: &Action) -> u64 {

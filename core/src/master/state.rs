@@ -1,6 +1,7 @@
 use super::alive::Alive;
 use super::elections::{Context, Elections};
 use super::leading::{self, Leading};
+use super::procedures::Procedures;
 use crate::log::Ballot;
 use crate::machine::Machine;
 use crate::outbox::Outbox;
@@ -47,6 +48,7 @@ pub(super) struct Serving {
     pub(super) registrar: Registrar,
     pub(super) leading: Leading,
     pub(super) elections: Elections,
+    pub(super) procedures: Procedures,
     pub(super) alive: Alive,
     /// Inputs that arrived before the registry recorded this leader, and are not handled yet. Later
     /// inputs wait behind them.
@@ -82,6 +84,9 @@ impl Serving {
         fx: &mut Outbox<leading::Effect>,
     ) {
         self.leading.follow_access(registry);
+        let Some(input) = self.procedures.intercept(now, input, fx) else {
+            return;
+        };
         let mut cx = Context {
             now,
             registry,
@@ -89,6 +94,9 @@ impl Serving {
             fx,
         };
         self.elections.handle(input, &mut cx);
+        if self.elections.take_news() {
+            self.procedures.review_soon(now);
+        }
     }
 
     pub(super) fn deadline(&self) -> Time {
@@ -96,7 +104,11 @@ impl Serving {
             return Time::ZERO;
         }
         let own = self.gc_at.min(self.alive.deadline());
-        let parts = [self.leading.deadline(), self.elections.deadline()];
+        let parts = [
+            self.leading.deadline(),
+            self.elections.deadline(),
+            self.procedures.deadline(),
+        ];
         parts.into_iter().flatten().fold(own, Time::min)
     }
 }

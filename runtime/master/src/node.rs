@@ -359,7 +359,10 @@ impl MasterPeers {
             Kind::Master(from) => {
                 if self.admits(from, &hello) {
                     let peers = self.clone();
+                    let version = stream.version();
                     self.own.spawn(async move {
+                        let input = Input::MasterVersion { id: from, version };
+                        peers.node.input(input).await;
                         peers.report_address(from, hello.address.clone()).await;
                         peers.read_master(from, &hello, stream, &admitted).await;
                     });

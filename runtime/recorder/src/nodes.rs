@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tepui_core::agent::{self, AgentNode};
 use tepui_core::log::Action;
 use tepui_core::machine::Machine;
-use tepui_core::master::{self, Direct, MasterNode, Opaque, OpaqueError, leading};
+use tepui_core::master::{self, Direct, MasterNode, Opaque, OpaqueError, ProcedureEntry, leading};
 use tepui_core::message::replicated::{Transaction, Value};
 use tepui_core::model::TaskState;
 use tepui_core::registry::{Batch, Registry};
@@ -204,6 +204,14 @@ impl Opaque for Taped {
 
     fn transaction(&self, parts: &[u8]) -> Result<Transaction, OpaqueError> {
         through(|| Direct.transaction(parts))
+    }
+
+    fn own_transaction(&self, encoded: Arc<[u8]>) -> Arc<[u8]> {
+        through(|| Value(encoded)).0
+    }
+
+    fn procedure_entry(&self, value: &[u8]) -> Result<ProcedureEntry, OpaqueError> {
+        through(|| Direct.procedure_entry(value))
     }
 
     fn digest(&self, before: u64, action: &Action) -> u64 {

@@ -107,6 +107,25 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
          accepts it again",
     ),
     (
+        "procedures.acknowledged-are-kept",
+        "every later leader lists a drain, rebalance or removal whose start was acknowledged, and \
+         its result never changes",
+    ),
+    (
+        "procedures.end-in-time",
+        "while one master leads, a drain, rebalance or removal ends within 2 minutes after its \
+         deadline, apart from the time for orderly stops",
+    ),
+    (
+        "procedures.one-per-agent",
+        "no two drains, rebalances or removals act on the same agent at the same time",
+    ),
+    (
+        "procedures.removals-keep-a-quorum",
+        "the removal of a host proposes to remove its master only if a majority of the other \
+         masters has run recently",
+    ),
+    (
         "operators.set-aside-is-not-offered",
         "after an operator was told that an agent is drained, deactivated or gone, or that its \
          machine is down, the agent's resources are not offered",

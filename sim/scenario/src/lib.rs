@@ -36,7 +36,9 @@ pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Livene
 pub use latency::Latency;
 pub use load::{Bad, complete, explain, load, parse};
 pub use masters::MastersStep;
-pub use operator::{MaintenanceWindow, OperatorStep, QuotaStep, StartFirst};
+pub use operator::{
+    MaintenanceWindow, OperationOptions, OperatorStep, QuotaStep, RebalanceMove, StartFirst,
+};
 pub use partition::{Direction, Partition, Shape};
 pub use random::{LIVES, REQUESTS, Random, Rate};
 pub use settings::{BadSetting, Setting, Settings, apply};

@@ -245,6 +245,9 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
             Action::Operator(OperatorStep::DrainStartFirst(..)) if apps == 0 => {
                 return needs("start_first", "apps");
             }
+            Action::Operator(OperatorStep::Rebalance(..)) if apps == 0 => {
+                return needs("rebalance", "apps");
+            }
             _ => {}
         }
     }

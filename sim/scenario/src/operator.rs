@@ -23,8 +23,19 @@ pub enum OperatorStep {
     Preemptible(BTreeMap<String, bool>),
     /// Drains agents.
     Drain(Target, DrainConfig),
-    /// Deactivates agents, moves the tasks of apps, and then drains the agents.
+    /// Starts the operation of `tepui drain --start-first`.
     DrainStartFirst(Target, StartFirst),
+    /// Starts the operation of `tepui drain`, which moves only the tasks of routed apps first.
+    DrainRoutedFirst(Target, DrainConfig, OperationOptions),
+    /// Starts the operation of `tepui rebalance`, with this plan.
+    Rebalance(Vec<RebalanceMove>, OperationOptions),
+    /// Starts the operation of `tepui hosts remove`, for a host with these agents and this master.
+    RemoveHost(Target, OperationOptions),
+    /// Cancels all running operations about hosts.
+    CancelOperations {
+        /// Whether their agents are reactivated.
+        reactivate: bool,
+    },
     /// Deactivates agents, so that their resources are not offered.
     Deactivate(Target),
     /// Reactivates agents that were drained or deactivated.
@@ -55,6 +66,30 @@ pub struct StartFirst {
     pub drain: DrainConfig,
     /// How long the moves may take.
     pub timeout: Duration,
+    /// See [`OperationOptions::may_fail`].
+    pub may_fail: bool,
+}
+
+/// The options of the other steps that start an operation.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OperationOptions {
+    /// The command's `--timeout`.
+    pub timeout: Option<Duration>,
+    /// Whether the run passes even if the operation is refused, fails or times out.
+    pub may_fail: bool,
+}
+
+/// The move of one instance.
+#[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RebalanceMove {
+    /// The id of its app.
+    pub app: String,
+    /// The agent that it leaves.
+    pub from: Target,
+    /// The agent of its replacement.
+    pub to: Target,
 }
 
 /// When a maintenance takes place.
@@ -71,6 +106,7 @@ impl Default for StartFirst {
         StartFirst {
             drain: DrainConfig::default(),
             timeout: MOVES_TIMEOUT,
+            may_fail: false,
         }
     }
 }
@@ -112,8 +148,20 @@ pub(crate) struct OperatorEntry {
     then_gone: bool,
     /// With `drain`: first replaces the tasks of apps on other agents, as `--start-first` does.
     start_first: bool,
-    /// With `start_first`: the run fails if the moves take longer. The default is 10min.
+    /// With `drain`: first moves or stops the tasks of routed apps, as plain `tepui drain` does.
+    routed_first: bool,
+    /// Moves instances, as `tepui rebalance` does with its plan.
+    rebalance: Option<Vec<RebalanceMove>>,
+    /// Removes a host with these agents and at most one master, as `tepui hosts remove` does.
+    remove_host: Option<Target>,
+    /// The operation's `--timeout`. The default is 10min, or none with `routed_first`.
     timeout: Option<Span>,
+    /// Lets the run pass even if the operation is refused, fails or times out.
+    may_fail: bool,
+    /// Cancels all running drains, rebalances and removals.
+    cancel_operations: bool,
+    /// With `cancel_operations`: reactivates the agents that they have deactivated.
+    then_reactivate: bool,
     deactivate: Option<Target>,
     reactivate: Option<Target>,
     mark_gone: Option<Target>,
@@ -136,8 +184,25 @@ impl OperatorEntry {
         if self.start_first && self.drain.is_none() {
             return Err("`start_first` is an option of `drain`");
         }
-        if self.timeout.is_some() && !self.start_first {
-            return Err("`timeout` needs `drain` with `start_first: true`");
+        if self.routed_first && (self.drain.is_none() || self.start_first) {
+            return Err("`routed_first` is an option of `drain` without `start_first`");
+        }
+        let is_operation = self.start_first
+            || self.routed_first
+            || self.rebalance.is_some()
+            || self.remove_host.is_some();
+        if self.timeout.is_some() && !is_operation {
+            return Err(
+                "`timeout` needs `start_first`, `routed_first`, `rebalance` or `remove_host`",
+            );
+        }
+        if self.may_fail && !is_operation {
+            return Err(
+                "`may_fail` needs `start_first`, `routed_first`, `rebalance` or `remove_host`",
+            );
+        }
+        if self.then_reactivate && !self.cancel_operations {
+            return Err("`then_reactivate` is an option of `cancel_operations`");
         }
         if (self.starts_in.is_some() || self.lasts.is_some()) && self.maintenance.is_none() {
             return Err("`starts_in` and `lasts` are options of `maintenance`");
@@ -167,10 +232,25 @@ impl TryFrom<OperatorEntry> for OperatorStep {
         let start_first = StartFirst {
             drain: config,
             timeout: entry.timeout.map_or(MOVES_TIMEOUT, |span| span.0),
+            may_fail: entry.may_fail,
         };
-        let drain = |target| match entry.start_first {
-            true => OperatorStep::DrainStartFirst(target, start_first),
-            false => OperatorStep::Drain(target, config),
+        let options = OperationOptions {
+            timeout: entry.timeout.map(|span| span.0),
+            may_fail: entry.may_fail,
+        };
+        let drain = |target| {
+            if entry.start_first {
+                OperatorStep::DrainStartFirst(target, start_first)
+            } else if entry.routed_first {
+                OperatorStep::DrainRoutedFirst(target, config, options)
+            } else {
+                OperatorStep::Drain(target, config)
+            }
+        };
+        let rebalance = |moves| OperatorStep::Rebalance(moves, options);
+        let remove_host = |target| OperatorStep::RemoveHost(target, options);
+        let cancel = OperatorStep::CancelOperations {
+            reactivate: entry.then_reactivate,
         };
         let maintenance = |target| OperatorStep::Maintenance(target, window);
         let step = only([
@@ -178,6 +258,9 @@ impl TryFrom<OperatorEntry> for OperatorStep {
             entry.weights.map(OperatorStep::Weights),
             entry.preemptible.map(OperatorStep::Preemptible),
             entry.drain.map(drain),
+            entry.rebalance.map(rebalance),
+            entry.remove_host.map(remove_host),
+            entry.cancel_operations.then_some(cancel),
             entry.deactivate.map(OperatorStep::Deactivate),
             entry.reactivate.map(OperatorStep::Reactivate),
             entry.mark_gone.map(OperatorStep::MarkGone),
@@ -190,33 +273,39 @@ impl TryFrom<OperatorEntry> for OperatorStep {
             entry.delete_token.map(OperatorStep::DeleteToken),
         ]);
         step.map_err(|_| {
-            "an operator asks for one thing: quota, weights, preemptible, drain, deactivate, \
-             reactivate, mark_gone, maintenance, machines_down, machines_up, join_host, \
-             revoke_host, create_token or delete_token"
+            "an operator asks for one thing: quota, weights, preemptible, drain, rebalance, \
+             remove_host, cancel_operations, deactivate, reactivate, mark_gone, maintenance, \
+             machines_down, machines_up, join_host, revoke_host, create_token or delete_token"
         })
     }
 }
 
 impl OperatorStep {
-    /// The agents that the request is about. `None` for requests about anything else.
+    /// The nodes that the request is about.
     #[must_use]
-    pub fn target(&self) -> Option<&Target> {
+    pub fn targets(&self) -> Vec<&Target> {
         match self {
+            OperatorStep::Rebalance(moves, _) => {
+                moves.iter().flat_map(|one| [&one.from, &one.to]).collect()
+            }
             OperatorStep::Quota(_)
+            | OperatorStep::CancelOperations { .. }
             | OperatorStep::Weights(_)
             | OperatorStep::Preemptible(_)
             | OperatorStep::JoinHost(_)
             | OperatorStep::RevokeHost(_)
             | OperatorStep::CreateToken(_)
-            | OperatorStep::DeleteToken(_) => None,
+            | OperatorStep::DeleteToken(_) => Vec::new(),
             OperatorStep::Drain(target, _)
             | OperatorStep::DrainStartFirst(target, _)
+            | OperatorStep::DrainRoutedFirst(target, ..)
+            | OperatorStep::RemoveHost(target, _)
             | OperatorStep::Deactivate(target)
             | OperatorStep::Reactivate(target)
             | OperatorStep::MarkGone(target)
             | OperatorStep::Maintenance(target, _)
             | OperatorStep::MachinesDown(target)
-            | OperatorStep::MachinesUp(target) => Some(target),
+            | OperatorStep::MachinesUp(target) => vec![target],
         }
     }
 }

@@ -237,7 +237,7 @@ impl Action {
             Action::ClockDrift(drift) => vec![&drift.of],
             Action::Append(append) => vec![&append.to],
             Action::Scale(scale) => vec![&scale.service],
-            Action::Operator(operator) => Vec::from_iter(operator.target()),
+            Action::Operator(operator) => operator.targets(),
             Action::Masters(masters) => Vec::from_iter(masters.target()),
             Action::Misbehave(step) => vec![&step.of],
             Action::Heal | Action::Release(_) | Action::Apps(_) | Action::FailChecks(_) => {

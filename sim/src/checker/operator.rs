@@ -36,6 +36,9 @@ pub struct OperatorChecker {
     /// Requests that the current leader has received and not answered yet.
     open: BTreeMap<RequestId, Request>,
     aside: BTreeMap<AgentId, Aside>,
+    /// Whether a cancelled procedure may reactivate agents. It does so after its answer, and even
+    /// if another operator has deactivated them meanwhile.
+    may_reactivate: bool,
     down: BTreeSet<MachineId>,
     quotas: BTreeMap<String, QuotaConfig>,
     weights: BTreeMap<String, f64>,
@@ -57,6 +60,12 @@ impl OperatorChecker {
                 if self.aside.get(agent_id) != Some(&Aside::Gone) =>
             {
                 self.aside.remove(agent_id);
+            }
+            Request::CancelProcedure {
+                reactivate: true, ..
+            } => {
+                self.may_reactivate = true;
+                self.aside.retain(|_, aside| *aside != Aside::Deactivated);
             }
             Request::StopMaintenance { machines } => {
                 self.down.retain(|machine| !machines.contains(machine));
@@ -86,6 +95,8 @@ impl OperatorChecker {
             | Request::Teardown { .. }
             | Request::RemoveScheduler { .. }
             | Request::ChangeAccess(_)
+            | Request::StartProcedure { .. }
+            | Request::CancelProcedure { .. }
             | Request::Operate { .. }
             | Request::KillTask { .. }
             | Request::RescindOffers { .. }
@@ -137,6 +148,7 @@ impl OperatorChecker {
         }
         self.looked_at = None;
         match request {
+            Request::DeactivateAgent { .. } if self.may_reactivate => {}
             Request::DeactivateAgent { agent_id } => {
                 self.aside.entry(agent_id).or_insert(Aside::Deactivated);
             }
@@ -170,6 +182,8 @@ impl OperatorChecker {
             | Request::Teardown { .. }
             | Request::RemoveScheduler { .. }
             | Request::ChangeAccess(_)
+            | Request::StartProcedure { .. }
+            | Request::CancelProcedure { .. }
             | Request::Operate { .. }
             | Request::KillTask { .. }
             | Request::RescindOffers { .. }
@@ -330,6 +344,8 @@ fn subjects(request: &Request) -> Vec<Subject> {
         | Request::Teardown { .. }
         | Request::RemoveScheduler { .. }
         | Request::ChangeAccess(_)
+        | Request::StartProcedure { .. }
+        | Request::CancelProcedure { .. }
         | Request::Operate { .. }
         | Request::KillTask { .. }
         | Request::RescindOffers { .. }

@@ -1,6 +1,6 @@
 //! Observes masters, and what agents and schedulers report.
 
-use super::{Observer, Occurrence};
+use super::{Observer, Occurrence, procedures};
 use crate::node::NodeIndex;
 use crate::time::SimTime;
 use tepui_core::master::leading::Notice as ClusterNotice;
@@ -65,6 +65,7 @@ impl Observer {
         }
         self.operators.on_request(id, request);
         self.access.on_request(id, request);
+        self.procedures.on_request(id, request);
         self.claims.on_request(request);
     }
 
@@ -84,6 +85,7 @@ impl Observer {
         }
         self.operators.on_answer(id, done);
         self.access.on_answer(id, done);
+        self.procedures.on_answer(at, id, answer);
         self.claims.on_answer();
         self.answers.push((id, answer.clone()));
         let name = if done {
@@ -254,6 +256,10 @@ impl Observer {
             ClusterNotice::Preempted { .. } => ("master.preempted", Some("task-preempted"), true),
             ClusterNotice::Denied { .. } => ("master.denied", None, true),
             ClusterNotice::Election { .. } => ("master.election", None, true),
+            ClusterNotice::Procedure { phase, outcome, .. } => {
+                let occurrence = procedures::occurrence(*phase, *outcome);
+                (procedures::probe(*outcome), Some(occurrence), true)
+            }
             ClusterNotice::Ignored { .. } => ("master.ignored", None, false),
             ClusterNotice::Probe(probe) => (probe.name(), None, false),
         };

@@ -5,6 +5,7 @@ mod agent_events;
 mod cluster_events;
 mod gauges;
 mod log_events;
+mod procedures;
 mod promises;
 mod scheduler_events;
 mod timeline;
@@ -19,8 +20,8 @@ pub use witnesses::{Witness, Witnesses};
 
 use crate::checker::{
     AccessChecker, ClaimChecker, EndsChecker, ExitChecker, LogChecker, MembershipChecker,
-    OfferChecker, OperatorChecker, OutcomeChecker, QuotaChecker, ReceiptChecker, RegistryChecker,
-    TaskChecker, TermChecker, Violation, VolumeChecker,
+    OfferChecker, OperatorChecker, OutcomeChecker, ProcedureChecker, QuotaChecker, ReceiptChecker,
+    RegistryChecker, TaskChecker, TermChecker, Violation, VolumeChecker,
 };
 use crate::framework::CustomChecks;
 use crate::node::{NodeIndex, Role};
@@ -197,6 +198,8 @@ pub struct Observer {
     /// Checks the invariants about operator requests.
     pub operators: OperatorChecker,
     access: AccessChecker,
+    /// Checks the invariants about drains, rebalances and removals, and keeps their results.
+    pub procedures: ProcedureChecker,
     /// Checks the invariants about the leadership terms of replicated schedulers.
     pub terms: TermChecker,
     ends: EndsChecker,
@@ -270,6 +273,7 @@ impl Observer {
             tasks: TaskChecker::default(),
             operators: OperatorChecker::default(),
             access: AccessChecker::default(),
+            procedures: ProcedureChecker::default(),
             terms: TermChecker::default(),
             ends: EndsChecker::default(),
             quota: QuotaChecker::default(),

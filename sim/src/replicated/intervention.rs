@@ -11,13 +11,6 @@ use tepui_core::scheduler::replicated::Replicated;
 pub enum Intervention {
     /// Sends a request to the leading master, and retries until there is a final response.
     Ask(Request),
-    /// Reports the end of an [`Evacuation`](super::Evacuation).
-    MovesEnded {
-        /// The evacuation's id.
-        id: u64,
-        /// Whether all tasks have moved. Only then are the agents drained.
-        is_complete: bool,
-    },
     /// Schedules maintenance for the host, and starts it.
     BeginMaintenance(String),
     /// Ends the maintenance of the host, and starts its agent.

@@ -17,6 +17,7 @@ mod context;
 mod group;
 mod instance;
 mod intervention;
+mod procedures;
 mod programs;
 mod users;
 
@@ -24,7 +25,7 @@ pub use context::{Context, Process};
 pub use group::Group;
 pub use instance::{Instance, InstanceSpec};
 pub use intervention::Intervention;
-pub use programs::{Cue, Evacuation, Finding, Program};
+pub use programs::{Cue, Finding, Program};
 pub use users::{AnswerOf, OutputOf, ReplicatedLogic, RequestOf, Users};
 
 pub(crate) use context::Action;

@@ -4,7 +4,6 @@
 use super::{Action, Context, Process};
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,27 +38,10 @@ pub enum Cue<'a> {
     Signalled(&'a TaskId),
     /// The network's connectivity may have changed, because a partition has begun or ended.
     Network,
-    /// Agents were deactivated for a drain. Their app tasks must be moved first.
-    Evacuate(&'a Evacuation),
     /// Processes that start on these hosts fail, until the given time.
     FailTasks(&'a [NodeIndex], Duration),
     /// The processes of the app with this id fail their checks, until the given time.
     FailChecks(&'a str, Duration),
-}
-
-/// The task moves that one `tepui drain --start-first` requests.
-#[derive(Clone, Debug)]
-pub struct Evacuation {
-    /// Identifies the evacuation in [`Intervention::MovesEnded`](super::Intervention::MovesEnded).
-    pub id: u64,
-    /// The name of the step in the results.
-    pub name: String,
-    /// The agents that the tasks leave.
-    pub agents: BTreeSet<AgentId>,
-    /// When the scenario step that evacuates these agents began.
-    pub since: Duration,
-    /// How long after `since` the remaining moves of tasks are abandoned.
-    pub timeout: Duration,
 }
 
 /// The result of one assertion.

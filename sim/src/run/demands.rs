@@ -128,7 +128,8 @@ impl Run<'_> {
             })),
             found: finding.found,
         };
-        let all = of_users.chain(bounds).chain(self.no_run_ended());
+        let of_steps = of_users.chain(self.procedure_findings());
+        let all = of_steps.chain(bounds).chain(self.no_run_ended());
         all.map(judged).collect()
     }
 

@@ -15,7 +15,6 @@ impl Run<'_> {
         }
         match intervention {
             Intervention::Ask(request) => self.order(Want::Ask(request)),
-            Intervention::MovesEnded { id, is_complete } => self.on_moves_ended(id, is_complete),
             Intervention::BeginMaintenance(host) => {
                 let nodes = [self.host_named(&host)];
                 // The host goes down immediately, so apps have no time to move.

@@ -179,6 +179,8 @@ impl Run<'_> {
     /// Whether it is safe to lose a master's disk now, given that a membership change may be in
     /// progress.
     pub(super) fn may_lose_disk_now(&self) -> bool {
-        self.masters_are_changed().is_ok() || self.members().len() >= SOUND_MIN
+        let procedures = &self.world.observer.procedures;
+        let is_steady = self.masters_are_changed().is_ok() && !procedures.may_remove_master();
+        is_steady || self.members().len() >= SOUND_MIN
     }
 }

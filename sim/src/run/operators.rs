@@ -1,7 +1,7 @@
 //! Simulates operators. They send requests to the current leader, and repeat them until there is a
 //! final answer.
 
-use super::start_first::Drains;
+use super::procedures::ProcedureStep;
 use super::{Planned, Run, wording};
 use crate::machine::{SimNode, Spec};
 use crate::node::NodeIndex;
@@ -16,6 +16,7 @@ use tepui_core::message::operator::{
     Amount, Answer, QuotaConfig, Refusal, Request, RequestId, WeightConfig,
 };
 use tepui_core::model::{AgentInfo, Unavailability};
+use tepui_core::procedure::{Kind, ProcedureId};
 
 /// How long an operator waits before it repeats a request that has no final answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,6 +54,7 @@ enum Subject {
     Quota(String),
     Mark(String),
     Access,
+    Procedure(ProcedureId),
     Other,
 }
 
@@ -73,6 +75,10 @@ impl Want {
             }
             Want::Ask(Request::SetPreemptible { role, .. }) => Subject::Mark(role.clone()),
             Want::Ask(Request::ChangeAccess(_)) => Subject::Access,
+            Want::Ask(Request::StartProcedure { start, .. }) => {
+                Subject::Procedure(start.id.clone())
+            }
+            Want::Ask(Request::CancelProcedure { id, .. }) => Subject::Procedure(id.clone()),
             Want::Ask(_) => Subject::Other,
         }
     }
@@ -87,6 +93,7 @@ impl Want {
                 configs[0].guarantees.is_empty() && configs[0].limits.is_empty()
             }
             Want::Ask(Request::ChangeAccess(_) | Request::SetPreemptible { .. }) => true,
+            Want::Ask(Request::CancelProcedure { .. }) => true,
             Want::Ask(_) => false,
         }
     }
@@ -107,7 +114,8 @@ pub(super) struct Operators {
     pub(super) quotas: BTreeSet<String>,
     /// The agents that steps have drained, and not reactivated.
     pub(super) drained: BTreeSet<NodeIndex>,
-    pub(super) start_first: Drains,
+    /// The procedures that steps have started.
+    pub(super) procedures: Vec<ProcedureStep>,
 }
 
 impl Run<'_> {
@@ -121,7 +129,7 @@ impl Run<'_> {
             return Err(format!("{} is not drained yet", self.names(&[*node])));
         }
         match self.operators.orders.values().next() {
-            None => self.moves_are_done(),
+            None => self.procedures_are_done(),
             Some(order) => {
                 let such_as = match &order.what {
                     Want::Ask(request) => wording::request(request),
@@ -167,6 +175,15 @@ impl Run<'_> {
             }
             OperatorStep::DrainStartFirst(target, options) => {
                 self.drain_start_first(target, *options, since)
+            }
+            OperatorStep::DrainRoutedFirst(target, config, options) => {
+                self.drain_routed_first(target, *config, *options, since)
+            }
+            OperatorStep::Rebalance(moves, options) => self.rebalance(moves, *options, since),
+            OperatorStep::RemoveHost(target, options) => self.remove_host(target, *options),
+            OperatorStep::CancelOperations { reactivate } => {
+                self.cancel_procedures(*reactivate);
+                true
             }
             OperatorStep::Deactivate(target) => self.order_for(target, since, |agent_id| {
                 Request::DeactivateAgent { agent_id }
@@ -315,6 +332,13 @@ impl Run<'_> {
     }
 
     pub(super) fn order(&mut self, what: Want) {
+        if let Want::Ask(Request::StartProcedure { order, .. }) = &what
+            && order.kind() != Kind::Rebalance
+        {
+            self.operators
+                .aside
+                .extend(order.agents().into_iter().cloned());
+        }
         let number = self.operators.next_order;
         self.operators.next_order += 1;
         let order = Order {
@@ -408,7 +432,6 @@ impl Run<'_> {
             }
             Want::Ask(_) | Want::Schedule => {}
         }
-        self.begin_moves_after(number);
     }
 
     /// Whether the drain of an agent can still complete. Once the faults are healed, a drain is

@@ -2,7 +2,6 @@
 //! everything that these requests have changed.
 
 use super::operators::Want;
-use super::start_first::Drains;
 use super::{Planned, Run};
 use crate::node::{NodeIndex, Role};
 use crate::scenario::{MaintenanceWindow, Rate, Target, Workload};
@@ -219,7 +218,7 @@ impl Run<'_> {
         if !self.plan.scenario.has_random_requests() {
             return;
         }
-        self.operators.start_first = Drains::default();
+        self.cancel_procedures(true);
         // Drop the requests that were not sent yet, except for those that undo something.
         let undoes = |want: &Want| {
             want.comes_after() && !matches!(want, Want::Ask(Request::StartMaintenance { .. }))

@@ -37,6 +37,8 @@ pub(super) fn request(request: &Request) -> String {
         | Request::DrainAgent { agent_id, .. }
         | Request::DeactivateAgent { agent_id }
         | Request::ReactivateAgent { agent_id } => agent_id.to_string(),
+        Request::StartProcedure { start, .. } => start.id.to_string(),
+        Request::CancelProcedure { id, .. } => id.to_string(),
         Request::RemoveScheduler { name, .. } => name.clone(),
         Request::ChangeAccess(changes) => changes.iter().map(access_change).collect(),
         Request::Teardown { framework_id }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tepui_core::log::Fatal;
 use tepui_core::machine::Machine as _;
 use tepui_core::master::{Effect, Input, LISTENS_WITHIN, Notice};
-use tepui_core::message::operator::{Answer, Refusal, RequestId};
+use tepui_core::message::operator::{Answer, Refusal, Request, RequestId};
 
 /// The longest time that the encoding of a snapshot takes.
 const ENCODING_MAX: Duration = Duration::from_millis(500);
@@ -28,6 +28,9 @@ impl World {
             Delivery::NotListening { address } => Input::NotListening { address },
             Delivery::ChangeMasters { token, change } => Input::ChangeMasters { token, change },
             Delivery::Operator { id, request } => {
+                if matches!(request, Request::StartProcedure { .. }) {
+                    self.report_versions(index);
+                }
                 self.observer.on_operator_request(id, &request);
                 Input::Operator { id, request }
             }
@@ -38,10 +41,29 @@ impl World {
             },
             other => unreachable!("a master never receives {other:?}"),
         };
+        self.feed_master(index, input);
+    }
+
+    /// Tells a master the wire versions of the running masters. A real one reads them from its
+    /// connections, which simulated masters do not have.
+    fn report_versions(&mut self, index: NodeIndex) {
+        for other in self.masters().to_vec() {
+            if other != index
+                && self.node(other).is_up()
+                && let Some(id) = self.master_id(other)
+            {
+                let version = self.node(other).format.version();
+                self.feed_master(index, Input::MasterVersion { id, version });
+            }
+        }
+    }
+
+    fn feed_master(&mut self, index: NodeIndex, input: Input) {
         let node = &mut self.nodes[index.slot()];
         let now = node.clock.read(self.now);
         let Some(SimNode::Master(master)) = &mut node.machine else {
-            unreachable!("the caller checked the node's role");
+            // An earlier input of the same delivery has halted it.
+            return;
         };
         if let Input::FromScheduler { peer, message } = &input
             && master.leading().is_some()
@@ -53,6 +75,11 @@ impl World {
         let is_tick = matches!(input, Input::Tick);
         master.handle(now, input, &mut self.master_fx);
         self.settle_master(index);
+        if self.observer.procedures.is_active()
+            && let Some(SimNode::Master(master)) = &self.nodes[index.slot()].machine
+        {
+            self.observer.check_procedures(self.now, index, master, now);
+        }
         if is_tick && let Some(SimNode::Master(master)) = &self.nodes[index.slot()].machine {
             let is_calm = self.is_calm();
             self.observer
@@ -122,6 +149,9 @@ impl World {
                 };
                 self.observer
                     .on_log_message(self.now, index, learned, &message);
+                if self.observer.procedures.is_active() {
+                    self.observer.check_proposal(self.now, index, &message);
+                }
                 self.send_datagram(index, to, message);
             }
             Effect::ToAgent { peer, message } => {

@@ -1,6 +1,7 @@
 //! The state that all apps share, and the context of a step.
 
 use super::drain::Balancers;
+use super::evacuation::Evacuations;
 use crate::api::{Absence, CheckId, Event, Output};
 use crate::catalog::Archive;
 use crate::definition::{App, PathId};
@@ -11,6 +12,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::procedure::ProcedureId;
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
 use tepui_core::timers::Timers;
@@ -80,6 +82,7 @@ pub struct Shared {
     /// For each app and agent, how many tasks the last [`crate::Request::Prescribe`] assigned to
     /// that agent that have not been launched yet.
     pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
+    pub evacuations: Evacuations,
 }
 
 impl Shared {
@@ -114,7 +117,13 @@ impl Shared {
             secrets: SecretVersions::default(),
             with_old_secrets: BTreeSet::new(),
             prescribed: BTreeMap::new(),
+            evacuations: Evacuations::default(),
         }
+    }
+
+    /// The master's drain or removal that is emptying the agent.
+    pub fn evacuation_of(&self, agent_id: &AgentId) -> Option<&ProcedureId> {
+        self.evacuations.of_agent(agent_id)
     }
 
     /// Starts a sweep: requests offers for [`SWEEP`], even if no app needs any. Offers are the only

@@ -252,6 +252,8 @@ impl Service {
             .release(&self.id, task.definition.version, cx.step);
         cx.shared.timers.cancel(&Timer::Task(task_id.clone()));
         cx.shared.balancers.forget_task(task_id);
+        cx.shared.evacuations.on_task_ended(task_id);
+        self.moves.on_task_ended(task_id);
         self.stop_checks(&task, cx.shared);
         if let Some(on_agent) = cx.shared.by_agent.get_mut(&task.agent.id) {
             on_agent.remove(task_id);
@@ -427,7 +429,7 @@ impl Service {
         let loses_nothing = app.every_agent;
         // A move that a user requested also sets `is_evacuating`, so do not clear that flag while
         // such a move is in progress.
-        let is_due = is_due || self.moves.contains_key(task_id);
+        let is_due = is_due || self.moves.contains(task_id);
         if can_move && task.is_evacuating != is_due {
             self.tasks
                 .modify(task_id, |task| task.is_evacuating = is_due);

@@ -1,11 +1,11 @@
 //! Moves tasks to other agents on request. The replacement starts before the old task is killed.
 //!
-//! A move is a lease that is not stored. So it expires when the command that requested it exits,
-//! and an app never keeps waiting for capacity for a move that was given up.
+//! Moves are not stored. A user's move is a lease, so an app never keeps waiting for capacity for a
+//! move that was given up. A move that the master directs lasts until the master withdraws it.
 
 use super::tasks::Class;
 use super::{Context, Service, Timer};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -18,11 +18,35 @@ const LEASE: Duration = Duration::from_secs(60);
 const TARGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Move {
+struct Move {
     /// The agent for the replacement, and until when to wait for it. Cleared after the launch or
     /// the timeout.
     target: Option<(AgentId, Time)>,
     until: Time,
+}
+
+/// The moves of one app.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Moves {
+    /// The moves from agents that are still offered, so placement must examine them.
+    leases: BTreeMap<TaskId, Move>,
+    /// The tasks that leave agents which the master has deactivated. There may be very many.
+    drained: BTreeSet<TaskId>,
+}
+
+impl Moves {
+    pub(super) fn is_empty(&self) -> bool {
+        self.leases.is_empty() && self.drained.is_empty()
+    }
+
+    pub(super) fn contains(&self, task_id: &TaskId) -> bool {
+        self.leases.contains_key(task_id) || self.drained.contains(task_id)
+    }
+
+    /// A lease stays, because its replacement may still wait for the target agent.
+    pub(super) fn on_task_ended(&mut self, task_id: &TaskId) {
+        self.drained.remove(task_id);
+    }
 }
 
 impl Service {
@@ -33,9 +57,9 @@ impl Service {
     pub fn start_move(&mut self, task_id: &TaskId, to: Option<AgentId>, cx: &mut Context<'_>) {
         let until = cx.now.mono + LEASE;
         let target = to.map(|agent_id| (agent_id, cx.now.mono + TARGET_TIMEOUT));
-        let entry = self.moves.entry(task_id.clone());
+        let entry = self.moves.leases.entry(task_id.clone());
         let lease = entry.or_insert(Move { target, until });
-        lease.until = until;
+        lease.until = lease.until.max(until);
         self.tasks.modify(task_id, |task| task.is_evacuating = true);
         // All moves of the app share one timer, so do not postpone it if it is already set to an
         // earlier time.
@@ -45,8 +69,48 @@ impl Service {
         cx.shared.timers.set(timer, next);
     }
 
+    /// Like [`Self::start_move`], but the move lasts until [`Self::end_move`]. Without `to`, the
+    /// task's agent must be deactivated.
+    pub fn start_directed_move(
+        &mut self,
+        task_id: &TaskId,
+        to: Option<AgentId>,
+        cx: &mut Context<'_>,
+    ) {
+        if to.is_none() {
+            self.moves.drained.insert(task_id.clone());
+            self.tasks.modify(task_id, |task| task.is_evacuating = true);
+            return;
+        }
+        self.moves.leases.remove(task_id);
+        self.start_move(task_id, to, cx);
+        if let Some(lease) = self.moves.leases.get_mut(task_id) {
+            lease.until = Time::MAX;
+        }
+    }
+
+    /// Ends a move that the master has directed. The task stays, unless a user moves it too.
+    pub fn end_move(&mut self, task_id: &TaskId) {
+        let moves = &mut self.moves;
+        moves.drained.remove(task_id);
+        if moves
+            .leases
+            .get(task_id)
+            .is_some_and(|lease| lease.until == Time::MAX)
+        {
+            moves.leases.remove(task_id);
+        }
+        if !moves.contains(task_id) {
+            self.tasks
+                .modify(task_id, |task| task.is_evacuating = false);
+        }
+        self.is_woken = true;
+    }
+
+    /// The tasks that are being moved. A task may occur twice.
     pub fn moving_tasks(&self) -> impl Iterator<Item = &TaskId> {
-        self.moves.keys().filter(|id| self.tasks.get(id).is_some())
+        let all = self.moves.leases.keys().chain(&self.moves.drained);
+        all.filter(|id| self.tasks.get(id).is_some())
     }
 
     /// Handles the timer for requested moves of tasks. A move whose preferred agent has timed out
@@ -54,9 +118,9 @@ impl Service {
     /// stays. Sets the timer for the next such timeout.
     pub fn expire_moves(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.mono;
-        self.moves.retain(|task_id, lease| {
+        self.moves.leases.retain(|task_id, lease| {
             lease.target.take_if(|(_, until)| *until <= now);
-            if lease.until <= now {
+            if lease.until <= now && !self.moves.drained.contains(task_id) {
                 self.tasks
                     .modify(task_id, |task| task.is_evacuating = false);
             }
@@ -68,7 +132,9 @@ impl Service {
                 .as_ref()
                 .map_or(lease.until, |(_, until)| *until)
         };
-        if let Some(next) = self.moves.values().map(end).min() {
+        if let Some(next) = self.moves.leases.values().map(end).min()
+            && next < Time::MAX
+        {
             cx.shared.timers.set(Timer::Moves(self.id.clone()), next);
         }
         // Offers that were declined before may fit now.
@@ -78,12 +144,12 @@ impl Service {
     /// Returns each moving task whose replacement waits for a specific agent, with that agent.
     pub(super) fn move_targets(&self) -> Vec<(TaskId, AgentId)> {
         let target = |(id, lease): (&TaskId, &Move)| Some((id.clone(), lease.target.clone()?.0));
-        self.moves.iter().filter_map(target).collect()
+        self.moves.leases.iter().filter_map(target).collect()
     }
 
     /// Records that the replacement of a task was launched on its target agent.
     pub(super) fn reach_target(&mut self, task_id: &TaskId) {
-        if let Some(one) = self.moves.get_mut(task_id) {
+        if let Some(one) = self.moves.leases.get_mut(task_id) {
             one.target = None;
         }
     }
@@ -95,7 +161,7 @@ impl Service {
         if self.tasks.count(Class::is_instance) < self.wanted() {
             return BTreeSet::new();
         }
-        let moving = self.moves.keys().filter_map(|id| self.tasks.get(id));
+        let moving = self.moves.leases.keys().filter_map(|id| self.tasks.get(id));
         moving.map(|task| task.agent.id.clone()).collect()
     }
 }

@@ -153,7 +153,7 @@ impl Bench {
         restore(&self.config, self.now, self.term + 1, &self.entries)
     }
 
-    fn step<T>(&mut self, act: impl FnOnce(&mut Services, Now, &mut Writes) -> T) -> T {
+    pub fn step<T>(&mut self, act: impl FnOnce(&mut Services, Now, &mut Writes) -> T) -> T {
         let mut step = Writes::default();
         let result = act(&mut self.services, self.now, &mut step);
         assert_eq!(

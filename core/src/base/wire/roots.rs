@@ -4,7 +4,7 @@
 use crate::frameworks::{batch, execute, service};
 use crate::message::{agent as agents, executor, hello, replicated, scheduler as schedulers};
 use crate::registry::{Batch, snapshot};
-use crate::{agent, log, scheduler};
+use crate::{agent, log, master, scheduler};
 use core::any::type_name;
 
 macro_rules! roots {
@@ -46,4 +46,5 @@ roots! {
     "service-record" service::record::Record;
     "service-snapshot" service::record::Snapshot;
     "scheduler-transaction" replicated::Transaction;
+    "procedure-entry" master::ProcedureEntry;
 }

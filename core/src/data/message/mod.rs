@@ -1,8 +1,10 @@
 //! The messages between nodes. Masters exchange the messages of [`crate::log`] among themselves.
 
 pub mod agent;
+pub mod directives;
 pub mod executor;
 pub mod hello;
+pub mod hosts;
 pub mod operator;
 pub mod replicated;
 pub mod scheduler;

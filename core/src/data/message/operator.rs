@@ -1,10 +1,13 @@
 //! Requests of operators to the leading master, and its answers. Queries are not requests: they
 //! read the leader's views.
 
+use super::hosts::HostOrder;
 use crate::access;
 use crate::ids::{AgentId, FrameworkId, TaskId};
 use crate::model::{DrainConfig, MachineId, MasterInfo, ResourceOperation, Window};
+use crate::procedure::{ProcedureId, Start};
 use crate::resources::Role;
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -185,6 +188,24 @@ pub enum Request {
         /// Whether the role is preemptible.
         preemptible: bool,
     },
+    /// Starts a procedure about hosts. It is answered once the procedure is stored. A repeated
+    /// request starts nothing new.
+    StartProcedure {
+        /// The id, the author and the timeout.
+        start: Start,
+        /// What the procedure does.
+        order: Box<HostOrder>,
+    },
+    /// Cancels a procedure about hosts. Tasks that have moved or stopped do not return. It is too
+    /// late once a drain has asked the master to stop the remaining tasks, or a removal has
+    /// finished its drain.
+    CancelProcedure {
+        /// The procedure.
+        id: ProcedureId,
+        /// Whether to reactivate the agents that the procedure has deactivated and not drained.
+        /// The procedure then ends shortly after the answer.
+        reactivate: bool,
+    },
 }
 
 /// A successful answer. Changes that must survive a failover are stored durably.
@@ -221,6 +242,9 @@ pub enum Refusal {
     /// An agent did not answer in time. It is unknown whether the request took effect.
     #[error("{0}")]
     Unanswered(String),
+    /// The cluster cannot do this yet, for example because a node runs an earlier release.
+    #[error("{0}")]
+    Unsupported(String),
 }
 
 impl Request {

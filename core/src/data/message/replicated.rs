@@ -2,6 +2,7 @@
 //! [replicated scheduler](crate::scheduler::replicated). They use the instance's scheduler
 //! connection, and need tepui's own protocol.
 
+use super::directives::{Directives, SchedulerReport};
 use crate::ids::FrameworkId;
 use crate::log::Ballot;
 use alloc::string::String;
@@ -107,6 +108,9 @@ pub enum ToMaster {
         /// The instance's [`wire::VERSION`](crate::wire::VERSION); 0 before version 6.
         #[serde(default)]
         version: u16,
+        /// The directives that the instance follows in `term`. `None` if it cannot read any.
+        #[serde(default)]
+        directives: Option<Directives>,
     },
     /// Tells the master that this scheduler instance is alive, and asks it to answer with a
     /// [`ToInstance::Pong`].
@@ -121,6 +125,8 @@ pub enum ToMaster {
     },
     /// The leading scheduler instance asks the master to store one part of a write.
     Write(Part),
+    /// The leading instance's new report. It is sent only to a master that reads reports.
+    Report(SchedulerReport),
 }
 
 /// From the leading master to an instance.
@@ -151,6 +157,9 @@ pub enum ToInstance {
         /// The masters' region, if they have one.
         #[serde(default)]
         region: Option<String>,
+        /// Whether the master reads [`ToMaster::Report`].
+        #[serde(default)]
+        reads_reports: bool,
     },
     /// The answer to a ping. For the leading instance, it also confirms that the instance was still
     /// the leader when the ping arrived.
@@ -187,4 +196,6 @@ pub enum ToInstance {
         /// The reason, for operators.
         why: String,
     },
+    /// The new directives for the leading instance. They are sent only if it can read them.
+    Directives(Directives),
 }

@@ -1,10 +1,12 @@
 //! Decides which instance of one replicated scheduler leads.
 
 use super::Context;
+use super::link::Link;
 use super::members::{Member, Members};
 use super::store::Access;
 use crate::ids::Peer;
 use crate::master::Subscriber;
+use crate::message::directives::Directives;
 use crate::message::replicated::{Part, SILENT_INTERVALS, ToInstance};
 use crate::registry::{Registry, SchedulerChange, SchedulerRecord, Term};
 use crate::time::Time;
@@ -42,6 +44,13 @@ enum Seat {
     Taken { peer: Peer, access: Access },
 }
 
+/// A term that an instance asks to continue.
+pub(super) struct Resumed {
+    pub number: u64,
+    /// The directives that the instance has received in it.
+    pub directives: Directives,
+}
+
 /// The leader election of one replicated scheduler: its connected instances, and which of them
 /// leads.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,6 +61,8 @@ pub(super) struct Election {
     /// The address of the scheduler's leading replica, as it was last announced to the standby
     /// replicas.
     announced: Option<String>,
+    /// Set while the seat is taken by an instance that reads directives.
+    pub(super) link: Option<Link>,
 }
 
 impl Election {
@@ -66,6 +77,7 @@ impl Election {
             members: Members::default(),
             seat: record.map_or(Seat::Vacant, |_| Seat::Reserved { since, lasts }),
             announced: record.map(|record| record.term().address.clone()),
+            link: None,
         }
     }
 
@@ -124,13 +136,13 @@ impl Election {
         self.members.on_message(peer);
     }
 
-    /// Handles an instance that joins. `term` is the number of the term that the instance asks to
-    /// continue as the leader, if any.
+    /// Handles an instance that joins. `term` is the term that the instance asks to continue as the
+    /// leader, if any.
     pub(super) fn on_join(
         &mut self,
         peer: Peer,
         member: Member,
-        term: Option<u64>,
+        term: Option<Resumed>,
         cx: &mut Context<'_>,
     ) {
         match self.members.find(member.instance()) {
@@ -141,16 +153,17 @@ impl Election {
         }
         let stored = self.living_record(cx.registry()).map(SchedulerRecord::term);
         let is_free = matches!(self.seat, Seat::Reserved { .. } | Seat::Vacant);
+        let number = term.as_ref().map(|term| term.number);
         let resumes = is_free
             && stored.is_some_and(|stored| {
-                Some(stored.number) == term && stored.instance == member.instance()
+                Some(stored.number) == number && stored.instance == member.instance()
             });
         // A new instance at the recorded leader's address means that this leader has stepped down
         // or was restarted, so there is no reason to wait for it.
         let is_replaced = stored.is_none_or(|stored| stored.address == member.address());
         self.members.insert(peer, member);
-        if resumes {
-            return self.install(peer, "continues", cx);
+        if resumes && let Some(term) = term {
+            return self.install(peer, "continues", term.directives, cx);
         }
         if is_free && is_replaced {
             self.vacate(cx);
@@ -260,7 +273,7 @@ impl Election {
             // Check that the scheduler's record still exists: the batch that stored this election
             // may also have removed the record.
             Ok(()) if self.members.contains(peer) && self.record(cx.registry()).is_some() => {
-                self.install(peer, "is elected for", cx);
+                self.install(peer, "is elected for", Directives::default(), cx);
             }
             Ok(()) => self.review(cx),
             // Dismiss the candidate without electing another one now, because the registry would
@@ -331,8 +344,8 @@ impl Election {
     }
 
     /// Makes the scheduler instance connected on `peer` the leader, and notifies it. The registry
-    /// must already have stored its term.
-    fn install(&mut self, peer: Peer, verb: &str, cx: &mut Context<'_>) {
+    /// must already have stored its term. The instance follows `directives`.
+    fn install(&mut self, peer: Peer, verb: &str, directives: Directives, cx: &mut Context<'_>) {
         let record = self
             .record(cx.registry())
             .expect("the leader's term is stored");
@@ -341,6 +354,9 @@ impl Election {
         } = record.term();
         let access = Access::new(record);
         self.seat = Seat::Taken { peer, access };
+        if self.members.get(peer).is_some_and(Member::reads_directives) {
+            self.link = Some(Link::new(peer, directives));
+        }
         cx.notice(&self.name, format!("{address} {verb} term {number}"));
         let lead = ToInstance::Lead {
             ballot: cx.ballot(),
@@ -349,6 +365,7 @@ impl Election {
             stored: record.stored(),
             reads_claims: true,
             region: cx.leading.config().region.clone(),
+            reads_reports: true,
         };
         cx.send(peer, lead);
     }
@@ -375,6 +392,7 @@ impl Election {
 
     fn vacate(&mut self, cx: &mut Context<'_>) {
         self.seat = Seat::Vacant;
+        self.link = None;
         self.announce(None, cx);
     }
 

@@ -12,11 +12,13 @@
 
 mod context;
 mod election;
+mod link;
 mod members;
 mod store;
 
 pub(super) use context::Context;
 
+use super::procedures::STORE_NAME;
 use super::{Subscriber, leading};
 use crate::access::{Action, Mode, Rights};
 use crate::ids::Peer;
@@ -33,7 +35,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use core::time::Duration;
-use election::Election;
+use election::{Election, Resumed};
 use members::{MEMBERS_MAX, Member};
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +55,8 @@ pub(super) struct Elections {
     not_listening: BTreeSet<String>,
     #[serde(default = "default_ping_interval")]
     ping_interval: Duration,
+    /// See [`Self::take_news`].
+    has_news: bool,
 }
 
 impl Elections {
@@ -62,6 +66,7 @@ impl Elections {
             count_at: None,
             not_listening: BTreeSet::new(),
             ping_interval,
+            has_news: false,
         }
     }
 
@@ -151,7 +156,8 @@ impl Elections {
 
     /// Rejects the removal of a scheduler that is in use.
     fn check_removal(&self, name: &str, cx: &Context<'_>) -> Result<(), Refusal> {
-        let Some(record) = cx.registry().schedulers().get(name) else {
+        let record = cx.registry().schedulers().get(name);
+        let (Some(record), false) = (record, name == STORE_NAME) else {
             let why = format!("no replicated scheduler is named '{name}'");
             return Err(Refusal::NotFound(why));
         };
@@ -246,16 +252,16 @@ impl Elections {
                     address,
                     term,
                     version,
+                    directives,
                 },
                 None,
             ) => {
-                return self.join(
-                    peer,
-                    &name,
-                    Member::new(instance, address, version),
-                    term,
-                    cx,
-                );
+                let member = Member::new(instance, address, version, directives.is_some());
+                let directives = directives.unwrap_or_default();
+                // The procedures that the instance works for may have ended.
+                self.has_news |= !directives.evacuations.is_empty();
+                let term = term.map(|number| Resumed { number, directives });
+                return self.join(peer, &name, member, term, cx);
             }
             (ToMaster::Join { .. }, Some(_)) => {
                 return Err(Reject::Invalid("this connection has joined already".into()));
@@ -267,6 +273,13 @@ impl Elections {
             (ToMaster::Write(part), Some(election)) if election.leader() == Some(peer) => {
                 election.on_write(peer, part, cx);
             }
+            (ToMaster::Report(mut report), Some(election)) if election.leader() == Some(peer) => {
+                report.truncate();
+                if let Some(link) = &mut election.link {
+                    link.report = report;
+                }
+                self.has_news = true;
+            }
             _ => return Err(Reject::NotSubscribed("this instance does not lead".into())),
         }
         Ok(())
@@ -277,7 +290,7 @@ impl Elections {
         peer: Peer,
         name: &str,
         member: Member,
-        term: Option<u64>,
+        term: Option<Resumed>,
         cx: &mut Context<'_>,
     ) -> Result<(), Reject> {
         if name.is_empty() || name.len() > NAME_BYTES_MAX {

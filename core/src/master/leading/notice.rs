@@ -2,6 +2,7 @@ use crate::ids::{AgentId, FrameworkId, OperationId, OperationUuid, TaskId};
 use crate::model::{
     AgentMark, ClaimState, DrainState, OperationState, Reason, TaskState, TaskStatus,
 };
+use crate::procedure::{Outcome, Phase, ProcedureId};
 use crate::words::counted;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -242,6 +243,15 @@ pub enum Notice {
         /// The claim's name.
         claim: String,
     },
+    /// A procedure about hosts has started, entered another phase, or ended. This is stored.
+    Procedure {
+        /// The procedure.
+        id: ProcedureId,
+        /// Its phase.
+        phase: Phase,
+        /// How it has ended, if it has.
+        outcome: Option<Outcome>,
+    },
 }
 
 /// Rare paths that the simulations must cover.
@@ -452,6 +462,10 @@ impl fmt::Display for Notice {
             } => write!(f, "volume {volume} on {agent_id} was deleted"),
             Notice::AgentDuplicate { agent_id, why } => write!(f, "agent {agent_id}: {why}"),
             Notice::Election { name, what } => write!(f, "scheduler {name}: {what}"),
+            Notice::Procedure { id, phase, outcome } => {
+                let state = outcome.map_or(phase.name(), Outcome::name);
+                write!(f, "operation {id}: {state}")
+            }
             Notice::Denied { who, why, .. } => write!(f, "denied to {who}: {why}"),
             Notice::Ignored { what } => write!(f, "ignored: {what}"),
             Notice::Probe(probe) => write!(f, "probe {}", probe.name()),

@@ -3,6 +3,7 @@
 use super::{Entries, Step};
 use crate::ids::{AgentId, TaskId};
 use crate::invariant::Invariant;
+use crate::message::directives::{Directives, EvacuationProgress, SchedulerReport};
 use crate::model::ClaimStatus;
 use crate::rng::Rng;
 use crate::scheduler::Event;
@@ -55,6 +56,24 @@ pub trait Replicated: Sized + 'static {
     /// ones, or until [`Event::Disconnected`].
     fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Step<Self::Output>) {
         let _ = (now, statuses, step);
+    }
+
+    /// Internal to Tepui: handles the master's directives, which replace the previous ones.
+    #[doc(hidden)]
+    fn on_directives(&mut self, now: Now, directives: &Directives, step: &mut Step<Self::Output>) {
+        let _ = (now, directives, step);
+    }
+
+    /// Internal to Tepui: the current report for the master. By default, the scheduler has nothing
+    /// to do for `directives`. It is called a few times per second.
+    #[doc(hidden)]
+    fn report_progress(&self, now: Now, directives: &Directives) -> SchedulerReport {
+        let _ = now;
+        let evacuations = directives.evacuations.iter();
+        SchedulerReport {
+            evacuations: evacuations.map(EvacuationProgress::idle).collect(),
+            ..SchedulerReport::default()
+        }
     }
 
     /// Handles a request. A request that is rejected must change nothing.

@@ -22,6 +22,7 @@
 //! registry. They do not skip them: they stop at the first such record or snapshot, and report that
 //! a newer release wrote it. Upgrade all masters before the first replicated scheduler is started.
 
+mod channel;
 mod config;
 mod effect;
 mod input;

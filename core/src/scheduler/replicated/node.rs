@@ -10,6 +10,7 @@ use super::{
 use crate::ids::FrameworkId;
 use crate::invariant::{Cost, Violation, check};
 use crate::machine::Machine;
+use crate::message::replicated::ToMaster;
 use crate::model::FrameworkInfo;
 use crate::outbox::Outbox;
 use crate::rng::Rng;
@@ -248,11 +249,41 @@ impl<L: Replicated> ReplicatedNode<L> {
         }
         for _ in 0..SETTLE_ROUNDS_MAX {
             let events = self.session.take_events();
-            if events.is_empty() {
+            // Directives come after the earlier events, which may launch tasks on old offers.
+            if events.is_empty() && !self.deliver_directives(cx) {
                 return;
             }
             for event in events {
                 self.deliver(&event, cx);
+            }
+        }
+    }
+
+    /// Passes new directives to the logic. Returns whether there were any.
+    fn deliver_directives(&mut self, cx: &mut Context<'_, L>) -> bool {
+        if self.acting().is_none() {
+            return false;
+        }
+        let Some(directives) = self.session.channel.take_new() else {
+            return false;
+        };
+        let now = cx.now;
+        self.step(cx, |logic, step| {
+            logic.on_directives(now, &directives, step)
+        });
+        true
+    }
+
+    /// Sends the logic's report, if it is due and has changed.
+    fn send_report(&mut self, now: Now) {
+        let channel = &self.session.channel;
+        if channel.is_report_due(now.mono)
+            && self.session.holds_term()
+            && let Some(leader) = self.acting()
+        {
+            let report = leader.logic().report_progress(now, channel.directives());
+            if let Some(report) = self.session.channel.on_report(report, now.mono) {
+                self.session.send(ToMaster::Report(report), now);
             }
         }
     }
@@ -318,6 +349,7 @@ impl<L: Replicated> Machine for ReplicatedNode<L> {
         }
         self.settle(cx);
         self.send_parts(now);
+        self.send_report(now);
         self.review(cx);
         self.session.flush(&self.config, self.term(), cx);
         let violations = self.violations(Cost::Constant);
@@ -332,7 +364,11 @@ impl<L: Replicated> Machine for ReplicatedNode<L> {
             let subscribes = self.session.may_subscribe().then_some(Time::ZERO);
             subscribes.or_else(|| leader.logic().deadline())
         });
-        [logic, self.leave_at, Some(session)]
+        let mut report = self.session.channel.deadline();
+        if report.is_some() && (self.acting().is_none() || !self.session.holds_term()) {
+            report = None;
+        }
+        [logic, report, self.leave_at, Some(session)]
             .into_iter()
             .flatten()
             .min()

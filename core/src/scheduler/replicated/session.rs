@@ -1,6 +1,7 @@
 //! The connection from one replica of a scheduler to the leading master. It carries both the
 //! scheduler driver's messages and those of the replicas' election.
 
+use super::channel::Channel;
 use super::pings::Pings;
 use super::{Config, Effect, Notice};
 use crate::context::Context;
@@ -38,6 +39,8 @@ pub(super) struct Session {
     /// The region that the leading master has reported.
     #[serde(default)]
     pub(super) region: Option<String>,
+    #[serde(default)]
+    pub(super) channel: Channel,
 }
 
 impl Session {
@@ -57,6 +60,7 @@ impl Session {
             leads: None,
             oldest_version: None,
             region: None,
+            channel: Channel::default(),
         }
     }
 
@@ -165,11 +169,13 @@ impl Session {
         if let Some(ToInstance::Lead {
             reads_claims,
             region,
+            reads_reports,
             ..
         }) = &message
         {
             driver.claims.are_read = *reads_claims;
             self.region.clone_from(region);
+            self.channel.on_lead(*reads_reports);
         }
         if let Some(ToInstance::Pong {
             number,
@@ -206,6 +212,7 @@ impl Session {
 
     pub(super) fn on_stepped_down(&mut self) {
         self.leads = None;
+        self.channel = Channel::default();
         self.driver.set_framework(None);
     }
 
@@ -227,7 +234,7 @@ impl Session {
         self.send(ToMaster::Ping { number }, now);
     }
 
-    fn send(&mut self, message: ToMaster, now: Now) {
+    pub(super) fn send(&mut self, message: ToMaster, now: Now) {
         let (driver, mut cx) = self.drive(now);
         driver.send_replicated(message, &mut cx);
     }
@@ -269,6 +276,7 @@ impl Session {
                 address: config.address.clone(),
                 term,
                 version: crate::wire::VERSION,
+                directives: Some(self.channel.directives().clone()),
             };
             self.send(join, cx.now);
         }

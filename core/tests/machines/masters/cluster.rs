@@ -7,14 +7,16 @@ use std::time::Duration;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::{MasterId, Peer};
 use tepui_core::invariant::Cost;
-use tepui_core::log::{self, Action, Lane, Recovered, Snapshot, Write};
+use tepui_core::log::{self, Action, Incarnation, Lane, Recovered, Snapshot, Write};
 use tepui_core::machine::Machine;
 use tepui_core::master::{Config, Effect, Input, MasterNode};
 use tepui_core::message::{agent, scheduler};
 use tepui_core::model::MasterInfo;
 use tepui_core::outbox::Outbox;
+use tepui_core::registry::{Registry, snapshot};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time, Wall};
+use tepui_core::wire::Format;
 
 /// The one-way delay between masters.
 const NETWORK_DELAY: Duration = Duration::from_micros(500);
@@ -112,6 +114,28 @@ impl Cluster {
         for info in infos {
             cluster.restart(info.id);
         }
+        cluster
+    }
+
+    /// Starts one master from `registry`, as `tepui masters rescue` does with the disk of `old`.
+    pub fn rescued(registry: &Registry, old: &MasterNode) -> Cluster {
+        let mut cluster = Cluster::start(1, 2);
+        let id = MasterId(1);
+        let info = cluster.node(id).masters().remove(0);
+        cluster.kill(id);
+        let state = snapshot::encode(registry, &Format::PRESENT);
+        let ballot = old.log().promised();
+        let now = cluster.moment().wall;
+        let founded =
+            log::rescue::found(info, 7, Incarnation(7), old.applied(), ballot, now, state);
+        let (Write::Snapshot(snapshot), journal) = founded.unwrap() else {
+            panic!("a rescue starts with a snapshot");
+        };
+        cluster.hosts.get_mut(&id).unwrap().disk = Disk {
+            writes: vec![journal],
+            snapshot: Some(*snapshot),
+        };
+        cluster.restart(id);
         cluster
     }
 
@@ -350,6 +374,7 @@ impl Cluster {
                     let event = Event::Durable(lane, sequence, Box::new(write));
                     self.schedule(DISK_DELAY, from, event);
                 }
+                Effect::Halt(log::Fatal::Removed) => return self.kill(from),
                 Effect::Halt(fatal) => panic!("{from} halted: {fatal:?}"),
                 effect => self.said.push(RecordedEffect {
                     at: self.now,

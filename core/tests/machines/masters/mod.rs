@@ -5,6 +5,7 @@ mod allocation;
 mod cluster;
 mod handover;
 mod leadership;
+mod procedures;
 mod registry;
 mod replicated;
 mod script;

@@ -35,6 +35,7 @@ impl IntoAnswer for operator::Refusal {
             operator::Refusal::NotFound(_) => StatusCode::NOT_FOUND,
             operator::Refusal::Conflict(_) => StatusCode::CONFLICT,
             operator::Refusal::Unanswered(_) => StatusCode::GATEWAY_TIMEOUT,
+            operator::Refusal::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
         };
         (status, self.to_string()).into_response()
     }

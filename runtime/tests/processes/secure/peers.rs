@@ -115,6 +115,7 @@ fn join(name: &str) -> scheduler::ToMaster {
         address: "127.0.0.1:1".into(),
         term: None,
         version: 0,
+        directives: None,
     };
     scheduler::ToMaster {
         id: CallId(1),

@@ -207,6 +207,7 @@ fn of_step(step: &Step) -> [Option<String>; 4] {
             | OperatorStep::Quota(_)
             | OperatorStep::Weights(_) => None,
             OperatorStep::DrainStartFirst(..) => Some(format!("{name}: drain with start_first")),
+            OperatorStep::DrainRoutedFirst(..) => Some(format!("{name}: drain with routed_first")),
             other => Some(format!("{name}: {}", key_of(other))),
         },
         Action::Scale(Scale { instances, .. }) | Action::Apps(AppStep::Scale(_, instances)) => {

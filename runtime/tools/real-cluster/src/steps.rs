@@ -301,7 +301,7 @@ impl<'a> Trial<'a> {
     }
 
     fn ask(&mut self, step: &OperatorStep) -> io::Result<bool> {
-        let agents = match step.target().map(|target| self.resolve(target)) {
+        let agents = match step.targets().first().map(|target| self.resolve(target)) {
             None => Some(vec![String::new()]),
             Some(nodes) => (nodes.iter().map(|at| self.watch.agent_ids.get(at).cloned())).collect(),
         };

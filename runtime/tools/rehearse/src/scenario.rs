@@ -21,7 +21,8 @@ use tepui_export::{Agent, AgentState, Export};
 use tepui_jobs::Job;
 use tepui_sim::scenario::{
     Action, AgentGroup, Agents, AppStep, Apps, Behaviour, Condition, Deploy, Expect, Jobs,
-    Liveness, OperatorStep, Scenario, StartFirst, Step, Target, Trigger, Workload,
+    Liveness, OperationOptions, OperatorStep, Scenario, StartFirst, Step, Target, Trigger,
+    Workload,
 };
 use tepui_sim::units::{Chance, Span, SpanRange};
 use tepui_workload::{SecretVersions, Secrets};
@@ -254,7 +255,11 @@ impl Stage<'_> {
             let request = if change.starts_first {
                 OperatorStep::DrainStartFirst(agents, StartFirst::default())
             } else {
-                OperatorStep::Drain(agents, DrainConfig::default())
+                OperatorStep::DrainRoutedFirst(
+                    agents,
+                    DrainConfig::default(),
+                    OperationOptions::default(),
+                )
             };
             steps.push(step(begin + drain, Action::Operator(request)));
         }

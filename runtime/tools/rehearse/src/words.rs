@@ -296,7 +296,7 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<Strin
     all
 }
 
-/// Returns a sentence if `tepui drain` would move instances first, although the runs do not.
+/// Returns a sentence if the drain moves instances first. The runs predict no lack of capacity.
 fn routed_drain(cluster: &Cluster, change: &Change) -> Option<String> {
     if change.starts_first {
         return None;
@@ -314,8 +314,8 @@ fn routed_drain(cluster: &Cluster, change: &Change) -> Option<String> {
         return None;
     }
     Some(format!(
-        "The drain stops all tasks at once, as in the web UI. `tepui drain` first tries to move \
-         {}, which is not simulated: it takes longer, and can place instances differently.",
+        "The drain first tries to move {} for up to two minutes. `tepui drain` waits only 10 s for \
+         replacements that it predicts not to fit.",
         some(&ids)
     ))
 }

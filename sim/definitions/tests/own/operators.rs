@@ -55,7 +55,7 @@ fn start_first_kills_nothing_if_no_other_agent_fits() {
     let outcome = run(&scenario(app, &format!("{DRAIN}, timeout: 30s"), rest), 1);
     let found = failures(&outcome);
     assert!(
-        found.contains("timed out after 30s. /a: No offer"),
+        found.contains("Timed out after 30s. /a: No offer"),
         "{found}"
     );
     assert_eq!(outcome.counts["tasks_killed"], 0);

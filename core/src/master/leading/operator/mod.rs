@@ -2,6 +2,7 @@
 
 mod drain;
 mod outcomes;
+mod procedures;
 mod quota;
 mod records;
 mod requests;

@@ -109,6 +109,9 @@ impl Leading {
             | Request::ForgetFilters { .. } => {
                 return self.steer(request, out).map(|()| Course::Done);
             }
+            Request::StartProcedure { .. } | Request::CancelProcedure { .. } => {
+                unreachable!("the master's node handles {}", request.name())
+            }
         };
         self.operator.begin(id);
         out.store(operation);

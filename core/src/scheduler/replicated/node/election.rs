@@ -45,6 +45,10 @@ impl<L: Replicated> ReplicatedNode<L> {
                 }
             }
             ToInstance::Dismissed { why } => self.resign(&why, cx),
+            ToInstance::Directives(directives) if self.session.holds_term() => {
+                self.session.channel.on_directives(directives);
+            }
+            ToInstance::Directives(_) => {}
         }
     }
 

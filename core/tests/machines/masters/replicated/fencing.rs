@@ -31,6 +31,7 @@ fn join(cluster: &mut Cluster, instance: u64, term: Option<u64>) -> Peer {
         address: format!("instance-{instance}"),
         term,
         version: tepui_core::wire::VERSION,
+        directives: None,
     };
     send(cluster, peer, join);
     cluster.run_for(Duration::from_millis(50));

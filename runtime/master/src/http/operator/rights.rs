@@ -6,6 +6,7 @@ use crate::http::master::MasterHttp;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::{FrameworkId, TaskId};
+use tepui_core::message::hosts::HostOrder;
 use tepui_core::message::operator::Request;
 use tepui_core::model::{FrameworkInfo, ResourceOperation, TaskInfo};
 use tepui_core::resources::Resources;
@@ -123,7 +124,16 @@ impl MasterHttp {
                 }
                 None => whole(Action::KillTasks),
             },
-            Request::RemoveScheduler { .. } | Request::ChangeAccess(_) => whole(Action::Administer),
+            Request::StartProcedure { order, .. } => match &**order {
+                HostOrder::Drain(drain) if drain.config.mark_gone => {
+                    whole(Action::DrainAgents).and_then(|()| whole(Action::MarkAgentsGone))
+                }
+                HostOrder::Drain(_) => whole(Action::DrainAgents),
+                HostOrder::Rebalance(_) | HostOrder::Remove(_) => whole(Action::Administer),
+            },
+            Request::RemoveScheduler { .. }
+            | Request::ChangeAccess(_)
+            | Request::CancelProcedure { .. } => whole(Action::Administer),
         }
     }
 

@@ -104,6 +104,8 @@ pub fn describe(request: &Request) -> String {
         Request::DeactivateAgent { agent_id } => format!("Deactivated agent {agent_id}."),
         Request::ReactivateAgent { agent_id } => format!("Reactivated agent {agent_id}."),
         Request::Teardown { framework_id } => format!("Ended framework {framework_id}."),
+        Request::StartProcedure { start, .. } => format!("Started operation {}.", start.id),
+        Request::CancelProcedure { id, .. } => format!("Cancelled operation {id}."),
         Request::ChangeAccess(_) => String::from("Changed who has access."),
         Request::RemoveScheduler { name, .. } => format!("Deleted the state of scheduler {name}."),
         Request::Operate {

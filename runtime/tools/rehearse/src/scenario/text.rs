@@ -148,7 +148,9 @@ fn step(step: &Step) -> Value {
         Action::Apps(AppStep::Restart(app)) => app.as_str().into(),
         Action::Apps(AppStep::Scale(app, count)) => json!({ "app": app, "instances": count }),
         Action::Apps(AppStep::Deploy(definitions)) => deploy(definitions),
-        Action::Operator(OperatorStep::Drain(agents, _)) => json!({ "drain": agents.names() }),
+        Action::Operator(OperatorStep::DrainRoutedFirst(agents, ..)) => {
+            json!({ "drain": agents.names(), "routed_first": true })
+        }
         Action::Operator(OperatorStep::DrainStartFirst(agents, _)) => {
             json!({ "drain": agents.names(), "start_first": true })
         }

@@ -3,7 +3,6 @@
 mod changes;
 mod existing;
 mod faults;
-mod moves;
 mod programs;
 mod serving;
 mod start;
@@ -16,7 +15,6 @@ use super::requests::{RETRY, Requests};
 use crate::network::{NetworkHosts, POLL_TOKEN};
 use changes::{Changes, Label};
 use faults::Faults;
-use moves::Moves;
 use programs::Programs;
 use serde::{Deserialize, Serialize};
 use serving::Serving;
@@ -141,8 +139,6 @@ enum Due {
     Health(TaskId),
     /// Check again whether canaries are waiting for promotion.
     Promote,
-    /// Repeat the request to move the tasks of the evacuation with this id.
-    Moves(u64),
     /// A probe times out. The number is the term of the leader that requested it.
     Timeout(u64, ProbeResult),
 }
@@ -156,7 +152,6 @@ struct AppUsers {
     start: Start,
     changes: Changes,
     faults: Faults,
-    moves: Moves,
     network: NetworkHosts,
     programs: Programs,
     serving: Serving,
@@ -207,7 +202,6 @@ impl Users for AppUsers {
             start: Start::default(),
             changes: Changes::default(),
             faults: Faults::default(),
-            moves: Moves::default(),
             network: settings.script.network.clone(),
             programs,
             serving: Serving::default(),
@@ -229,7 +223,6 @@ impl Users for AppUsers {
         match self.agenda.take(token) {
             Some(Due::Start) => self.begin(cx),
             Some(Due::Promote) => self.promote(cx),
-            Some(Due::Moves(id)) => self.continue_moves(cx, id),
             Some(Due::Health(task_id)) => self.recount(cx, &task_id, "hangs"),
             Some(Due::Timeout(term, result)) => drop(cx.request_in(term, Request::Probed(result))),
             None if token == POLL_TOKEN => self.network.poll(cx),
@@ -241,7 +234,6 @@ impl Users for AppUsers {
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
-        self.moves.on_answer(id, &result);
         if let Some(answered) = self.requests.on_answer(cx, id, result) {
             self.on_answered(cx, answered);
             self.proceed(cx);
@@ -321,7 +313,6 @@ impl Users for AppUsers {
                 self.changes.due.push_back((index, cx.now()));
                 self.proceed(cx);
             }
-            Cue::Evacuate(evacuation) => self.begin_moves(cx, evacuation),
             Cue::FailTasks(hosts, until) => self.faults.bad_hosts.add(hosts, until),
             Cue::FailChecks(app, until) => self.fail_checks(cx, app, until),
             Cue::Signalled(task_id) => {
@@ -348,7 +339,6 @@ impl Users for AppUsers {
         let is_idle = self.requests.is_empty() && !self.changes.due.front().is_some_and(is_due);
         (self.start.missing(cx))
             .or_else(|| (!is_idle).then(not_accepted))
-            .or_else(|| self.moves.missing(cx))
             .or_else(|| self.serving.unsettled(cx, &self.script))
             .or_else(|| (!self.changes.due.is_empty()).then(not_accepted))
     }

@@ -165,6 +165,7 @@ impl Settings {
 
 fn schedulers(node: &MasterNode) -> BTreeMap<FrameworkId, String> {
     let records = node.registry().schedulers().iter();
+    let records = records.filter(|(name, _)| *name != tepui_core::master::STORE_NAME);
     let named = records.map(|(name, record)| (record.term().framework_id.clone(), name.clone()));
     named.collect()
 }

@@ -1,0 +1,110 @@
+//! Connects the procedures with the master's log, its elections and its readers.
+
+use super::context::Context;
+use crate::ids::MasterId;
+use crate::log::membership::MASTERS_MAX;
+use crate::log::{self, ChangeState};
+use crate::master::MasterNode;
+use crate::master::state::MasterState;
+use crate::message::hosts::HostOrder;
+use crate::procedure::{ProcedureId, ProcedureView};
+use crate::time::Now;
+use crate::wire;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The token of a procedure's request to remove a master is this plus the master's id. Drivers
+/// count their tokens from zero.
+const FIRST_TOKEN: u64 = 1 << 63;
+
+impl MasterNode {
+    /// The running and the latest ended procedures about hosts, the oldest first. `None` unless
+    /// this master leads. Notes name tasks and apps, whatever the reader may see.
+    #[must_use]
+    pub fn procedures(&self) -> Option<Vec<ProcedureView>> {
+        match &self.state {
+            MasterState::Leading(serving) => Some(serving.procedures.views()),
+            _ => None,
+        }
+    }
+
+    /// The order of a running procedure, if this master leads.
+    #[must_use]
+    pub fn procedure_order(&self, id: &ProcedureId) -> Option<&HostOrder> {
+        match &self.state {
+            MasterState::Leading(serving) => Some(&serving.procedures.running.get(id)?.order),
+            _ => None,
+        }
+    }
+
+    pub(in crate::master) fn on_master_version(&mut self, id: MasterId, version: u16) {
+        if version >= wire::OF_0_4 {
+            self.earlier_masters.remove(&id);
+        } else if self.earlier_masters.len() < MASTERS_MAX || self.log.membership().contains(id) {
+            self.earlier_masters.insert(id);
+        }
+    }
+
+    fn earlier_master(&self) -> Option<MasterId> {
+        if self.config.registry.format.version() < wire::OF_0_4 {
+            return Some(self.log.me());
+        }
+        let mut earlier = self.earlier_masters.iter().copied();
+        earlier.find(|id| self.log.membership().contains(*id))
+    }
+
+    /// Reviews the procedures if that is due, and sends the schedulers their directives.
+    pub(in crate::master) fn review_procedures(&mut self, now: Now) {
+        let earlier_master = self.earlier_master();
+        let MasterState::Leading(serving) = &mut self.state else {
+            return;
+        };
+        if serving.procedures.deadline().is_none_or(|at| now.mono < at) {
+            return;
+        }
+        let cx = &mut Context {
+            now,
+            registry: &self.registry,
+            log: &self.log,
+            elections: &serving.elections,
+            earlier_master,
+            leading: &mut serving.leading,
+            fx: &mut self.leading_fx,
+        };
+        let removed = serving.procedures.review(cx);
+        let mut all = Vec::new();
+        for scheduler in cx.schedulers() {
+            if scheduler.report.is_some() {
+                let directives = serving.procedures.directives(scheduler.framework_id, cx);
+                all.push((String::from(scheduler.name), directives));
+            }
+        }
+        for (name, directives) in all {
+            serving
+                .elections
+                .direct(&name, directives, &mut self.leading_fx);
+        }
+        for master in removed {
+            let token = FIRST_TOKEN + u64::from(master.0);
+            let change = log::Change::Remove(master);
+            self.feed_log(now, log::Input::Change { token, change });
+        }
+    }
+
+    /// Handles the log's answer to a procedure. Returns an answer that is for the driver.
+    pub(in crate::master) fn on_masters_change(
+        &mut self,
+        now: Now,
+        token: u64,
+        state: ChangeState,
+    ) -> Option<ChangeState> {
+        let Some(Ok(master)) = token.checked_sub(FIRST_TOKEN).map(u32::try_from) else {
+            return Some(state);
+        };
+        if let MasterState::Leading(serving) = &mut self.state {
+            let master = MasterId(master);
+            serving.procedures.on_masters_change(now, master, state);
+        }
+        None
+    }
+}

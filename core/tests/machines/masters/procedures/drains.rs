@@ -1,0 +1,243 @@
+//! Drains, and what all procedures share.
+
+use super::bench::{Bench, MINUTE, id};
+use crate::masters::cluster::Cluster;
+use std::time::Duration;
+use tepui_core::ids::MasterId;
+use tepui_core::master::Input;
+use tepui_core::message::directives::EvacuationAction::{self, Hold, ReplaceAll, StopRouted};
+use tepui_core::message::hosts::{DrainMethod, HostOrder};
+use tepui_core::message::operator::{Refusal, Request};
+use tepui_core::model::{AgentMark, DrainState};
+use tepui_core::procedure::{Outcome, Phase};
+use tepui_core::registry::snapshot;
+use tepui_core::wire;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn start_first(bench: &Bench, agent: usize) -> HostOrder {
+    let moves_timeout = MINUTE;
+    HostOrder::Drain(bench.drain_of(agent, DrainMethod::StartFirst { moves_timeout }))
+}
+
+fn plain(bench: &Bench) -> HostOrder {
+    let without_capacity = vec![(bench.framework_id(), "/big".into())];
+    HostOrder::Drain(bench.drain_of(0, DrainMethod::RoutedFirst { without_capacity }))
+}
+
+fn drain_state(bench: &Bench) -> Option<DrainState> {
+    Some(bench.mark(0)?.drain?.state)
+}
+
+/// A bench in which the drain `d` of the first agent waits for its replacements.
+fn replacing() -> Bench {
+    let mut bench = Bench::start();
+    bench.is_pending = |action| *action != Hold;
+    bench
+        .begin("d", MINUTE * 4, start_first(&bench, 0))
+        .unwrap();
+    bench.run_until(|bench| bench.is_told(&ReplaceAll));
+    bench
+}
+
+#[test]
+fn a_drain_continues_under_a_new_leader_in_each_phase() {
+    let mut bench = replacing();
+    bench.agents_finish = false;
+    bench.fail_over();
+    bench.run_for(SECOND);
+    assert!(bench.is_told(&ReplaceAll));
+    assert_eq!(bench.mark(0), Some(AgentMark::default()));
+    // The client may have missed the answer.
+    bench
+        .begin("d", MINUTE * 4, start_first(&bench, 0))
+        .unwrap();
+
+    bench.is_pending = |action| *action == StopRouted;
+    bench.reach("d", Phase::Stopping);
+    bench.fail_over();
+    bench.run_for(SECOND);
+    assert!(bench.is_told(&StopRouted));
+    assert_eq!(drain_state(&bench), None);
+
+    bench.is_pending = |_| false;
+    bench.reach("d", Phase::Draining);
+    bench.fail_over();
+    assert!(matches!(bench.cancel("d", true), Err(Refusal::Conflict(_))));
+    bench.agents_finish = true;
+    let end = bench.end("d");
+    assert_eq!(
+        (end.outcome, &*end.text),
+        (Outcome::Succeeded, "Drained host-0.")
+    );
+    assert_eq!(drain_state(&bench), Some(DrainState::Drained));
+    bench.fail_over();
+    assert_eq!(bench.record("d").end, Some(end));
+    assert_eq!(bench.record("d").notes[0].text, "Moving 1 task.");
+    bench.run_until(|bench| bench.directives.evacuations.is_empty());
+}
+
+#[test]
+fn start_first_stops_nothing_if_the_moves_time_out() {
+    let mut bench = replacing();
+    let end = bench.end("d");
+    assert_eq!(end.outcome, Outcome::TimedOut);
+    assert!(
+        end.text
+            .starts_with("Timed out after 60s. /web: No offer fits.")
+    );
+    assert_eq!(bench.mark(0), Some(AgentMark::default()));
+    bench.run_until(|bench| bench.directives.evacuations.is_empty());
+}
+
+#[test]
+fn a_plain_drain_keeps_its_limits_and_drains_at_the_deadline() {
+    let mut bench = Bench::start();
+    bench.is_pending = |action| *action != Hold;
+    bench.agents_finish = false;
+    bench.begin("d", SECOND * 30, plain(&bench)).unwrap();
+    let except = vec!["/big".into()];
+    let narrowed = EvacuationAction::ReplaceRouted { except };
+    assert_eq!(
+        bench.run_until(|bench| bench.is_told(&narrowed)).as_secs(),
+        10
+    );
+    assert!((4..=5).contains(&bench.reach("d", Phase::Stopping).as_secs()));
+    assert_eq!(bench.end("d").outcome, Outcome::TimedOut);
+    assert_eq!(drain_state(&bench), Some(DrainState::Draining));
+}
+
+#[test]
+fn an_unresponsive_scheduler_delays_a_plain_drain_only_once() {
+    let mut bench = Bench::start();
+    bench.instance = None;
+    bench.begin("d", MINUTE * 4, plain(&bench)).unwrap();
+    assert_eq!(bench.reach("d", Phase::Draining).as_secs(), 10);
+    assert!(bench.record("d").notes[0].text.contains("does not answer"));
+}
+
+#[test]
+fn a_cancelled_drain_leaves_the_agent_deactivated_or_reactivates_it() {
+    let mut bench = replacing();
+    bench.cancel("d", false).unwrap();
+    bench.cancel("d", false).unwrap();
+    assert_eq!(bench.end("d").outcome, Outcome::Cancelled);
+    assert!(bench.mark(0).is_some());
+    for (name, agent, stays) in [("again", 0, true), ("other", 1, false)] {
+        bench.run_until(|bench| bench.directives.evacuations.is_empty());
+        bench
+            .begin(name, MINUTE, start_first(&bench, agent))
+            .unwrap();
+        bench.run_until(|bench| bench.is_told(&ReplaceAll));
+        bench.cancel(name, true).unwrap();
+        bench.fail_over();
+        assert_eq!(bench.end(name).outcome, Outcome::Cancelled);
+        assert_eq!(bench.mark(agent).is_some(), stays);
+    }
+}
+
+#[test]
+fn direct_orders_are_accepted_and_end_the_drain() {
+    let mut bench = replacing();
+    let agent_id = bench.agents[0].clone();
+    bench.ask(Request::ReactivateAgent { agent_id }).unwrap();
+    assert_eq!(bench.end("d").outcome, Outcome::Cancelled);
+    assert_eq!(bench.mark(0), None);
+
+    bench.begin("e", MINUTE, start_first(&bench, 0)).unwrap();
+    let agent_id = bench.agents[0].clone();
+    bench.ask(Request::MarkAgentGone { agent_id }).unwrap();
+    bench.is_pending = |_| false;
+    assert_eq!(bench.end("e").outcome, Outcome::Succeeded);
+}
+
+#[test]
+fn conflicting_starts_are_refused_with_the_other_operation() {
+    let mut bench = replacing();
+    bench.busy_agents = vec![(bench.agents[1].clone(), id("move-1"))];
+    bench.run_for(SECOND);
+    for (agent, other) in [(0, "cancel d`"), (1, "cancel move-1`")] {
+        let refusal = bench.begin("e", MINUTE, start_first(&bench, agent));
+        assert!(matches!(refusal, Err(Refusal::Conflict(why)) if why.ends_with(other)));
+    }
+    // A drain that only waits for its agent blocks nothing.
+    bench.is_pending = |_| false;
+    bench.agents_finish = false;
+    bench.reach("d", Phase::Draining);
+    bench.begin("e", MINUTE, start_first(&bench, 0)).unwrap();
+}
+
+#[test]
+fn a_drain_waits_for_a_volume_operation_that_was_not_reported_yet() {
+    let mut bench = Bench::start();
+    bench.busy_agents = vec![(bench.agents[0].clone(), id("move-1"))];
+    bench.begin("d", MINUTE, start_first(&bench, 0)).unwrap();
+    bench.run_for(SECOND * 15);
+    assert_eq!(bench.mark(0), None);
+    bench.busy_agents.clear();
+    assert_eq!(bench.end("d").outcome, Outcome::Succeeded);
+}
+
+#[test]
+fn nothing_starts_beside_an_earlier_release() {
+    let mut bench = Bench::start();
+    let is_refused = |bench: &mut Bench| {
+        let result = bench.begin("d", MINUTE, start_first(bench, 0));
+        matches!(result, Err(Refusal::Unsupported(_)))
+    };
+    let id = MasterId(bench.leader.0 % 3 + 1);
+    let report = |bench: &mut Bench, version| {
+        let input = Input::MasterVersion { id, version };
+        bench.cluster.input(bench.leader, input);
+    };
+    report(&mut bench, wire::OF_0_3);
+    assert!(is_refused(&mut bench));
+    report(&mut bench, wire::OF_0_4);
+    bench.join(false);
+    assert!(is_refused(&mut bench));
+    bench.join(true);
+    assert!(!is_refused(&mut bench));
+}
+
+#[test]
+fn release_0_3_can_read_the_registry_with_a_running_drain() {
+    let bench = replacing();
+    let format = wire::Format::of_version(wire::OF_0_3).unwrap();
+    let stored = snapshot::encode(bench.registry(), &wire::Format::PRESENT);
+    assert_eq!(
+        snapshot::decode(&stored, &format).as_ref(),
+        Ok(bench.registry())
+    );
+}
+
+#[test]
+fn a_rescued_drain_does_not_continue() {
+    let mut bench = replacing();
+    let mut registry = bench.registry().clone();
+    registry.mark_rescued(bench.cluster.moment().wall);
+    bench.cluster = Cluster::rescued(&registry, bench.cluster.node(bench.leader));
+    bench.leader = bench.cluster.elect();
+    bench.instance = None;
+    assert_eq!(bench.end("d").outcome, Outcome::Failed);
+    assert_eq!(drain_state(&bench), None);
+    // The marker is gone, so a later drain survives a change of leader.
+    bench.begin("e", MINUTE, start_first(&bench, 1)).unwrap();
+    let entries = bench.registry().schedulers()[tepui_core::master::STORE_NAME].entries();
+    assert!(!entries.contains_key(tepui_core::scheduler::replicated::RESCUED));
+}
+
+#[test]
+fn a_drain_that_was_abandoned_long_ago_does_nothing_more() {
+    let mut bench = Bench::start();
+    bench.is_pending = |action| *action != Hold;
+    bench.begin("d", SECOND * 30, plain(&bench)).unwrap();
+    bench.run_for(SECOND);
+    let masters = bench.cluster.ids();
+    masters.iter().for_each(|id| bench.cluster.kill(*id));
+    bench.cluster.run_for(MINUTE * 10);
+    masters.iter().for_each(|id| bench.cluster.restart(*id));
+    bench.leader = bench.cluster.elect();
+    bench.instance = None;
+    assert_eq!(bench.end("d").outcome, Outcome::TimedOut);
+    assert_eq!(drain_state(&bench), None);
+}
