@@ -56,6 +56,9 @@ pub const GROUP: &str = "group:";
 /// The key prefix of the entry that stores one instance's persistent volumes while they are not
 /// attached to an app.
 pub const KEPT: &str = "kept:";
+/// The key prefix for the record of a procedure. Release 0.3.0 refuses to export entries with an
+/// unknown prefix. It takes these for steps of deployments that do not exist, and skips them.
+pub const PROCEDURE: &str = "step:operation:";
 /// The key prefix for the record of one instance's persistent volumes.
 pub const RESERVATION: &str = "reservation:";
 /// The key prefix of revisions. Each revision stores what one change replaced.

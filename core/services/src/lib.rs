@@ -8,13 +8,15 @@
 //! - `service`: the tasks of one app. After every change it *converges*: it compares the tasks with
 //!   the app's definition, and decides what to launch and kill. It stores no progress, so a new
 //!   leader continues a rolling update from the stored tasks alone.
-//! - `deployments`, `volumes`, `routing`: three machines, each with its own state and keys. The
-//!   file `interface.rs` of each lists its inputs, its outputs, and what it reads of the apps.
+//! - `deployments`, `volumes`, `procedures`, `routing`: four machines, each with its own state and
+//!   keys. The file `interface.rs` of each lists its inputs, its outputs, and what it reads.
 //!   - `deployments`: the steps that lead to a new desired state, and the locks on their apps.
 //!   - `volumes`: when a volume is deleted or backed up, and when an app must wait for its data.
+//!   - `procedures`: the steps that move or restore a volume.
 //!   - `routing`: addresses and names on the cluster network; domains and their certificates.
 //! - `scheduler`: [`Services`], which hosts the catalog, the apps and the machines. It passes
 //!   requests, events and timeouts to them, and commits their writes as one batch.
+//! - `agent_jobs`: [`AgentJobs`], the calls to agents for backups and procedures.
 //! - [`export`]: the stored entries without secrets, for prediction tools.
 //! - [`placement`]: what the tasks of an app need and where they may run, for the same tools.
 //!
@@ -38,6 +40,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+mod agent_jobs;
 mod api;
 pub mod balancer_labels;
 mod catalog;
@@ -47,11 +50,16 @@ mod deployments;
 pub mod export;
 mod keys;
 pub mod placement;
+mod procedures;
 mod routing;
 mod scheduler;
 mod service;
 mod volumes;
 
+pub use agent_jobs::{
+    AgentCall, AgentError, AgentErrorKind, AgentJobs, AgentRequest, AgentResponse, Export,
+    JobEffect,
+};
 pub use api::*;
 pub use config::{Config, Reclaim};
 pub use definition::*;

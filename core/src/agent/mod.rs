@@ -12,6 +12,7 @@
 //! - `limit` bounds the number of tasks; `live_tasks` indexes them by executor.
 //! - `compatibility` decides whether an agent may continue after its description has changed.
 //! - [`gang`] has the names that the tasks of a job on several hosts use.
+//! - [`backup_space`] decides which backups of volumes the agent stores.
 //! - `oversubscription` offers resources that tasks have requested but do not use.
 //! - `operations` changes the agent's resources: reservations and volumes.
 //! - [`Checkpoint`] is the state that survives a restart; `replay` rebuilds it from the journal's
@@ -20,6 +21,7 @@
 //! While a write is not durable yet, the agent emits only further writes, notices and answers to
 //! pings. Everything that it has reported is therefore still in its journal after a power failure.
 
+pub mod backup_space;
 mod checkpoint;
 mod compatibility;
 mod config;

@@ -1,8 +1,8 @@
 //! Backups of volumes: their records, and the work that the driver does for them.
 //!
-//! The driver calls [`BackupRequest::Poll`] about once a second, carries out the returned
-//! [`BackupJob`]s on the agents, and reports each result. A job is returned again until its result
-//! is reported, so a lost reply loses nothing.
+//! The driver calls [`BackupRequest::Poll`] about once a second, and passes the returned
+//! [`BackupJob`]s to [`crate::AgentJobs`], which reports each result. A job is returned again until
+//! its result is reported, so a lost reply loses nothing.
 
 use super::DeletionCause;
 use crate::definition::PathId;

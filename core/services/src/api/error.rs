@@ -103,6 +103,9 @@ pub enum Error {
     /// The volume does not exist (HTTP 404).
     #[error("Volume '{0}' does not exist")]
     NoVolume(String),
+    /// A request about a procedure is refused. The reason decides the HTTP status.
+    #[error("{1}")]
+    Refused(super::RefusalReason, String),
 }
 
 impl Error {

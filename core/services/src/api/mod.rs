@@ -9,9 +9,11 @@ mod hint;
 mod output;
 mod pod;
 mod probe;
+mod procedure;
 mod request;
 mod routing;
 mod task;
+mod transfer;
 mod views;
 mod volume;
 
@@ -28,6 +30,11 @@ pub use pod::ContainerStatus;
 pub use probe::{
     CheckId, Probe, ProbeId, ProbeOutcome, ProbeProtocol, ProbeResult, ReadinessResult, Response,
 };
+pub use procedure::{
+    AgentReport, PlanWarning, PlannedCopy, Presence, ProcedureOrder, ProcedureRequest,
+    RefusalReason, ReplacedVolume, RestoreSource, UPLOAD_LEASE, UnusedResources, VolumePlan,
+    VolumeProcedure, VolumeWork,
+};
 pub use request::{
     Affected, Answer, AppChange, Change, Changed, GroupUpdate, Mode, Reply, Request, Selection,
 };
@@ -36,6 +43,7 @@ pub use routing::{
     RoutingAlert, RoutingAlertKind, RoutingRequest, ServedCertificate, Validity,
 };
 pub use task::{Health, KillCause, Task, Tasks};
+pub use transfer::{Transfer, TransferStep, VolumeSet};
 pub use views::{
     AppHistory, AppView, Counts, Failure, ForcedStop, Notices, QueueEntry, Statistics,
 };

@@ -107,4 +107,6 @@ pub enum Event {
     /// `backup_deleted_event`, which Marathon does not have. If the agent is absent, it deletes the
     /// data when it returns.
     BackupDeleted(Arc<Backup>, DeletionCause),
+    /// [`crate::Services::transfers`] has changed. It is not published to clients.
+    TransfersChanged,
 }

@@ -114,6 +114,8 @@ pub enum Request {
     /// Only the secrets that were set since the previous list. It is ignored before the first
     /// [`Request::Secrets`].
     ChangedSecrets(SecretVersions),
+    /// A request about the procedures that move and restore volumes.
+    Procedures(super::ProcedureRequest),
 }
 
 /// A change to the desired state. It is applied atomically.
@@ -156,7 +158,7 @@ pub enum Change {
         /// The keys of the volumes.
         volumes: BTreeSet<Arc<str>>,
         /// The keys of attached volumes to replace. Their tasks are killed, and the volumes are
-        /// kept.
+        /// kept until a user decides about them.
         replace: BTreeSet<Arc<str>>,
     },
 }
@@ -237,6 +239,8 @@ pub enum Reply {
     Spare(Arc<str>),
     /// The work for backups whose results have not been reported yet.
     BackupJobs(Vec<super::BackupJob>),
+    /// What a procedure would do.
+    Plan(Arc<super::VolumePlan>),
 }
 
 /// The result of a [`Change`].

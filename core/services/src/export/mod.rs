@@ -56,6 +56,7 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         }
         keys::VACANCY => Some(Owner::App(wire::decode::<(PathId, AgentId)>(value)?.0)),
         keys::GROUP => PathId::parse(rest).ok().map(Owner::Group),
+        _ if name.starts_with(keys::PROCEDURE) => Some(Owner::NotExported),
         keys::DEPLOYMENT | keys::STEP | keys::ROLLOUT_STATE => Some(Owner::Deployment(rest.into())),
         keys::ABSENT | keys::MISSING | keys::ROLES | keys::SEARCH => Some(Owner::Scheduler),
         keys::NETWORK | keys::NETWORK_HOST => Some(Owner::Scheduler),
@@ -218,6 +219,12 @@ pub fn stored_settings(entries: &Entries, term: u64) -> Option<Config> {
     } else {
         None
     }
+}
+
+/// The term of the last leader that has stored its settings.
+pub(crate) fn term_of_settings(entries: &Entries) -> Option<u64> {
+    let (term, _): (u64, Config) = wire::decode(entries.get(keys::SETTINGS)?).ok()?;
+    Some(term)
 }
 
 /// Returns the moving tasks that the leader of `term` stored with [`crate::Request::StoreMoves`].

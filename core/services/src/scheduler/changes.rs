@@ -93,7 +93,12 @@ impl Services {
             self.tell_volumes(ToVolumes::RolledBack(version), turn);
         }
         if let Change::Attach { volumes, replace } = change {
-            self.tell_volumes(ToVolumes::Attach { volumes, replace }, turn);
+            let attach = ToVolumes::Attach {
+                volumes,
+                replace,
+                has_same_data: false,
+            };
+            self.tell_volumes(attach, turn);
         }
     }
 
@@ -172,6 +177,7 @@ impl Services {
                 self.deployments.undo(change, id, &mut draft, now, apps)?;
             }
             Change::Attach { volumes, replace } => {
+                self.procedures.check_attach(volumes)?;
                 // Recreate the app of the volumes if it was removed.
                 let apps = self.apps_for_volumes();
                 draft.revive(&*self.volumes.check_attach(volumes, replace, apps)?);

@@ -54,6 +54,13 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
         holds: |state| state.volumes.check_owners(state.apps_for_volumes()),
     },
     Invariant {
+        id: "services.copied-volumes-are-held",
+        why: "No task starts on a volume that is being moved, no other volume is held, and an app \
+              has at most one operation.",
+        cost: Cost::Linear,
+        holds: Services::check_procedures,
+    },
+    Invariant {
         id: "services.network-matches-tasks",
         why: "Only tasks that accept traffic are published as ready, and all of them are. No two \
               apps have the same virtual address.",

@@ -15,6 +15,7 @@ impl Services {
         parts.insert("the roles".into(), self.roles.lasting_state());
         self.deployments.lasting_state(&mut parts);
         self.volumes.lasting_state(&mut parts);
+        self.procedures.lasting_state(&mut parts);
         self.routing.lasting_state(&mut parts);
         for (id, service) in &self.services {
             // Skip the empty services that a new leader creates for apps which a current deployment

@@ -1,17 +1,18 @@
-//! [`Services`], the host of the apps and of three machines: [`crate::deployments`],
-//! [`crate::volumes`] and [`crate::routing`].
+//! [`Services`], the host of the apps and of four machines: [`crate::deployments`],
+//! [`crate::volumes`], [`crate::procedures`] and [`crate::routing`].
 //!
 //! The host passes each request, event and timeout to the apps or machines that it concerns, and
 //! applies the machines' orders. No machine calls another. All of them write to one batch, so that
 //! a kill and the removal of its route, or a volume's old and new record, are stored together.
 //!
-//! Every step ends the same way: the touched apps converge towards their definitions, deployments
-//! advance, offers are used or declined, and kills are sent.
+//! Every step ends the same way: procedures advance, the touched apps converge towards their
+//! definitions, deployments advance, offers are used or declined, and kills are sent.
 
 mod affected;
 mod apps;
 mod changes;
 mod deployments;
+mod evacuation;
 mod events;
 mod export;
 mod invariants;
@@ -20,6 +21,7 @@ mod load;
 mod notices;
 mod placement;
 mod pods;
+mod procedures;
 mod read;
 mod requests;
 mod roles;
@@ -27,11 +29,12 @@ mod routing;
 mod secrets;
 mod volumes;
 
-use crate::api::{ActionKind, Answer, Change, Notices, Output, Request};
+use crate::api::{ActionKind, Answer, Change, Notices, Output, ProcedureRequest, Request};
 use crate::catalog::Catalog;
 use crate::definition::PathId;
 use crate::deployments::{Deployments, Input as ToDeployments};
 use crate::keys::CALLBACKS;
+use crate::procedures::Procedures;
 use crate::routing::{Input as ToRouting, Routing};
 use crate::service::{self, Service, Shared};
 use crate::volumes::{Input as ToVolumes, Volumes};
@@ -43,6 +46,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
+use tepui_core::message::directives::{Directives, SchedulerReport};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{ClaimStatus, Offer};
 use tepui_core::rng::Rng;
@@ -64,6 +68,7 @@ const TIMERS_PER_STEP_MAX: usize = 10_000;
 pub struct Services {
     deployments: Deployments,
     volumes: Volumes,
+    procedures: Procedures,
     routing: Routing,
     catalog: Catalog,
     /// One for each app in the catalog, and for each removed app that still has tasks.
@@ -119,9 +124,12 @@ impl Services {
                 break;
             }
         }
+        self.advance_procedures(turn);
         self.converge(turn);
         if !offers.is_empty() {
             self.use_offers(offers, turn);
+            // An offer may have shown that a spare exists.
+            self.advance_procedures(turn);
             self.converge(turn);
         }
         self.restart_for_secrets(turn);
@@ -321,6 +329,12 @@ impl Replicated for Services {
             }
         }
         let volumes = Volumes::restore(now, entries, &mut catalog.archive)?;
+        let procedures = Procedures::restore(now, entries)?;
+        for (app, key, procedure) in procedures.holds() {
+            if let Some(service) = services.get_mut(app) {
+                service.hold_volume(key, procedure);
+            }
+        }
         let apps = routing::view(&catalog, &services, &shared, &deployments);
         let routing = Routing::restore(now, term, entries, apps)?;
         let touched = services.keys().chain(routing.apps_with_address());
@@ -329,6 +343,7 @@ impl Replicated for Services {
             touched: touched.cloned().collect(),
             deployments,
             volumes,
+            procedures,
             routing,
             catalog,
             services,
@@ -375,12 +390,21 @@ impl Replicated for Services {
                     | Change::ScaleGroup(..)
                     | Change::RevertGroup(..)
             ),
+            Request::Procedures(ProcedureRequest::Start(order)) => !order.dry_run,
             other => matches!(other, Request::Subscribe(_) | Request::Spare(..)),
         }
     }
 
     fn on_region(&mut self, region: Option<&str>) {
         self.shared.pool.set_region(region);
+    }
+
+    fn on_directives(&mut self, now: Now, directives: &Directives, step: &mut Writes) {
+        self.follow_directives(now, directives, step);
+    }
+
+    fn report_progress(&self, now: Now, _: &Directives) -> SchedulerReport {
+        self.report_to_master(now)
     }
 
     fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Writes) {
@@ -403,6 +427,7 @@ impl Replicated for Services {
         }
         let deadlines = [
             self.next_timer(),
+            self.procedures.deadline(),
             shared.pool.deadline(),
             shared.kills.deadline(),
         ];

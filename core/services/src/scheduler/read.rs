@@ -203,8 +203,8 @@ impl Services {
     }
 
     /// Explains to users why an app differs from its definition: the first reason that applies,
-    /// followed by any warnings about failed secrets and an unapproved version. Returns `None` if
-    /// it matches, or does not exist.
+    /// followed by any warnings about failed secrets, an unapproved version and a replaced volume.
+    /// Returns `None` if it matches, or does not exist.
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
@@ -221,7 +221,8 @@ impl Services {
         let latest = self.catalog.app(id);
         let warning =
             latest.and_then(|definition| service.secret_warning(definition, &self.shared.secrets));
-        let parts = [state, warning, service.why_unapproved()];
+        let undecided = self.volumes.why_undecided(id);
+        let parts = [state, warning, service.why_unapproved(), undecided];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         if parts.is_empty() {
             None

@@ -12,6 +12,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 use tepui_core::access::Rights;
 use tepui_core::wire;
 
@@ -63,7 +64,7 @@ impl Services {
             Request::Rescale(id) => drop(self.touch_service(&id, turn, Service::rescale)),
             Request::Move(moves) => self.start_moves(moves, turn)?,
             Request::Spare(id, on) => {
-                return self.ask_volumes(volumes::Request::Spare(id, on), turn);
+                return self.ask_volumes(volumes::Request::Spare(id, on, Duration::ZERO), turn);
             }
             Request::Wipe(key) => return self.ask_volumes(volumes::Request::Wipe(key), turn),
             Request::WipeRemoved(version) => {
@@ -79,6 +80,7 @@ impl Services {
             Request::Backups(request) => {
                 return self.ask_volumes(volumes::Request::Backups(request), turn);
             }
+            Request::Procedures(request) => return self.ask_procedures(request, turn),
             Request::StoreMoves => self.store_moves(turn),
             Request::StoreMissingVolumes(keys) => super::export::store_missing(&keys, turn),
             // The simulator dictates the agents of the next launches.

@@ -290,6 +290,9 @@ impl Service {
             if cx.shared.pool.is_spent() {
                 break;
             }
+            if self.held_volumes.contains_key(key) {
+                continue;
+            }
             // The census evaluates the app's placement constraints.
             let is_allowed = self
                 .tasks

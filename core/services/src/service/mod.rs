@@ -13,6 +13,7 @@ mod converge;
 mod crash_loop;
 mod data_wait;
 mod drain;
+mod evacuation;
 mod every_agent;
 mod held;
 mod identity;
@@ -39,6 +40,7 @@ pub use approval::Unapproved;
 pub use context::{Context, NetworkAccess, Shared, Timer, VolumeHosts};
 pub use data_wait::DataHold;
 pub use drain::{Balancers, NETWORK_BALANCER};
+pub use evacuation::OpenEvacuation;
 pub use pod::outlines;
 #[cfg(test)]
 pub use record::trace;
@@ -63,6 +65,7 @@ use launch::Queued;
 use serde::{Deserialize, Serialize};
 use tasks::{Class, TaskSet, empty_census};
 use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::procedure::ProcedureId;
 use tepui_core::time::Time;
 use tepui_workload::Census;
 use volumes::Reservations;
@@ -92,6 +95,8 @@ pub struct Service {
     delay: Option<Delay>,
     last_failure: Option<Arc<Failure>>,
     reservations: Reservations,
+    /// The volumes that are being moved, each with its procedure.
+    held_volumes: BTreeMap<Arc<str>, ProcedureId>,
     /// For an every-agent app: the agents whose task stopped during a rolling update and has no
     /// replacement yet, each with the time at which the wait for it expires.
     vacancies: BTreeMap<AgentId, Time>,
@@ -112,7 +117,7 @@ pub struct Service {
     /// The number of instances that autoscaling has chosen for the app.
     scaled: Option<u32>,
     metrics: autoscale::Metrics,
-    moves: BTreeMap<TaskId, moves::Move>,
+    moves: moves::Moves,
     #[serde(rename = "room")]
     resize: resize::ResizeState,
     #[serde(default)]
@@ -135,6 +140,7 @@ impl Service {
             delay: None,
             last_failure: None,
             reservations: Reservations::default(),
+            held_volumes: BTreeMap::new(),
             vacancies: BTreeMap::new(),
             secrets: BTreeMap::new(),
             secret_state: secret_rollback::SecretState::default(),
@@ -145,7 +151,7 @@ impl Service {
             distrusted: Vec::new(),
             scaled: None,
             metrics: autoscale::Metrics::default(),
-            moves: BTreeMap::new(),
+            moves: moves::Moves::default(),
             resize: resize::ResizeState::default(),
             data_hold: None,
             numbers: identity::Numbers::default(),

@@ -82,6 +82,8 @@ impl Service {
         // Replace the explanation about offers if there is a more specific cause.
         if let Some(wait) = self.data_wait(hosts, &|_| None) {
             explanation.sentence = wait.text;
+        } else if let Some(why) = self.why_volume_is_held() {
+            explanation.sentence = why;
         } else if let Some(why) = self.why_no_secret(shared) {
             explanation.sentence = why;
         } else if !delay_left.is_zero() {

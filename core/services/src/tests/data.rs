@@ -133,9 +133,11 @@ fn a_kept_volume_holds_only_disk_and_can_be_taken_back() {
     assert!(host.bench.try_change(unclear, false).is_err());
     host.change(clear);
     assert_eq!((host.reserved(), host.used()), ([1, 100, 300], first));
-    host.bench.wait(DAY);
+    // The replaced volume has the newer data.
+    host.bench.wait(2 * DAY);
     host.run(1);
-    assert_eq!(host.reserved(), [1, 100, 150]);
+    assert_eq!(host.reserved(), [1, 100, 300]);
+    assert_eq!(host.bench.services.data_warnings().len(), 1);
 }
 
 #[test]

@@ -94,6 +94,37 @@ fn a_volume_that_is_replaced_while_its_host_is_away_does_not_expire() {
 }
 
 #[test]
+fn a_volume_that_may_have_newer_data_waits_for_a_decision() {
+    for is_cut_off in [false, true] {
+        let mut host = Host::with(&db());
+        let first = host.used_key();
+        let other = host.add("other");
+        host.change(scaled(0));
+        if is_cut_off {
+            host.disconnect(0);
+        }
+        let second = host.restore("/db", &other);
+        host.machines[0].away = None;
+        host.run(3);
+        host.bench.fail_over();
+        host.bench.wait(10 * DAY);
+        host.run(3);
+        assert_eq!((host.on_disk(0).len(), host.deletions()), (1, vec![]));
+        let advice = format!("`tepui volumes wipe {first}`");
+        assert!(warnings(&host)[0].1.contains(&advice));
+        assert!(host.bench.why("/db").contains(&advice));
+        if is_cut_off {
+            host.take_back(&first);
+            assert_eq!(host.keys(VolumeState::Replaced), [second].into());
+        } else {
+            host.bench.request(Request::SetAside(first)).expect("kept");
+        }
+        host.bench.wait(10 * DAY);
+        assert_eq!((warnings(&host), host.deletions()), (vec![], vec![]));
+    }
+}
+
+#[test]
 fn only_a_volume_without_a_running_task_is_set_aside() {
     let mut host = Host::with(&db());
     let first = host.used_key();
@@ -337,7 +368,8 @@ fn a_replaced_volume_expires_if_its_host_was_lost_only_after_it_offered_it() {
     let mut host = Host::with(&sized("/other", 100, 100));
     host.change(put(&db()));
     let first = host.used_key();
-    host.restore("/db", &hosts::agent_id());
+    let other = host.add("other");
+    host.move_volume(&first, &other);
     host.lose(0, TaskState::Unreachable);
     host.run(5);
     host.rejoin(0);

@@ -1,5 +1,6 @@
 //! Tests of the whole scheduler, with a minimal fake master.
 
+mod agent_jobs;
 mod approval;
 mod autoscale;
 mod backups;
@@ -10,6 +11,7 @@ mod claims;
 mod data;
 mod data_rule;
 mod drain;
+mod evacuation;
 mod groups;
 mod health;
 mod hosts;
@@ -20,6 +22,7 @@ mod network_hosts;
 mod pod_checks;
 mod pods;
 mod ports;
+mod procedures;
 mod proven;
 mod published_ports;
 mod rescue;

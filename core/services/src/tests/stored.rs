@@ -31,6 +31,7 @@ fn the_schema_only_grows() {
     tracer.trace::<(u64, BTreeSet<String>)>(keys::MOVES);
     routing::trace(&mut tracer);
     crate::volumes::trace_backups(&mut tracer);
+    crate::procedures::trace(&mut tracer);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();

@@ -11,6 +11,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use core::time::Duration;
 use tepui_core::resources::Scalar;
 
 /// Returns the sizes of a stray's volumes, in the order in which `app` defines them. A stray is a
@@ -123,10 +124,14 @@ impl Volumes {
     ///
     /// The new volumes inherit the replaced ones' positions in the order of use, so that no
     /// instance starts on a volume that a scale-down had left idle.
+    ///
+    /// The replaced volumes expire only if `has_same_data` is set. Otherwise they may have newer
+    /// data than their replacements.
     pub(super) fn swap_volumes(
         &mut self,
         volumes: &BTreeSet<Arc<str>>,
         replace: &BTreeSet<Arc<str>>,
+        has_same_data: bool,
         turn: &mut Turn<'_>,
     ) {
         let is_spare = |key| {
@@ -140,14 +145,24 @@ impl Volumes {
         let id = volumes.first().and_then(|key| PathId::of_volume(key));
         // During a dispute, the replaced volume may have the data of another instance, so it must
         // not expire.
-        let otherwise = match id.as_ref().and_then(|id| self.dispute_of(id)) {
-            Some(_) => Retention::Indefinite,
-            None => Retention::Timed,
+        let is_disputed = id.as_ref().is_some_and(|id| self.dispute_of(id).is_some());
+        let otherwise = if has_same_data && !is_disputed {
+            Retention::Timed
+        } else {
+            Retention::Indefinite
         };
+        // A user who follows a warning chooses between both volumes, and needs no further warning.
+        let is_warned_of = |key| {
+            self.kept.get(key).is_some_and(|kept| {
+                kept.is_undecided || matches!(kept.retention, Retention::Returned(_))
+            })
+        };
+        let is_decision = (is_disputed && resolves_dispute) || volumes.iter().any(is_warned_of);
+        let is_undecided = !has_same_data && !is_decision;
         let inherited = self.inherited_numbers(volumes, replace, turn.apps());
         for key in replace {
             let retention = self.retention_without_app(key, otherwise, turn.apps());
-            self.detach_as_replaced(key, retention, turn);
+            self.replace_volume(key, retention, is_undecided, turn);
         }
         // Sort volumes by the time at which a scale-down stopped their task, latest first. Volumes
         // without such a time come before all others.
@@ -244,6 +259,9 @@ impl Volumes {
     /// Keeps an unattached volume until a user wipes or undeletes it, without blocking its app. The
     /// volume is either a kept one or a stray, so only one of the two updates applies.
     fn keep_indefinitely(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
+        if let Some(kept) = self.kept.get_mut(key) {
+            kept.is_undecided = false;
+        }
         self.set_retention(key, Retention::Indefinite, turn);
         if let Some(mut stray) = self.strays.get(key).cloned() {
             stray.state = StrayState::SetAside;
@@ -271,6 +289,25 @@ impl Volumes {
         retention: Retention,
         turn: &mut Turn<'_>,
     ) {
+        self.replace_volume(key, retention, false, turn);
+    }
+
+    /// How long a volume of this app is kept after it was replaced by an exact copy. `None` if it
+    /// does not expire.
+    pub fn time_for_copied(&self, id: &PathId, apps: Apps<'_>) -> Option<Duration> {
+        let time = apps.config.keep_volumes.max(DAY);
+        self.dispute_of(id).is_none().then_some(time)
+    }
+
+    /// Like [`Self::detach_as_replaced`]. With `is_undecided`, a warning asks users to decide about
+    /// the volume.
+    fn replace_volume(
+        &mut self,
+        key: &Arc<str>,
+        retention: Retention,
+        is_undecided: bool,
+        turn: &mut Turn<'_>,
+    ) {
         let definition =
             PathId::of_volume(key).and_then(|id| turn.apps().catalog.app(&id).cloned());
         let Some(definition) = definition else {
@@ -285,6 +322,7 @@ impl Volumes {
             since: Version(turn.now.wall),
             time: turn.apps().config.keep_volumes.max(DAY),
             retention,
+            is_undecided,
         };
         self.keep(key, &definition, keeping, turn);
     }

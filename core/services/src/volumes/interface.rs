@@ -1,7 +1,9 @@
 //! Everything that enters or leaves [`Volumes`].
 
 use super::{Volumes, hosts::Hosts};
-use crate::api::{Answer, BackupRequest, DeletionCause, Deployment, Event, Output, Reply, Task};
+use crate::api::{
+    Answer, BackupRequest, DeletionCause, Deployment, Event, Output, Reply, Task, VolumeSet,
+};
 use crate::catalog::Catalog;
 use crate::definition::{App, BackupPolicy, PathId, Version};
 use crate::service::{DataHold, Detached, Service};
@@ -9,6 +11,7 @@ use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, TaskId, UpdateId};
@@ -50,11 +53,15 @@ pub enum Input<'a> {
     Creating(&'a Deployment),
     /// The change with this version was rolled back, and its removed apps exist again.
     RolledBack(Version),
-    /// A [`crate::Change::Attach`] was committed.
+    /// A [`crate::Change::Attach`] was committed, or a procedure swaps a spare in.
     Attach {
         volumes: &'a BTreeSet<Arc<str>>,
         replace: &'a BTreeSet<Arc<str>>,
+        /// Whether `volumes` are known to be exact copies of `replace`.
+        has_same_data: bool,
     },
+    /// A procedure no longer needs this volume. Ignored unless it is a spare.
+    DeleteSpare(&'a Arc<str>),
     /// A caller with these permissions has made a change.
     Authored(&'a Deployment, &'a Rights),
     /// A user kills a task with `wipe`. Ignored unless the volume is attached.
@@ -65,7 +72,8 @@ pub enum Input<'a> {
 
 /// The variants of [`crate::Request`] that this machine answers.
 pub enum Request {
-    Spare(PathId, AgentId),
+    /// The spare is kept for this time, but at least for a day.
+    Spare(PathId, AgentId, Duration),
     Wipe(Arc<str>),
     WipeRemoved(Version),
     SetAside(Arc<str>),
@@ -171,11 +179,27 @@ impl<'a> Apps<'a> {
     }
 
     /// Returns the agent of a volume that is attached to an app.
-    pub(super) fn attached_agent(self, key: &str) -> Option<&'a Arc<Agent>> {
+    pub fn attached_agent(self, key: &str) -> Option<&'a Arc<Agent>> {
         self.user_of(key)?.agent_of(key)
     }
 
-    pub(super) fn has_task_on(self, key: &Arc<str>) -> bool {
+    /// Identifies an attached volume to its agent.
+    pub fn attached_set(self, key: &Arc<str>) -> Option<VolumeSet> {
+        let app = &self.catalog.app(&PathId::of_volume(key)?)?.app;
+        // An instance lacks the volumes that were added to the app until it has restarted.
+        let count = match self.user_of(key)?.sizes_of(key).len() {
+            0 => app.persistent_volumes().len(),
+            count => count,
+        };
+        Some(VolumeSet {
+            agent: Arc::clone(self.attached_agent(key)?),
+            role: self.role_of(Some(app)),
+            key: Arc::clone(key),
+            count,
+        })
+    }
+
+    pub fn has_task_on(self, key: &Arc<str>) -> bool {
         let service = self.user_of(key);
         service.is_some_and(|service| service.task_on(key).is_some())
     }
@@ -288,7 +312,16 @@ impl Volumes {
                     self.attach(&key, turn);
                 }
             }
-            Input::Attach { volumes, replace } => self.swap_volumes(volumes, replace, turn),
+            Input::Attach {
+                volumes,
+                replace,
+                has_same_data,
+            } => self.swap_volumes(volumes, replace, has_same_data, turn),
+            Input::DeleteSpare(key) => {
+                if self.agent_id_of_spare(key).is_some() {
+                    self.delete(key, DeletionCause::Wiped, turn);
+                }
+            }
             Input::Authored(plan, permissions) => self.record_author(plan, permissions, turn),
             // A task that is still stopping on a replaced volume must not delete it.
             Input::WipeAttached(key) => {
@@ -306,7 +339,9 @@ impl Volumes {
     /// Answers a request. A rejected one changes nothing.
     pub fn request(&mut self, request: Request, turn: &mut Turn<'_>) -> Answer {
         match request {
-            Request::Spare(id, on) => return self.add_spare(&id, on, turn).map(Reply::Spare),
+            Request::Spare(id, on, time) => {
+                return self.add_spare(&id, on, time, turn).map(Reply::Spare);
+            }
             Request::Wipe(key) => self.wipe_volume(&key, turn)?,
             Request::WipeRemoved(version) => {
                 for key in self.kept_since(version) {

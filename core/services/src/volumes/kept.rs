@@ -4,8 +4,8 @@
 //! Only their disk space stays reserved. A reservation moves between an app and this list within
 //! one step, so it always has an owner.
 
-use super::{DAY, Order, Timer, Turn, Volumes, after, restored_deadline, volume_error};
-use crate::api::{DeletionCause, Error, Retention, VolumeState};
+use super::{Apps, DAY, Order, Timer, Turn, Volumes, after, restored_deadline, volume_error};
+use crate::api::{DeletionCause, Error, Retention, VolumeSet, VolumeState};
 use crate::catalog::Archive;
 use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, KEPT};
@@ -60,13 +60,23 @@ pub struct Kept {
     /// The number of the instance that the volume belonged to.
     #[serde(default)]
     pub(super) number: Option<u32>,
+    /// Whether the volume may have newer data than its replacement, and no user has decided about
+    /// it yet. Its retention is never `Timed`, so that release 0.3.0 keeps it too.
+    #[serde(default)]
+    pub(super) is_undecided: bool,
 }
 
 impl Kept {
-    /// Whether the volume is due to expire, although its agent may have been down since before it
-    /// was replaced.
+    /// Whether users are warned that the volume may have newer data than its replacement. Lost and
+    /// disputed volumes have their own warnings.
+    pub(super) fn awaits_decision(&self) -> bool {
+        self.is_undecided && self.retention == Retention::Indefinite
+    }
+
+    /// Whether the volume's agent may have been down since before it was replaced, and nothing
+    /// records that yet.
     fn may_be_lost(&self) -> bool {
-        self.is_unseen && self.retention == Retention::Timed
+        self.is_unseen && (self.retention == Retention::Timed || self.awaits_decision())
     }
 
     /// Whether the agent has taken so long to offer the replaced volume that it counts as lost.
@@ -82,6 +92,7 @@ pub(super) struct Keeping {
     pub since: Version,
     pub time: Duration,
     pub retention: Retention,
+    pub is_undecided: bool,
 }
 
 /// Loads the kept volumes (those of removed apps, replaced ones, and spares) under a new leader.
@@ -276,6 +287,7 @@ impl Volumes {
             // A replaced volume does not expire until its agent has offered it again.
             is_unseen: keeping.state == VolumeState::Replaced,
             number,
+            is_undecided: keeping.is_undecided,
         };
         self.add_kept(key, kept, keeping.time, turn);
     }
@@ -294,6 +306,7 @@ impl Volumes {
             since,
             time: turn.apps().config.keep_volumes,
             retention: Retention::Timed,
+            is_undecided: false,
         };
         if keeping.time.is_zero() {
             // The volumes stay attached, and are deleted once the app's tasks have stopped.
@@ -315,13 +328,15 @@ impl Volumes {
 
     /// Handles [`crate::Request::Spare`]: records a *spare*, which is a set of empty volumes for
     /// one instance of an app, to be filled and attached later. They are created when `agent_id`
-    /// next sends an offer, and expire after a day. Returns their key.
+    /// next sends an offer, and expire after `time`, but at least a day. Returns their key.
     pub(super) fn add_spare(
         &mut self,
         id: &PathId,
         agent_id: AgentId,
+        time: Duration,
         turn: &mut Turn<'_>,
     ) -> Result<Arc<str>, Error> {
+        let time = time.max(DAY);
         let apps = turn.apps();
         let definition = apps
             .catalog
@@ -330,14 +345,7 @@ impl Volumes {
         if !definition.app.is_resident() {
             return Err(volume_error(format!("{id} has no persistent volume.")));
         }
-        let spares = self
-            .kept
-            .values()
-            .filter(|kept| kept.state == VolumeState::Spare);
-        if spares.count() >= SPARES_MAX {
-            let message = format!("There are {SPARES_MAX} spare volumes: wipe some.");
-            return Err(volume_error(message));
-        }
+        self.check_spares(1)?;
         let kept = Kept {
             app: id.clone(),
             version: definition.version,
@@ -346,16 +354,51 @@ impl Volumes {
             agent: None,
             is_confirmed: false,
             since: Version(turn.now.wall),
-            until: after(turn.now.wall, DAY),
+            until: after(turn.now.wall, time),
             past: Past::default(),
             retention: Retention::Timed,
             is_unseen: false,
             number: None,
+            is_undecided: false,
         };
         let key = format!("{}.{}", id.flat(), turn.host.random_id());
         let key: Arc<str> = key.into();
-        self.add_kept(&key, kept, DAY, turn);
+        self.add_kept(&key, kept, time, turn);
         Ok(key)
+    }
+
+    /// Fails unless `count` further spares are within the limit.
+    pub fn check_spares(&self, count: usize) -> Result<(), Error> {
+        let all = self.kept.values();
+        let spares = all.filter(|kept| kept.state == VolumeState::Spare);
+        if spares.count() + count > SPARES_MAX {
+            let message = format!("There are {SPARES_MAX} spare volumes: wipe some.");
+            return Err(volume_error(message));
+        }
+        Ok(())
+    }
+
+    fn spare_record(&self, key: &str) -> Option<&Kept> {
+        let kept = self.kept.get(key);
+        kept.filter(|kept| kept.state == VolumeState::Spare)
+    }
+
+    /// The agent on which a spare is, or is being created. `None` for any other volume.
+    pub fn agent_id_of_spare(&self, key: &str) -> Option<&AgentId> {
+        Some(&self.spare_record(key)?.agent_id)
+    }
+
+    /// Identifies a spare to its agent. `None` until an offer has shown that it exists.
+    pub fn spare(&self, key: &Arc<str>, apps: Apps<'_>) -> Option<VolumeSet> {
+        let kept = self.spare_record(key)?;
+        let agent = kept.agent.clone()?;
+        let definition = apps.catalog.archive.get(&kept.app, kept.version)?;
+        Some(VolumeSet {
+            agent,
+            role: apps.role_of(Some(&definition.app)),
+            key: Arc::clone(key),
+            count: definition.app.persistent_volumes().len(),
+        })
     }
 
     /// Handles an offer of a kept reservation, which is one that is not attached to an app.

@@ -97,6 +97,7 @@ impl Volumes {
             let conflicts = self.conflicts(app, apps).into_iter();
             let is_reported = waiting.contains(app) && self.dispute_of(app).is_some();
             warnings.extend(conflicts.skip(usize::from(is_reported)));
+            warnings.extend(self.undecided(app));
         }
         let others = self.backup_warnings(apps);
         warnings.extend(others.filter(|one| !waiting.contains(&one.app)).cloned());
@@ -152,6 +153,32 @@ impl Volumes {
         found.into_iter().map(warning).collect()
     }
 
+    /// A warning for each replaced volume of an app that may have newer data than its replacement.
+    fn undecided(&self, app: &PathId) -> Vec<DataWarning> {
+        let mut warnings = Vec::new();
+        for (key, kept) in of_app(&self.kept, app) {
+            if let Some(agent) = kept.agent.as_ref().filter(|_| kept.awaits_decision()) {
+                warnings.push(DataWarning {
+                    app: app.clone(),
+                    is_critical: false,
+                    is_about_backups: false,
+                    since: kept.since.0,
+                    text: replaced(key, &agent.hostname, kept.since),
+                });
+            }
+        }
+        warnings
+    }
+
+    /// The first of the warnings about an app's replaced volumes.
+    pub fn why_undecided(&self, id: &PathId) -> Option<String> {
+        if self.kept.is_empty() {
+            return None;
+        }
+        let first = self.undecided(id).into_iter().next();
+        first.map(|warning| warning.text)
+    }
+
     /// Explains why an app waits for its data, and names any copies that a user could choose.
     pub fn why_data_wait(&self, id: &PathId, apps: Apps<'_>) -> Option<String> {
         let mut texts = alloc::vec![self.data_wait(id, apps)?.text];
@@ -177,6 +204,15 @@ impl Volumes {
         }
         found
     }
+}
+
+/// The warning for a volume that may have newer data than its replacement.
+fn replaced(key: &str, host: &str, at: Version) -> String {
+    format!(
+        "Its earlier volume on {host} was replaced at {at}, and may have data that the app lacks. \
+         Delete it with `tepui volumes wipe {key}`, keep it unused with `tepui volumes set-aside \
+         {key}`, or use it with `tepui volumes undelete {key}`."
+    )
 }
 
 /// The warning for a lost volume whose host has returned.

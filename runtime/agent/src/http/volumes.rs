@@ -8,6 +8,7 @@
 
 pub(super) mod backups;
 mod export;
+mod fill;
 
 use super::AgentHttp;
 use crate::container::volumes::transfer::{self, Staged, VolumeLocation};
@@ -379,39 +380,83 @@ pub(super) async fn fill(
 ) -> Answered {
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     tepui_spawn::spawn(receive(body, sender));
-    let (named, stored, permit) = admit(&agent, &caller, &asked).await?;
-    let watch = Watch::begin(named.clone(), &agent).ok_or_else(in_use)?;
-    if !stored.iter().all(VolumeLocation::is_empty) {
-        return Err(text(StatusCode::CONFLICT, "the volume is not empty"));
-    }
-    let failed = |error: io::Error| match error.kind() {
-        io::ErrorKind::InvalidData => text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
-        _ => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
-    };
-    // Keep setuid and setgid bits only for an administrator. Other callers must not be able to
-    // place a root-owned setuid program on a host.
-    let volumes = stored.clone();
+    let filling = Filling::begin(&agent, &caller, &asked).await?;
     let is_trusted = caller.rights().is_admin();
-    let staged = on_thread(move || {
-        let (_permit, rest) = (permit, Bytes::new());
-        Staged::read(&volumes, Source { chunks, rest }, is_trusted)
-    });
-    let staged = staged.await.map_err(|_| ending())?.map_err(failed)?;
-    // Check that the volumes still exist. Data that is restored into a volume that was destroyed in
-    // the meantime would never be deleted.
-    let count = move |node: &tepui_core::agent::AgentNode| {
-        node.total().iter().filter(|item| named.has(item)).count()
-    };
-    if agent.node.inspect(count).await != Some(stored.len()) {
-        return Err(text(StatusCode::GONE, "the volume was destroyed"));
-    }
-    let directories = agent.directories();
-    let committed = on_thread(move || {
-        watch.check()?;
-        staged.commit()?;
-        // The check also records in the ledger that the volumes now have directories.
-        check_present(&directories, &stored)
-    });
-    committed.await.map_err(|_| ending())?.map_err(failed)?;
+    filling.complete(&agent, chunks, is_trusted).await?;
     Ok(StatusCode::OK.into_response())
+}
+
+/// Empty, unused volumes that the caller may fill.
+struct Filling {
+    named: Named,
+    stored: Vec<VolumeLocation>,
+    permit: SemaphorePermit<'static>,
+    watch: Watch,
+}
+
+impl Filling {
+    async fn begin(
+        agent: &AgentHttp,
+        caller: &Caller,
+        asked: &Parameters,
+    ) -> Result<Filling, Response> {
+        let (named, stored, permit) = admit(agent, caller, asked).await?;
+        let watch = Watch::begin(named.clone(), agent).ok_or_else(in_use)?;
+        if !stored.iter().all(VolumeLocation::is_empty) {
+            return Err(text(StatusCode::CONFLICT, "the volume is not empty"));
+        }
+        Ok(Filling {
+            named,
+            stored,
+            permit,
+            watch,
+        })
+    }
+
+    /// Unpacks the archive in `chunks`, and returns when its data is in the volumes and on disk.
+    ///
+    /// Set `is_trusted` only for an administrator. It keeps setuid and setgid bits, and others must
+    /// not be able to place a root-owned setuid program on a host.
+    async fn complete(
+        self,
+        agent: &AgentHttp,
+        chunks: mpsc::Receiver<Bytes>,
+        is_trusted: bool,
+    ) -> Result<(), Response> {
+        let Filling {
+            named,
+            stored,
+            permit,
+            watch,
+        } = self;
+        let failed = |error: io::Error| match error.kind() {
+            io::ErrorKind::InvalidData => text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
+            _ => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+        };
+        let volumes = stored.clone();
+        let staged = on_thread(move || {
+            let (_permit, rest) = (permit, Bytes::new());
+            Staged::read(&volumes, Source { chunks, rest }, is_trusted)
+        });
+        let staged = staged.await.map_err(|_| ending())?.map_err(failed)?;
+        let ids = named.ids.clone();
+        // Check that the volumes still exist. Data that is restored into a volume that was
+        // destroyed in the meantime would never be deleted.
+        let count = move |node: &tepui_core::agent::AgentNode| {
+            node.total().iter().filter(|item| named.has(item)).count()
+        };
+        if agent.node.inspect(count).await != Some(stored.len()) {
+            return Err(text(StatusCode::GONE, "the volume was destroyed"));
+        }
+        let directories = agent.directories();
+        let committed = on_thread(move || {
+            watch.check()?;
+            staged.commit()?;
+            // The check also records in the ledger that the volumes now have directories.
+            check_present(&directories, &stored)
+        });
+        committed.await.map_err(|_| ending())?.map_err(failed)?;
+        fill::remember(&ids);
+        Ok(())
+    }
 }

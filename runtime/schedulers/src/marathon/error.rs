@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use tepui_formats::marathon::{self, PROBLEMS_MAX, WrongType};
-use tepui_services::{PathId, Problem};
+use tepui_services::{PathId, Problem, RefusalReason};
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq)]
@@ -124,6 +124,19 @@ impl From<tepui_services::Error> for Error {
                     status: StatusCode::CONFLICT,
                     body: json!({ "message": message, "deployments": ids }),
                 }
+            }
+            Rejected::Refused(reason, _) => {
+                let (status, reason) = match reason {
+                    RefusalReason::Missing => (StatusCode::NOT_FOUND, "missing"),
+                    RefusalReason::Deploying => (StatusCode::CONFLICT, "deploying"),
+                    RefusalReason::Conflict => (StatusCode::CONFLICT, "conflict"),
+                    RefusalReason::Unavailable => (StatusCode::CONFLICT, "unavailable"),
+                    RefusalReason::Ambiguous => (StatusCode::UNPROCESSABLE_ENTITY, "ambiguous"),
+                    RefusalReason::Unfit => (StatusCode::UNPROCESSABLE_ENTITY, "unfit"),
+                    RefusalReason::Unsupported => (StatusCode::UNPROCESSABLE_ENTITY, "unsupported"),
+                };
+                let body = json!({ "message": message, "reason": reason });
+                Error { status, body }
             }
             Rejected::TooManyDeployments(_) | Rejected::Forbidden(_) => {
                 Error::new(StatusCode::FORBIDDEN, message)

@@ -18,11 +18,11 @@
 //! | `statistics` | the CPU time and memory of tasks, from their agents |
 //! | `usage` | the history and the metrics of what apps use |
 //! | `volumes` | how full volumes are, and whether their data is missing |
-//! | `backups` | the copies of volumes between agents |
+//! | `agent_jobs` | the copies of volumes between agents: backups, moves and restores |
 //! | [`import`] | the command that copies definitions from Marathon and Chronos |
 
 mod addresses;
-mod backups;
+mod agent_jobs;
 mod deletions;
 mod error;
 mod events;
@@ -79,7 +79,7 @@ pub struct Settings {
 pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
     let unchecked = probes::start(&instance);
     load::start(&instance);
-    backups::start(&instance, &settings.framework_name);
+    agent_jobs::start(&instance, &settings.framework_name);
     let events = events::Events::start(&instance);
     routes::router(instance, events, unchecked, settings)
 }

@@ -78,6 +78,11 @@ impl Measurements {
         self.statuses.get(&persistence_id(view, index))
     }
 
+    /// The keys of the volumes whose data is missing.
+    pub fn missing(&self) -> &BTreeSet<Arc<str>> {
+        &self.missing
+    }
+
     pub fn alert(&self, app: &PathId) -> Option<&Alert> {
         self.alerts.get(app)
     }

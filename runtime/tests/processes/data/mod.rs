@@ -3,6 +3,7 @@
 
 mod backups;
 mod lost;
+mod operations;
 mod soak;
 
 use crate::support::secure::SecureCluster;

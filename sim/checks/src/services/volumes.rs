@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{OfferOperation, ResourceOperation};
 use tepui_core::resources::Resources;
-use tepui_services::{Retention, Services, Task, VolumeView};
+use tepui_services::{Retention, Services, Task, VolumeState, VolumeView};
 use tepui_sim::replicated::Process;
 
 const PROMISE: &str = "services.volumes-are-kept";
@@ -30,7 +30,8 @@ fn ids(resources: &Resources) -> impl Iterator<Item = String> {
 }
 
 /// Finds a leftover volume that remains until a user wipes it. That happens if its app gave it up
-/// before the scheduler had seen it, or if its host was disconnected when it was detached.
+/// before the scheduler had seen it, if its host was disconnected when it was detached, or if
+/// another volume has replaced it.
 pub(super) fn left_over(cx: &mut Context<'_>, leader: &Services) -> Option<Arc<str>> {
     if let Some(stray) = leader.strays().pop() {
         if stray.is_disputed {
@@ -39,8 +40,11 @@ pub(super) fn left_over(cx: &mut Context<'_>, leader: &Services) -> Option<Arc<s
         }
         return Some(stray.key);
     }
-    let is_lost =
-        |one: &VolumeView| matches!(one.retention, Retention::Lost | Retention::Returned(_));
+    let is_lost = |one: &VolumeView| match one.retention {
+        Retention::Lost | Retention::Returned(_) => true,
+        Retention::Indefinite => one.state == VolumeState::Replaced,
+        _ => false,
+    };
     let lost = leader.volumes().into_iter().find(is_lost)?;
     Some(lost.key)
 }

@@ -4,13 +4,14 @@
 const LISTED: &str = include_str!("../../../checks/src/operator/model/requests.txt");
 const DRIVER: &str = concat!(
     include_str!("../../../checks/src/operator/simulated/orders.rs"),
+    include_str!("../../../checks/src/operator/simulated/agents.rs"),
     include_str!("../../../checks/src/operator/simulated/backups.rs"),
     include_str!("../../../checks/src/operator/simulated/copy.rs"),
     include_str!("../../../checks/src/operator/simulated/routing.rs"),
 );
 
 /// Extracts the names of the variants of the enum `name` from the Rust source text `source`.
-fn variants(source: &str, name: &str) -> Vec<String> {
+pub(super) fn variants(source: &str, name: &str) -> Vec<String> {
     let (_, rest) = source.split_once(&format!("pub enum {name} {{")).unwrap();
     let (body, _) = rest.split_once("\n}").unwrap();
     let lines = body
@@ -27,6 +28,7 @@ fn each_request_is_in_the_model_or_has_a_reason() {
     let services = include_str!("../../../../core/services/src/api/request.rs");
     let routing = include_str!("../../../../core/services/src/api/routing.rs");
     let backups = include_str!("../../../../core/services/src/api/backup.rs");
+    let procedures = include_str!("../../../../core/services/src/api/procedure.rs");
     let jobs = include_str!("../../../../core/jobs/src/api/request.rs");
     let enums = [
         ("MasterRequest", variants(masters, "Request")),
@@ -34,6 +36,7 @@ fn each_request_is_in_the_model_or_has_a_reason() {
         ("Change", variants(services, "Change")),
         ("RoutingRequest", variants(routing, "RoutingRequest")),
         ("BackupRequest", variants(backups, "BackupRequest")),
+        ("ProcedureRequest", variants(procedures, "ProcedureRequest")),
         ("JobRequest", variants(jobs, "Request")),
     ];
     let mut listed: Vec<&str> = Vec::new();

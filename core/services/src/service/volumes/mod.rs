@@ -6,6 +6,7 @@
 
 mod attach;
 mod confirm;
+mod held;
 mod stopped;
 mod tasks;
 

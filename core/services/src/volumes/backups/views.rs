@@ -39,6 +39,20 @@ impl Volumes {
         Some(&self.backups.records.get(id)?.backup)
     }
 
+    /// The backups of all volumes of an app, except those that are being deleted.
+    pub fn backups_of_app(&self, id: &PathId) -> Vec<&Arc<Backup>> {
+        let mut found = Vec::new();
+        for (key, _) in of_app(&self.backups.by_volume, id) {
+            found.extend(self.backups.of_volume(key));
+        }
+        found
+    }
+
+    /// Whether a backup can be read now.
+    pub fn availability(&self, backup: &Backup) -> Availability {
+        self.backups.stores.availability(backup)
+    }
+
     /// See [`crate::Services::endangers_backups`].
     pub fn endangers_backups(&self, before: Option<&App>, after: &App, apps: Apps<'_>) -> bool {
         let Some(new) = &after.backup else {
@@ -83,7 +97,12 @@ impl Volumes {
     /// The newest backup of the data in the attached volume `key`, even if it cannot be read now:
     /// only a user may choose an older one. A volume without backups of its own continues the data
     /// of the app's earlier volumes, but with several instances it is not known of which.
-    fn backup_for_restore(&self, id: &PathId, key: &str, apps: Apps<'_>) -> Option<&Arc<Backup>> {
+    pub fn backup_for_restore(
+        &self,
+        id: &PathId,
+        key: &str,
+        apps: Apps<'_>,
+    ) -> Option<&Arc<Backup>> {
         let backups = &self.backups;
         let newest_of = |key: &str| backups.of_volume(key).max_by_key(|backup| rank(backup));
         if let Some(own) = newest_of(key) {

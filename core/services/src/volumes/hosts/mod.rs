@@ -74,11 +74,12 @@ impl Volumes {
             .agent_with(key, turn.apps())
             .is_some_and(|previous| !is_same_host(previous, agent));
         // An unattached ("kept") volume that waits to expire counts as used, because rolling back
-        // the removal of its app reattaches it without checking its host.
+        // the removal of its app reattaches it without checking its host. So does one that a
+        // warning advises users to undelete.
         let is_timed = self
             .kept
             .get(key)
-            .is_some_and(|kept| kept.retention == Retention::Timed);
+            .is_some_and(|kept| kept.retention == Retention::Timed || kept.awaits_decision());
         let is_used = turn.apps().attached_agent(key).is_some() || is_timed;
         let hosts = &mut self.hosts;
         let is_successor = match hosts.absence(home).map(|absence| absence.kind) {

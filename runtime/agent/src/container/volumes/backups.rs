@@ -12,12 +12,9 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use tepui_core::agent::backup_space::Disk;
 use tepui_images::volume::copy_verified;
 
-/// The maximum number of backups on one agent.
-const BACKUPS_MAX: usize = 10_000;
-/// Backups leave a tenth of the disk free for tasks, but no more than this.
-const RESERVE_BYTES_MAX: u64 = 5 << 30;
 /// How many bytes are written between two checks of the free space.
 const CHECK_BYTES: u64 = 16 << 20;
 
@@ -148,8 +145,7 @@ impl BackupStore {
                 _ => {}
             }
         }
-        let has_room = all.len() < BACKUPS_MAX;
-        let free_bytes = if has_room { free_bytes(&self.root)? } else { 0 };
+        let free_bytes = disk_of(&self.root)?.reported_bytes(all.len());
         Ok((all, free_bytes))
     }
 
@@ -213,10 +209,15 @@ fn remove_if_present(path: &Path) -> io::Result<()> {
 
 /// The space that backups may use on the disk of `path`.
 pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
+    Ok(disk_of(path)?.usable_bytes())
+}
+
+fn disk_of(path: &Path) -> io::Result<Disk> {
     let disk = statvfs(path)?;
-    let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / 10).min(RESERVE_BYTES_MAX);
-    let available = disk.f_bavail.saturating_mul(disk.f_frsize);
-    Ok(available.saturating_sub(reserve))
+    Ok(Disk {
+        total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
+        available_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+    })
 }
 
 /// A file that refuses to grow into the space that is left for tasks.

@@ -5,7 +5,8 @@
 use super::super::AgentHttp;
 use super::export::{self, Ticket};
 use super::{
-    CHUNK_BYTES, CHUNKS_MAX, Source, TRANSFERS, archive_response, on_thread, receive, send_failure,
+    CHUNK_BYTES, CHUNKS_MAX, Source, TRANSFERS, archive_response, fill, on_thread, receive,
+    send_failure,
 };
 use crate::container::volumes::app_of_key;
 use crate::container::volumes::backups::{BackupId, BackupStore, Label, Stored};
@@ -23,6 +24,7 @@ use serde_json::json;
 use std::io::{self, BufReader};
 use std::time::Duration;
 use tepui_core::access::{Action, Object};
+use tepui_core::agent::backup_space::Admission;
 use tepui_core::ids::AgentId;
 use tepui_http::Link;
 use tepui_http::secure::{Expect, Name, connect};
@@ -55,6 +57,7 @@ pub(in super::super) fn routes() -> Routes<AgentHttp> {
         .route(ARCHIVE, get(send).put(fetch).delete(delete))
         .route(export::EXPORT, post(export::register))
         .route(export::TRANSFER, post(export::transfer))
+        .route(fill::PATH, get(fill::inspect).post(fill::fetch))
 }
 
 /// What the gate requires for these routes. Only schedulers change backups, so that each change has
@@ -63,7 +66,7 @@ pub(in super::super) fn need(head: &Parts) -> Option<Need> {
     match head.uri.path() {
         LIST => Some(Need::Partly(Action::ViewContainers)),
         ARCHIVE if head.method == Method::GET => Some(Need::Partly(Action::ManageData)),
-        ARCHIVE | export::EXPORT | export::TRANSFER => Some(Need::Node),
+        ARCHIVE | export::EXPORT | export::TRANSFER | fill::PATH => Some(Need::Node),
         _ => None,
     }
 }
@@ -140,15 +143,30 @@ async fn send(
     caller: Caller,
     asked: Parameters,
 ) -> Answered {
-    let id = id_in(&asked)?;
+    let id = readable(&agent, &caller, &asked).await?;
+    respond_with(&agent, hangup, id).await
+}
+
+/// Checks that the requested backup exists, and that the caller may read it.
+pub(super) async fn readable(
+    agent: &AgentHttp,
+    caller: &Caller,
+    asked: &Parameters,
+) -> Result<BackupId, Response> {
+    let id = id_in(asked)?;
     let missing = || text(StatusCode::GONE, "it has no such backup");
-    let stored = find(&agent, &id).await?.ok_or_else(missing)?;
-    require(&caller, &stored.label, &asked, "read")?;
+    let stored = find(agent, &id).await?.ok_or_else(missing)?;
+    require(caller, &stored.label, asked, "read")?;
+    Ok(id)
+}
+
+/// Responds with the archive of a backup.
+pub(super) async fn respond_with(agent: &AgentHttp, hangup: Hangup, id: BackupId) -> Answered {
     let busy = "it transfers too many volumes: try again";
     let permit = TRANSFERS
         .try_acquire()
         .map_err(|_| text(StatusCode::SERVICE_UNAVAILABLE, busy))?;
-    let file = on_disk(&agent, move |store| store.open(&id)).await?;
+    let file = on_disk(agent, move |store| store.open(&id)).await?;
     Ok(archive_response(hangup, None, move |mut sink| {
         let _permit = permit;
         let file = BufReader::with_capacity(CHUNK_BYTES, file);
@@ -193,16 +211,23 @@ async fn fetch(
     if order.label.scheduler.len().max(order.label.volume.len()) > NAME_BYTES_MAX {
         return Err(text(StatusCode::BAD_REQUEST, "the label is too long"));
     }
-    match find(&agent, &id).await? {
-        // The scheduler repeats an order whose result it could not store.
-        Some(stored) if stored.label == order.label => {
-            return Ok(json(&json!({ "bytes": stored.bytes }), None));
+    let existing = find(&agent, &id).await?;
+    match Admission::of(&order.label, existing.as_ref().map(|one| &one.label)) {
+        Admission::Confirm => {
+            let bytes = existing.map(|one| one.bytes);
+            return Ok(json(&json!({ "bytes": bytes }), None));
         }
-        Some(_) => return Err(text(StatusCode::CONFLICT, "another backup has this id")),
-        None => {}
+        Admission::Refuse => return Err(text(StatusCode::CONFLICT, "another backup has this id")),
+        Admission::Fetch => {}
     }
     let permit = RECEIVING.acquire().await.map_err(|_| ending())?;
-    let archive = redeem(&order).await?;
+    let redemption = Redemption {
+        source: &order.source,
+        ticket: &order.ticket,
+        wait: Duration::from_secs(order.wait_seconds.into()),
+        when_not_ready: StatusCode::BAD_GATEWAY,
+    };
+    let archive = redemption.send().await?;
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     let store = BackupStore::new(agent.work_dir.root());
     let stored = on_thread(move || {
@@ -221,35 +246,52 @@ async fn fetch(
     }
 }
 
-/// Presents the ticket to the agent with the volumes, and returns the body with their archive.
-async fn redeem(order: &Order) -> Result<Body, Response> {
-    let address = &order.source;
-    let sending = async {
-        let wire = connect(address, &Expect::Agent).await?;
-        // The response starts only after the command. Until then, TCP detects a lost host.
-        let _ = TcpTimeouts::HTTP.apply(wire.tcp());
-        let ticket = order.ticket.clone();
-        let body = Full::new(Bytes::from(serde_json::to_vec(&Ticket { ticket })?));
-        let request = Request::post(export::TRANSFER).body(body);
-        let link = Link::over(wire, address).await?;
-        let sent = link.send(request.map_err(io::Error::other)?).await;
-        sent.map_err(io::Error::other)
-    };
-    let wait = Duration::from_secs(order.wait_seconds.into());
-    let sent = timeout(wait, sending).await;
-    let sent = sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let response = sent.map_err(|error| {
-        let why = format!("it cannot reach {address}: {error}");
-        text(StatusCode::GATEWAY_TIMEOUT, why)
-    })?;
-    if response.status() == StatusCode::OK {
-        return Ok(Body::new(response.into_body()));
+/// The request for an archive that another agent has agreed to export.
+pub(super) struct Redemption<'a> {
+    /// The `host:port` of that agent.
+    pub source: &'a str,
+    pub ticket: &'a str,
+    /// How long that agent may take to respond.
+    pub wait: Duration,
+    /// The status of the error if that agent is busy, or still has a task on the volumes.
+    pub when_not_ready: StatusCode,
+}
+
+impl Redemption<'_> {
+    /// Presents the ticket, and returns the body with the archive.
+    pub(super) async fn send(&self) -> Result<Body, Response> {
+        let address = self.source;
+        let sending = async {
+            let wire = connect(address, &Expect::Agent).await?;
+            // The response starts only after the command. Until then, TCP detects a lost host.
+            let _ = TcpTimeouts::HTTP.apply(wire.tcp());
+            let ticket = self.ticket.to_owned();
+            let body = Full::new(Bytes::from(serde_json::to_vec(&Ticket { ticket })?));
+            let request = Request::post(export::TRANSFER).body(body);
+            let link = Link::over(wire, address).await?;
+            let sent = link.send(request.map_err(io::Error::other)?).await;
+            sent.map_err(io::Error::other)
+        };
+        let sent = timeout(self.wait, sending).await;
+        let sent = sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let response = sent.map_err(|error| {
+            let why = format!("it cannot reach {address}: {error}");
+            text(StatusCode::GATEWAY_TIMEOUT, why)
+        })?;
+        if response.status() == StatusCode::OK {
+            return Ok(Body::new(response.into_body()));
+        }
+        let status = response.status();
+        let reason = Limited::new(response.into_body(), REASON_BYTES_MAX).collect();
+        let why = match timeout(BODY_TIMEOUT, reason).await {
+            Ok(Ok(reason)) => String::from_utf8_lossy(&reason.to_bytes()).into_owned(),
+            _ => status.to_string(),
+        };
+        match status {
+            StatusCode::CONFLICT | StatusCode::SERVICE_UNAVAILABLE => {
+                Err(text(self.when_not_ready, why))
+            }
+            _ => Err(text(StatusCode::BAD_GATEWAY, why)),
+        }
     }
-    let status = response.status();
-    let reason = Limited::new(response.into_body(), REASON_BYTES_MAX).collect();
-    let why = match timeout(BODY_TIMEOUT, reason).await {
-        Ok(Ok(reason)) => String::from_utf8_lossy(&reason.to_bytes()).into_owned(),
-        _ => status.to_string(),
-    };
-    Err(text(StatusCode::BAD_GATEWAY, why))
 }

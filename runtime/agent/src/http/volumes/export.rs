@@ -1,20 +1,22 @@
-//! Sends volumes to the agent that stores their backup.
+//! Sends volumes or a backup to the agent that stores them as a backup, or fills volumes with them.
 //!
 //! Agents have no permissions at each other. So the scheduler first registers the export with
-//! `POST /backups/export?role=ROLE&ids=ID,ID`, and passes the returned ticket to the other agent.
-//! That agent redeems it once, with `POST /backups/transfer`. The backup's command runs only then,
-//! so that it ends with that connection.
+//! `POST /backups/export?role=ROLE&ids=ID,ID`, or with `?id=ID` for a backup, and passes the
+//! returned ticket to the other agent. That agent redeems it once, with `POST /backups/transfer`.
+//! The backup's command runs only then, so that it ends with that connection.
 
 use super::super::AgentHttp;
 use super::super::containers::TaskCommand;
-use super::backups::{read_json, refuse_agents};
+use super::backups::{read_json, readable, refuse_agents, respond_with};
 use super::{Named, TRANSFERS, Watch, admit, archive_response, in_use, on_thread, write_archive};
+use crate::container::volumes::backups::BackupId;
 use crate::container::volumes::dump::{DUMP_DIRECTORY, Dump};
 use crate::container::volumes::transfer::VolumeLocation;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::response::Response;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -61,6 +63,15 @@ pub(super) struct Ticket {
 
 struct Export {
     registered_at: Instant,
+    content: Content,
+}
+
+enum Content {
+    Volumes(Box<ExportedVolumes>),
+    Backup(BackupId),
+}
+
+struct ExportedVolumes {
     named: Named,
     stored: Vec<VolumeLocation>,
     is_live: bool,
@@ -79,6 +90,30 @@ fn script(command: &str) -> String {
     )
 }
 
+async fn requested_volumes(
+    agent: &AgentHttp,
+    caller: &Caller,
+    asked: &Parameters,
+    body: Body,
+) -> Result<ExportedVolumes, Response> {
+    let (named, stored, _) = admit(agent, caller, asked).await?;
+    let order: Order = read_json(agent, body).await?;
+    let mut command = None;
+    if let Some(ordered) = order.command {
+        let task_id = TaskId::new(&ordered.task_id)
+            .map_err(|why| text(StatusCode::BAD_REQUEST, why.to_string()))?;
+        let allowed = TaskCommand::authorize(agent, caller, &task_id, script(&ordered.text))
+            .map_err(|refusal| text(StatusCode::CONFLICT, refusal.text))?;
+        command = Some((allowed, Duration::from_secs(ordered.timeout_seconds.into())));
+    }
+    Ok(ExportedVolumes {
+        named,
+        stored,
+        is_live: order.live,
+        command,
+    })
+}
+
 pub(in super::super) async fn register(
     State(agent): State<AgentHttp>,
     caller: Caller,
@@ -86,16 +121,12 @@ pub(in super::super) async fn register(
     body: Body,
 ) -> Answered {
     refuse_agents(&caller)?;
-    let (named, stored, _) = admit(&agent, &caller, &asked).await?;
-    let order: Order = read_json(&agent, body).await?;
-    let mut command = None;
-    if let Some(ordered) = order.command {
-        let task_id = TaskId::new(&ordered.task_id)
-            .map_err(|why| text(StatusCode::BAD_REQUEST, why.to_string()))?;
-        let allowed = TaskCommand::authorize(&agent, &caller, &task_id, script(&ordered.text))
-            .map_err(|refusal| text(StatusCode::CONFLICT, refusal.text))?;
-        command = Some((allowed, Duration::from_secs(ordered.timeout_seconds.into())));
-    }
+    let content = if asked.get("id").is_some() {
+        Content::Backup(readable(&agent, &caller, &asked).await?)
+    } else {
+        let volumes = requested_volumes(&agent, &caller, &asked, body).await?;
+        Content::Volumes(Box::new(volumes))
+    };
     let mut random = [0; 32];
     let drawn = SystemRandom::new().fill(&mut random);
     drawn.map_err(|_| {
@@ -113,10 +144,7 @@ pub(in super::super) async fn register(
     }
     let export = Export {
         registered_at: Instant::now(),
-        named,
-        stored,
-        is_live: order.live,
-        command,
+        content,
     };
     exports.insert(key_of(&ticket), export);
     Ok(json(&Ticket { ticket }, None))
@@ -132,6 +160,10 @@ pub(in super::super) async fn transfer(
     let Some(export) = export.filter(|one| one.registered_at.elapsed() < TICKET_LIFETIME) else {
         let why = "the ticket is unknown, used or expired";
         return Err(text(StatusCode::FORBIDDEN, why));
+    };
+    let export = match export.content {
+        Content::Backup(id) => return respond_with(&agent, hangup, id).await,
+        Content::Volumes(volumes) => *volumes,
     };
     let busy = "it transfers too many volumes: try again";
     let permit = TRANSFERS

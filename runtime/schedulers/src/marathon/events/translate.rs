@@ -106,7 +106,7 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
             json.put_some("appId", id.as_ref().map(PathId::as_str));
         }),
         // Hosts get these changes through their polls.
-        Event::NetworkChanged => {}
+        Event::NetworkChanged | Event::TransfersChanged => {}
         Event::Disconnected => to.send("scheduler_disconnected_event", |_| {}),
         Event::Message {
             agent_id,

@@ -34,6 +34,10 @@ pub enum Route {
     SetAside(String),
     Backups,
     Backup(String),
+    Operations,
+    Operation(String),
+    /// An operation id, and the action: `cancel`, `renew` or `uploaded`.
+    OperationControl(String, String),
     Usage(String),
     /// The history of all apps, which followers copy.
     UsageHistory,
@@ -112,6 +116,14 @@ impl Route {
             ["v2", "usage", id @ ..] => Route::Usage(joined(id)),
             ["v2", "backups"] => Route::Backups,
             ["v2", "backups", id] => Route::Backup((*id).to_owned()),
+            ["v2", "operations"] => Route::Operations,
+            ["v2", "operations", id] => Route::Operation((*id).to_owned()),
+            [
+                "v2",
+                "operations",
+                id,
+                verb @ ("cancel" | "renew" | "uploaded"),
+            ] => Route::OperationControl((*id).to_owned(), (*verb).to_owned()),
             ["v2", "queue"] => Route::Queue,
             ["v2", "queue", id @ .., "delay"] => Route::Delay(joined(id)),
             ["v2", "events"] => Route::Events,
@@ -207,6 +219,7 @@ impl Route {
             Route::Restart(_)
             | Route::DeleteTasks
             | Route::Control(..)
+            | Route::OperationControl(..)
             | Route::Moves
             | Route::SetAside(_)
             | Route::NetworkPoll
@@ -217,7 +230,11 @@ impl Route {
             Route::BalancerHost(_) | Route::NetworkHost(_) => "DELETE",
             Route::AppTask(..) | Route::Delay(_) | Route::Volume(_) | Route::Backup(_) => "DELETE",
             Route::AppTasks(_) | Route::Deployment(_) | Route::Leader => "GET, HEAD, DELETE",
-            Route::Balancers | Route::Pods | Route::Volumes | Route::Backups => "GET, HEAD, POST",
+            Route::Balancers
+            | Route::Pods
+            | Route::Volumes
+            | Route::Backups
+            | Route::Operations => "GET, HEAD, POST",
             Route::Subscriptions => "GET, HEAD, POST, DELETE",
             _ => "GET, HEAD",
         }

@@ -14,6 +14,7 @@ mod hosts;
 mod instance;
 mod metrics;
 mod network;
+mod operations;
 mod pending;
 mod pods;
 mod rights;
@@ -169,6 +170,10 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("GET", Route::Backups) => backups::list(call).await,
         ("POST", Route::Backups) => backups::make(call).await,
         ("DELETE", Route::Backup(id)) => backups::wipe(call, id).await,
+        ("GET", Route::Operations) => operations::list(call).await,
+        ("POST", Route::Operations) => operations::start(call).await,
+        ("GET", Route::Operation(id)) => operations::show(call, id).await,
+        ("POST", Route::OperationControl(id, verb)) => operations::control(call, id, verb).await,
         ("GET", Route::Queue) => deployments::queue(call).await,
         ("DELETE", Route::Delay(id)) => deployments::reset_delay(call, id).await,
         ("GET", Route::Events) => subscriptions::stream(call),

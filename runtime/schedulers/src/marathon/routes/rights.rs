@@ -19,7 +19,7 @@ use tepui_services::{Affected, Change, Group, PathId, Selection};
 use tepui_workload::TaskSpec;
 
 /// One example path for each [`Route`], for the server's list of routes.
-pub const PATHS: [&str; 51] = [
+pub const PATHS: [&str; 56] = [
     "/v2/apps",
     "/v2/apps/{id}",
     "/v2/apps/{id}/*",
@@ -48,6 +48,11 @@ pub const PATHS: [&str; 51] = [
     "/v2/usage/{id}",
     "/v2/backups",
     "/v2/backups/{id}",
+    "/v2/operations",
+    "/v2/operations/{id}",
+    "/v2/operations/{id}/cancel",
+    "/v2/operations/{id}/renew",
+    "/v2/operations/{id}/uploaded",
     "/v2/queue",
     "/v2/queue/{id}/delay",
     "/v2/events",
@@ -115,6 +120,10 @@ pub fn need(head: &Parts) -> Option<Need> {
         // A requested backup replaces no other, so the permission to deploy the app suffices.
         Route::Backups => Need::Partly(Action::UpdateApps),
         Route::Backup(_) => Need::Partly(Action::ManageData),
+        Route::Operations | Route::Operation(_) | Route::OperationControl(..) => match reads {
+            true => Need::Partly(Action::ViewApps),
+            false => Need::Partly(Action::ManageData),
+        },
         Route::Apps
         | Route::App(_)
         | Route::AppsBelow(_)

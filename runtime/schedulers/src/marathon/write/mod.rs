@@ -9,6 +9,7 @@ pub mod backup;
 pub mod deployment;
 pub mod group;
 pub mod hints;
+pub mod operation;
 pub mod pod_status;
 pub mod queue;
 pub mod routing;

@@ -1,25 +1,31 @@
-//! The scheduler's driver for backups, and the agents that store them.
+//! The backups on the disks of the simulated agents.
 
+use super::agents::{CallResult, SCHEDULER, failure};
 use super::apps::path;
 use super::observe::has_volume;
-use super::rescuable::{Input, Rescuable};
 use super::{Context, SimulatedOperator, enforce};
 use crate::operator::model::{BackupLedger, BackupOrder, Order, Verdict};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_core::agent::backup_space::{Admission, Disk};
 use tepui_services::{
-    BackupCopy, BackupJob, BackupListing, BackupOrigin, BackupRequest, CopyFailure, Request,
-    Services, StoredBackup,
+    AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupCopy, BackupJob,
+    BackupLabel, BackupOrigin, BackupRequest, Request, Services, StoredBackup,
 };
 use tepui_workload::Agent;
+
+const DISK: Disk = Disk {
+    total_bytes: 2 << 30,
+    available_bytes: 1 << 30,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Backups {
     pub ledger: BackupLedger,
     /// The backups on the disks, each with its host.
     files: BTreeMap<Arc<str>, (String, StoredBackup)>,
-    /// The id of the last poll, and the term in which it was sent.
-    poll: Option<(u64, u64)>,
+    /// The backups that the leader ordered in its last answer to a poll.
+    ordered: Vec<Arc<BackupCopy>>,
     /// Whether the masters were rescued. The records may then lack backups, whose order only the
     /// clocks tell.
     is_rescued: bool,
@@ -43,6 +49,29 @@ impl Backups {
             Order::Rescue => self.is_rescued = true,
             _ => {}
         }
+    }
+
+    /// Records what the leader has answered to a poll.
+    pub fn on_jobs(&mut self, jobs: &[BackupJob]) {
+        self.ordered.clear();
+        for job in jobs {
+            if let BackupJob::Copy(copy) = job {
+                self.ordered.push(Arc::clone(copy));
+            }
+        }
+    }
+
+    /// Records that an agent could not export this volume.
+    pub fn on_export_failed(&mut self, volume: &str) {
+        if self.ordered.iter().any(|one| *one.label.volume == *volume) {
+            self.ledger.fail(volume);
+        }
+    }
+
+    /// The backups on the disks, each with its host.
+    pub fn files(&self) -> impl Iterator<Item = (&str, &BackupLabel)> {
+        let all = self.files.values();
+        all.map(|(host, stored)| (host.as_str(), &stored.label))
     }
 
     /// Describes a backup on a disk that the leader does not list.
@@ -82,77 +111,65 @@ impl Backups {
 }
 
 impl SimulatedOperator {
-    pub(super) fn poll_backups(&mut self, cx: &mut Context<'_>) {
-        let leader = cx.leader().and_then(Rescuable::services);
-        if let Some(backups) = &mut self.backups
-            && leader.is_some_and(Services::has_backup_work)
-            && let Some(term) = cx.term()
-        {
-            let poll = Input::Request(Request::Backups(BackupRequest::Poll));
-            backups.poll = Some((cx.request_in(term, poll), term));
+    /// Fails unless the agent has this backup.
+    pub(super) fn find_backup(&self, agent: &Agent, id: &str) -> Result<(), AgentError> {
+        if !self.responds(agent) {
+            return Err(AgentError::no_response());
+        }
+        let file = self.backups.as_ref().and_then(|all| all.files.get(id));
+        match file {
+            Some((host, _)) if *host == agent.hostname => Ok(()),
+            _ => Err(failure(AgentErrorKind::Other, "it has no such backup")),
         }
     }
 
-    /// Carries out some of the jobs in the answer to the poll `id`. The rest come again.
-    pub(super) fn on_backup_jobs(&mut self, cx: &mut Context<'_>, id: u64, jobs: &[BackupJob]) {
-        let Some(mut backups) = self.backups.take() else {
-            return;
-        };
-        if let Some((_, term)) = backups.poll.take_if(|(poll, _)| *poll == id) {
-            for job in jobs {
-                if self.rng.chance(1, 3) {
-                    continue;
-                }
-                let result = self.carry_out(cx, &mut backups, job);
-                // Sometimes the work is done, and its result is lost.
-                if self.rng.chance(5, 6) {
-                    cx.request_in(term, Input::Request(Request::Backups(result)));
-                }
-            }
-        }
+    /// Lists, stores or deletes backups. Without backups in the scenario, no agent responds.
+    pub(super) fn answer_for_backups(
+        &mut self,
+        cx: &mut Context<'_>,
+        call: &AgentCall,
+    ) -> CallResult {
+        let mut backups = self.backups.take().ok_or_else(AgentError::no_response)?;
+        let result = self.carry_out(cx, &mut backups, call);
         self.backups = Some(backups);
-    }
-
-    fn responds(&self, agent: &Agent) -> bool {
-        self.hosts.iter().any(|host| {
-            let has_id = host.agent_id.as_deref() == Some(agent.id.as_str());
-            host.name == agent.hostname && host.is_running && has_id
-        })
+        result
     }
 
     fn carry_out(
         &mut self,
         cx: &mut Context<'_>,
         backups: &mut Backups,
-        job: &BackupJob,
-    ) -> BackupRequest {
-        match job {
-            BackupJob::List { agent, serial } => {
-                let own = (backups.files.values()).filter(|(host, _)| *host == agent.hostname);
-                let listing = BackupListing {
-                    backups: own.map(|(_, stored)| stored.clone()).collect(),
-                    free_bytes: 1 << 30,
-                };
-                BackupRequest::Listed {
-                    agent_id: agent.id.clone(),
-                    serial: *serial,
-                    listing: self.responds(agent).then_some(listing),
+        call: &AgentCall,
+    ) -> CallResult {
+        let agent = &call.agent;
+        match &call.request {
+            AgentRequest::StoreBackup { label, .. } => {
+                let copy = backups.ordered.iter().find(|copy| copy.label == *label);
+                let copy = Arc::clone(copy.expect("a job is aborted when it is no longer listed"));
+                let result = self.copy_volume(cx, backups, &copy);
+                if result.is_err() {
+                    backups.ledger.fail(&label.volume);
                 }
+                result.map(AgentResponse::Stored)
             }
-            BackupJob::Copy(copy) => BackupRequest::Copied {
-                id: Arc::clone(&copy.label.id),
-                result: self.copy_volume(cx, backups, copy),
-            },
-            BackupJob::Delete(backup) => {
-                let id = Arc::clone(&backup.label.id);
-                let is_done = self.responds(&backup.agent);
-                let file = backups.files.get(&id);
-                if is_done && file.is_some_and(|(host, _)| *host == backup.agent.hostname) {
+            _ if !self.responds(agent) => Err(AgentError::no_response()),
+            AgentRequest::DeleteBackup(id) => {
+                let file = backups.files.get(id);
+                if file.is_some_and(|(host, _)| *host == agent.hostname) {
                     cx.probe("operator.backup-deleted");
-                    backups.files.remove(&id);
-                    enforce(cx, backups.ledger.delete(&id));
+                    backups.files.remove(id);
+                    enforce(cx, backups.ledger.delete(id));
                 }
-                BackupRequest::Deleted { id, is_done }
+                Ok(AgentResponse::Done)
+            }
+            _ => {
+                let own = (backups.files.values()).filter(|(host, _)| *host == agent.hostname);
+                let own = Vec::from_iter(own.map(|(_, stored)| (SCHEDULER.into(), stored.clone())));
+                Ok(AgentResponse::Listing {
+                    agent_id: agent.id.to_string(),
+                    free_bytes: DISK.reported_bytes(own.len()),
+                    backups: own,
+                })
             }
         }
     }
@@ -162,7 +179,7 @@ impl SimulatedOperator {
         cx: &mut Context<'_>,
         backups: &mut Backups,
         copy: &BackupCopy,
-    ) -> Result<u64, CopyFailure> {
+    ) -> Result<u64, AgentError> {
         let label = &copy.label;
         let source = &copy.source.hostname;
         if *source == copy.target.hostname {
@@ -170,17 +187,22 @@ impl SimulatedOperator {
             cx.violate("operator.backups-leave-their-host", found);
         }
         if !self.responds(&copy.target) {
-            return Err(CopyFailure::Target("it does not respond".into()));
+            return Err(AgentError::no_response());
         }
-        if let Some((_, stored)) = backups.files.get(&label.id) {
-            return Ok(stored.bytes);
+        let existing = backups.files.get(&label.id).map(|(_, stored)| stored);
+        match Admission::of(label, existing.map(|stored| &stored.label)) {
+            Admission::Confirm => return Ok(existing.map_or(0, |stored| stored.bytes)),
+            Admission::Refuse => return Err(failure(AgentErrorKind::Other, "the id is taken")),
+            Admission::Fetch => {}
         }
         let is_readable = has_volume(cx, source, &label.volume) == Some(true)
             && !self.unmounted.contains_key(&*label.volume);
-        let is_healed = self.phase != super::Phase::Random;
-        if !is_readable || (!is_healed && self.rng.chance(1, 5)) {
+        if !is_readable || self.is_truncated() {
             cx.probe("operator.backup-failed");
-            return Err(CopyFailure::Source("the archive is truncated".into()));
+            return Err(failure(
+                AgentErrorKind::OfSource,
+                "the archive is truncated",
+            ));
         }
         cx.probe("operator.backup-made");
         (backups.ledger).complete(&label.id, &label.volume, !copy.is_manual);

@@ -1,11 +1,14 @@
 //! Executes the operator's orders in the simulator.
 
+mod agents;
 mod apps;
 mod backups;
 mod checks;
 mod copy;
+mod deadlines;
 mod disks;
 mod ending;
+mod expiries;
 mod observe;
 mod orders;
 mod rescuable;
@@ -40,8 +43,7 @@ type Context<'a> = tepui_sim::replicated::Context<'a, Rescuable>;
 /// are kept.
 const KEEP_VOLUMES: Duration = Duration::from_secs(30);
 
-/// The interval at which the hosts are compared with the ledger, and at which a volume move takes
-/// its next step.
+/// The interval at which the hosts are compared with the ledger, and at which calls to agents end.
 const LOOK_EVERY: Duration = Duration::from_millis(400);
 
 /// The settings that a scenario can change.
@@ -97,7 +99,10 @@ pub(crate) struct SimulatedOperator {
     backups: Option<backups::Backups>,
     /// The pending request. The operator gives one order at a time.
     open: Option<(u64, Option<Order>)>,
-    copy: Option<copy::Copy>,
+    driver: Option<agents::Driver>,
+    copies: copy::Copies,
+    deadlines: deadlines::Deadlines,
+    expiries: expiries::Expiries,
     new_clone: Option<disks::NewClone>,
     /// The volumes whose disks are not mounted, each with its host.
     unmounted: BTreeMap<VolumeId, String>,
@@ -198,7 +203,10 @@ impl Users for SimulatedOperator {
             backup: None,
             backups: settings.backups.then(backups::Backups::default),
             open: None,
-            copy: None,
+            driver: None,
+            copies: copy::Copies::default(),
+            deadlines: deadlines::Deadlines::default(),
+            expiries: expiries::Expiries::default(),
             new_clone: None,
             unmounted: BTreeMap::new(),
             launched: 0,
@@ -248,12 +256,15 @@ impl Users for SimulatedOperator {
         }
         cx.wake_after(LOOK_EVERY, 0);
         self.look_at_hosts(cx);
-        self.poll_backups(cx);
+        self.drive_agents(cx);
+        self.attend_copies(cx);
         let verdict = self.check_deletions(cx);
         enforce(cx, verdict);
         if !cx.is_subscribed() {
             self.informed_since = cx.now();
         }
+        let verdict = self.check_deadlines(cx);
+        enforce(cx, verdict);
         if self.watch_clone(cx) {
             return;
         }
@@ -268,10 +279,8 @@ impl Users for SimulatedOperator {
         };
         let overview = self.overview(leader);
         if cx.is_stored() {
+            self.confirm_swaps(cx, &overview);
             self.confirm(leader, &overview);
-        }
-        if let Some(copy) = self.copy.take() {
-            return self.continue_copy(cx, copy, &overview);
         }
         if self.follow_script(cx, leader, &overview) || !std::mem::take(&mut self.is_order_due) {
             return;
@@ -298,9 +307,6 @@ impl Users for SimulatedOperator {
         let Ok(Some(Ok(reply))) = result else {
             return;
         };
-        if let (Reply::Spare(key), Some(copy)) = (&reply, &mut self.copy) {
-            copy.spare = Some(key.to_string());
-        }
         let Some(order) = order else { return };
         if let Some(leader) = cx.leader().and_then(Rescuable::services) {
             let overview = self.overview(leader);
@@ -381,11 +387,14 @@ impl Users for SimulatedOperator {
             let overview = self.overview(leader);
             self.ledger.allow(order, &overview, cx.now());
         }
+        self.allow_swaps(cx, leader);
         if self.approvals.is_held() {
             cx.probe("operator.upgrade-held");
             let verdict = self.approvals.observe(&self.overview(leader));
             enforce(cx, verdict);
         }
+        let verdict = self.check_expiries(cx, leader);
+        enforce(cx, verdict);
         let verdict = self.check_launches(cx, leader);
         enforce(cx, verdict);
     }

@@ -1,7 +1,6 @@
 //! Turns orders into requests to the scheduler, and into actions on the cluster.
 
 use super::apps::{definition, group, path};
-use super::copy::Copy;
 use super::rescuable::{Input, Rescuable};
 use super::{Context, SimulatedOperator, routing};
 use crate::operator::model::{Order, Overview, Steering};
@@ -168,7 +167,7 @@ impl SimulatedOperator {
                 self.send(cx, Some(order), Input::Rescue(backup));
             }
         } else {
-            self.copy = Copy::begin(&order, overview, cx.now());
+            self.start_copy(cx, &order, overview);
         }
     }
 

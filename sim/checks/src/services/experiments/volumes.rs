@@ -329,7 +329,6 @@ fn spares_take_the_place_of_a_volume(bench: &mut Bench) -> Checked {
         .ok_or("a volume is idle")?
         .key;
     let replaced = bench.pick(&[&old, &idle]);
-    let replaced_at = bench.now;
     bench.change(attach(&spare, &[replaced]))?;
     bench.wait(8 * SECOND)?;
     let id = bench.any_task(&app)?.id.clone();
@@ -340,11 +339,13 @@ fn spares_take_the_place_of_a_volume(bench: &mut Bench) -> Checked {
         used(bench, &app) == [Arc::clone(expected)],
         "a spare takes the replaced one's place",
     )?;
-    let due = replaced_at + bench.config.keep_volumes.max(DAY);
-    bench.at(due, "a replaced volume is kept for at least a day", |b| {
-        listed(b, replaced).is_none()
+    bench.maybe_fail_over()?;
+    let time = bench.config.keep_volumes + 2 * DAY;
+    bench.stays(time, "a replaced volume waits for a decision", |b| {
+        listed(b, replaced).is_some() && b.services.data_warnings().len() == 1
     })?;
-    require_deleted(bench, &[replaced], DeletionCause::Expired)
+    bench.order(Request::Wipe(Arc::clone(replaced)))?;
+    require_deleted(bench, &[replaced], DeletionCause::Wiped)
 }
 
 fn lost_requests_for_volumes_are_repeated(bench: &mut Bench) -> Checked {

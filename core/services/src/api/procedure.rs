@@ -1,0 +1,261 @@
+//! The procedures about volumes: how they are started, previewed and shown.
+
+use super::{Backup, CopyFailure, VolumeSet};
+use crate::definition::PathId;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::AgentId;
+use tepui_core::procedure::{Kind, Phase, ProcedureId, ProcedureView, Start};
+use tepui_workload::Agent;
+
+/// How long an upload continues without a [`ProcedureRequest::Renew`].
+pub const UPLOAD_LEASE: Duration = Duration::from_secs(30);
+
+/// A request about the procedures that move and restore volumes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ProcedureRequest {
+    /// Starts a procedure. The answer to a dry run is [`super::Reply::Plan`].
+    Start(Arc<ProcedureOrder>),
+    /// Undoes a procedure that has not swapped its volumes yet.
+    Cancel(ProcedureId),
+    /// The client is still uploading.
+    Renew(ProcedureId),
+    /// The agent has accepted the client's upload.
+    Uploaded(ProcedureId),
+    /// The result of a [`super::Transfer`].
+    Transferred {
+        /// The key of the transfer's spare.
+        spare: Arc<str>,
+        /// The transfer's [`super::TransferStep::phase`].
+        phase: Phase,
+        /// Whether it has succeeded.
+        result: Result<(), CopyFailure>,
+    },
+}
+
+/// Everything that decides how a procedure starts.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProcedureOrder {
+    /// The id, the author and the deadline.
+    pub start: Start,
+    /// What to do.
+    pub work: VolumeWork,
+    /// The time limit for each wait: for the new volume, for the task to stop, and for the new task
+    /// to be ready.
+    pub wait: Duration,
+    /// Whether to start even while the app is being deployed.
+    pub force: bool,
+    /// Whether only to return the plan.
+    pub dry_run: bool,
+    /// Whether the copied files keep their set-user-id and set-group-id bits. Only for an author
+    /// who is an administrator.
+    pub keeps_set_id: bool,
+    /// What the masters report about the agents of [`crate::Services::agents_to_plan`]. If
+    /// [`VolumeWork::chooses_agent`], further candidates follow. An agent that is left out is no
+    /// longer in the cluster.
+    pub agents: Vec<AgentReport>,
+    /// The keys of the volumes whose agents report that their data is missing.
+    pub missing: BTreeSet<Arc<str>>,
+}
+
+/// What a procedure is to do.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum VolumeWork {
+    /// Moves an attached volume to another agent.
+    Move {
+        /// The volume's key.
+        volume: Arc<str>,
+        /// The new agent.
+        to: AgentId,
+    },
+    /// Replaces a volume with earlier data.
+    Restore {
+        /// The app.
+        app: PathId,
+        /// Where the data comes from.
+        from: RestoreSource,
+        /// The agent for the new volume. `None` lets the scheduler choose.
+        agent: Option<AgentId>,
+        /// The key of the volume to replace, or no key if the app has no volume. `None` lets the
+        /// scheduler choose.
+        replace: Option<Vec<Arc<str>>>,
+    },
+}
+
+/// Where the data of a restore comes from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestoreSource {
+    /// The newest backup of the replaced volume.
+    NewestBackup,
+    /// The backup with this id. It may be of another app.
+    Backup(Arc<str>),
+    /// A file that the client sends to the agent.
+    Upload,
+}
+
+impl VolumeWork {
+    /// The kind of its procedure.
+    #[must_use]
+    pub const fn kind(&self) -> Kind {
+        match self {
+            VolumeWork::Move { .. } => Kind::Move,
+            VolumeWork::Restore { .. } => Kind::Restore,
+        }
+    }
+
+    /// The app whose volume is replaced. `None` if the key of a move names no app.
+    #[must_use]
+    pub fn app(&self) -> Option<PathId> {
+        match self {
+            VolumeWork::Move { volume, .. } => PathId::of_volume(volume),
+            VolumeWork::Restore { app, .. } => Some(app.clone()),
+        }
+    }
+
+    /// Whether the new volume may go to any agent.
+    #[must_use]
+    pub fn chooses_agent(&self) -> bool {
+        match self {
+            VolumeWork::Move { .. } => false,
+            VolumeWork::Restore { from, agent, .. } => {
+                agent.is_none() && *from != RestoreSource::Upload
+            }
+        }
+    }
+}
+
+/// What the masters report about an agent. Offers do not show this: they leave out what tasks use,
+/// and what is offered to others.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AgentReport {
+    /// The agent's id, host name and attributes.
+    pub agent: Arc<Agent>,
+    /// The agent's name in messages.
+    pub name: String,
+    /// Whether it can get a volume, and whether it responds.
+    pub presence: Presence,
+    /// Its state, in words that can follow "is".
+    pub state: String,
+    /// The resources that no task or executor uses.
+    pub unused: UnusedResources,
+}
+
+/// Whether an agent takes part in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Presence {
+    /// It responds, and sends offers.
+    InUse,
+    /// It responds, but gets no new work, for example because it is drained.
+    Inactive,
+    /// It is disconnected, unreachable, down or gone.
+    Absent,
+}
+
+/// Amounts of resources, in thousandths of a CPU, a GPU or a MiB.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "these are the names of resources")]
+pub struct UnusedResources {
+    pub cpus: i64,
+    pub mem: i64,
+    pub disk: i64,
+    pub gpus: i64,
+}
+
+/// What a procedure would do. An order that names these choices does exactly that, or is refused.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct VolumePlan {
+    /// The agent of the new volumes.
+    pub target: AgentId,
+    /// That agent's name in messages.
+    pub target_name: String,
+    /// One entry for each new volume. Empty if the volume of a move is on the target already.
+    pub copies: Vec<PlannedCopy>,
+    /// The backup that a restore uses.
+    pub backup: Option<Arc<Backup>>,
+    /// What the user should know before confirming.
+    pub warnings: Vec<PlanWarning>,
+}
+
+/// One new volume of a [`VolumePlan`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlannedCopy {
+    /// The app that gets the volume.
+    pub app: PathId,
+    /// `None` if the app has no volume yet.
+    pub replaced: Option<ReplacedVolume>,
+    /// Whether an instance runs on the new volume afterwards.
+    pub has_instance: bool,
+}
+
+/// An attached volume that a procedure replaces.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ReplacedVolume {
+    /// The volume's key.
+    pub key: Arc<str>,
+    /// The volume's agent.
+    pub agent: Arc<Agent>,
+    /// Whether a task uses the volume, and is stopped.
+    pub has_task: bool,
+    /// If the agent is absent: its state, in words that can follow "is".
+    pub absence: Option<String>,
+    /// How long the volume is kept afterwards. `None` until a user decides.
+    pub kept_for: Option<Duration>,
+    /// Whether it is deleted earlier if an app needs its disk space.
+    pub may_be_reclaimed: bool,
+}
+
+/// Something about a [`VolumePlan`] that may surprise the user.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PlanWarning {
+    /// The target has another instance of the app, on the volume with this key.
+    SharesHost(Arc<str>),
+    /// The app has more volumes than instances, so the replacement of this one may stay idle.
+    MayStayIdle(Arc<str>),
+    /// The chosen backup is of the current volume, which may have started empty. This is the newest
+    /// backup of the app's earlier volumes.
+    EarlierData(Arc<Backup>),
+    /// The app has lost this many volumes, and each needs its own restore.
+    SeveralLost(usize),
+    /// The app has a spare with this key, which uses disk space.
+    OtherSpare(Arc<str>),
+}
+
+/// Why a request about a procedure is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RefusalReason {
+    /// The app, the backup or the procedure does not exist.
+    Missing,
+    /// The app has several volumes, and the request must name one.
+    Ambiguous,
+    /// A deployment locks the app, and the request is not forced.
+    Deploying,
+    /// Another procedure is in the way, or the procedure is in another phase.
+    Conflict,
+    /// An agent or a backup is out of reach, or the agent gets no new work.
+    Unavailable,
+    /// The agent lacks resources or attributes, or the volume does not suit the request.
+    Unfit,
+    /// Some nodes run a release that has no procedures. Only the driver can tell.
+    Unsupported,
+}
+
+/// A procedure about volumes, as users see it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VolumeProcedure {
+    /// What all kinds of procedures have.
+    pub view: ProcedureView,
+    /// The apps whose volumes it replaces.
+    pub apps: Vec<PathId>,
+    /// The backup that it restores.
+    pub backup: Option<Arc<Backup>>,
+    /// The agent of the new volumes.
+    pub target: AgentId,
+    /// The key of each new volume, with that of the volume that it replaces.
+    pub volumes: Vec<(Arc<str>, Option<Arc<str>>)>,
+    /// Where the client must send its file now.
+    pub upload: Option<VolumeSet>,
+}

@@ -1,0 +1,162 @@
+//! The choices of a restore from a backup: the volume, the backup and the agent.
+
+use super::{Attached, Planner, place, refusal};
+use crate::api::{AgentReport, Availability, Backup, Error, PlanWarning, Presence, RefusalReason};
+use crate::definition::Version;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// How many characters of a backup's id messages show.
+const SHORT_ID: usize = 8;
+
+fn short_id(backup: &Backup) -> String {
+    backup.label.id.chars().take(SHORT_ID).collect()
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn backup_with_id(&self, id: &str) -> Result<&'a Arc<Backup>, Error> {
+        let found = self.view.volumes.backup(id);
+        let remaining = found.filter(|backup| {
+            let of_app = self.view.volumes.backups_of_app(&backup.app);
+            of_app.contains(backup)
+        });
+        remaining.ok_or_else(|| {
+            let id = crate::plain_text(id);
+            let message = format!("there is no backup {id}: `tepui volumes backups` lists them");
+            refusal(RefusalReason::Missing, message)
+        })
+    }
+
+    /// The volume from which the chosen backup was taken, or one whose host or data is lost, or the
+    /// only one.
+    pub(super) fn volume_for_backup(
+        &self,
+        chosen: Option<&Arc<Backup>>,
+        warnings: &mut Vec<PlanWarning>,
+    ) -> Result<Option<Attached<'a>>, Error> {
+        if let Some(own) = chosen.and_then(|backup| self.attached(&backup.label.volume).ok()) {
+            return Ok(Some(own));
+        }
+        let mut lost = Vec::from_iter(self.service.reservations());
+        lost.retain(|(key, agent)| self.order.missing.contains(*key) || self.is_absent(&agent.id));
+        match lost[..] {
+            [only] => Ok(Some(only)),
+            // Each call restores one, provided that the backup follows from it.
+            [first, ..] if chosen.is_none() => {
+                warnings.push(PlanWarning::SeveralLost(lost.len()));
+                Ok(Some(first))
+            }
+            _ => self.only_volume(),
+        }
+    }
+
+    /// The newest backup of the replaced volume. Without a volume, the newest of the app.
+    pub(super) fn newest_backup(
+        &self,
+        replaced: Option<Attached<'_>>,
+        warnings: &mut Vec<PlanWarning>,
+    ) -> Result<&'a Arc<Backup>, Error> {
+        let id = &self.app.id;
+        let volumes = self.view.volumes;
+        let mut of_app = volumes.backups_of_app(id);
+        of_app.sort_by_key(|backup| backup.label.taken_at);
+        let Some(&newest) = of_app.last() else {
+            let message =
+                format!("{id} has no backup: `tepui volumes backups` lists those of all apps");
+            return Err(refusal(RefusalReason::Missing, message));
+        };
+        let Some((key, _)) = replaced else {
+            return Ok(newest);
+        };
+        let Some(backup) = volumes.backup_for_restore(id, key, self.view.apps) else {
+            let message = format!(
+                "the volume {key} has no backup of its own: choose one of `tepui volumes backups \
+                 {id}` by its ID"
+            );
+            return Err(refusal(RefusalReason::Missing, message));
+        };
+        // An app that has started empty soon has a backup of its own, which lacks the earlier data.
+        // With several instances, an earlier volume may have belonged to another one.
+        if backup.label.volume == *key
+            && self.service.reservations().nth(1).is_none()
+            && let Some(earlier) = of_app.iter().rfind(|one| one.label.volume != *key)
+        {
+            warnings.push(PlanWarning::EarlierData(Arc::clone(earlier)));
+        }
+        Ok(backup)
+    }
+
+    /// Fails if the backup cannot be read now, and names the next one. Only a user may choose that.
+    pub(super) fn refuse_unreadable(&self, backup: &Backup) -> Result<(), Error> {
+        let volumes = self.view.volumes;
+        let host = place(&backup.agent);
+        let why = match volumes.availability(backup) {
+            Availability::Missing => format!("{host} no longer has it"),
+            Availability::Unreachable => format!("{host} does not respond"),
+            Availability::Unknown if self.is_absent(&backup.agent.id) => {
+                format!("{host} does not respond")
+            }
+            Availability::Unknown | Availability::Available => return Ok(()),
+        };
+        let mut others = volumes.backups_of_app(&backup.app);
+        others.retain(|one| {
+            one.label.volume == backup.label.volume
+                && volumes.availability(one) == Availability::Available
+        });
+        let advice = match others.iter().max_by_key(|one| one.label.taken_at) {
+            Some(other) => {
+                let id = short_id(other);
+                format!(
+                    "The newest available one is {id} ({}): `tepui volumes restore {} --backup \
+                     {id}` restores it",
+                    Version(other.label.taken_at),
+                    other.app
+                )
+            }
+            None => String::from("Its volume has no other available backup"),
+        };
+        let message = format!(
+            "the backup {} ({}) cannot be read, because {why}. {advice}",
+            short_id(backup),
+            Version(backup.label.taken_at)
+        );
+        Err(refusal(RefusalReason::Unavailable, message))
+    }
+
+    /// Chooses the first agent that can run the instance: its current one, the one with the backup,
+    /// or any other.
+    pub(super) fn choose_target(
+        &self,
+        backup: &Backup,
+        replaced: Option<Attached<'_>>,
+    ) -> Result<&'a AgentReport, Error> {
+        let mut candidates = Vec::from_iter(&self.order.agents);
+        candidates.retain(|report| report.presence == Presence::InUse);
+        candidates.sort_by_cached_key(|report| {
+            let id = &report.agent.id;
+            // The other instances should not fail together with this one.
+            let mut own = self.service.reservations();
+            let has_other = own.any(|(key, agent)| {
+                agent.id == *id && replaced.is_none_or(|(replaced, _)| replaced != key)
+            });
+            let is_current = replaced.is_some_and(|(_, agent)| agent.id == *id);
+            (has_other, !is_current, backup.agent.id != *id)
+        });
+        let mut first_refusal = None;
+        for report in candidates {
+            match self.restore_target(&report.agent.id, replaced) {
+                Ok(target) => return Ok(target),
+                Err(why) => first_refusal = first_refusal.or(Some(why)),
+            }
+        }
+        Err(match first_refusal {
+            Some(why) => {
+                let message = format!("{why}. No other agent was found either");
+                refusal(RefusalReason::Unfit, message)
+            }
+            None => refusal(RefusalReason::Unavailable, "no agent is in use".into()),
+        })
+    }
+}

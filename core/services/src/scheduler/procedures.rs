@@ -1,0 +1,139 @@
+//! Hosts the [procedures machine](crate::procedures): passes inputs and queries to it, and applies
+//! its orders.
+
+use super::{Services, Turn};
+use crate::Writes;
+use crate::api::{Answer, ProcedureRequest, Reply, Transfer, VolumeProcedure, VolumeWork};
+use crate::definition::PathId;
+use crate::procedures::{self, Host, Order, Procedures, View};
+use crate::volumes::{self, Input as ToVolumes};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::AgentId;
+use tepui_core::procedure::ProcedureId;
+use tepui_core::time::Now;
+
+impl Host for Services {
+    fn view(&self) -> View<'_> {
+        View {
+            apps: self.apps_for_volumes(),
+            volumes: &self.volumes,
+            deployments: &self.deployments,
+            shared: &self.shared,
+        }
+    }
+
+    fn apply(&mut self, order: Order<'_>, now: Now, step: &mut Writes) {
+        let turn = &mut Turn { now, step };
+        match order {
+            Order::Hold(app, key, id) => {
+                self.touch_service(app, turn, |service, cx| service.stop_and_hold(key, id, cx));
+            }
+            Order::Release(app, key) => {
+                self.touch_service(app, turn, |service, _| service.release_volume(key));
+            }
+            Order::DeleteSpare(key) => self.tell_volumes(ToVolumes::DeleteSpare(key), turn),
+            Order::Swap {
+                spare,
+                source,
+                has_same_data,
+            } => {
+                let attach = ToVolumes::Attach {
+                    volumes: &BTreeSet::from([Arc::clone(spare)]),
+                    replace: &BTreeSet::from_iter(source.cloned()),
+                    has_same_data,
+                };
+                self.tell_volumes(attach, turn);
+            }
+        }
+    }
+
+    fn add_spare(
+        &mut self,
+        app: &PathId,
+        on: &AgentId,
+        time: Duration,
+        now: Now,
+        step: &mut Writes,
+    ) -> Arc<str> {
+        let request = volumes::Request::Spare(app.clone(), on.clone(), time);
+        match self.ask_volumes(request, &mut Turn { now, step }) {
+            Ok(Reply::Spare(key)) => key,
+            other => unreachable!("the spare was checked, but the answer is {other:?}"),
+        }
+    }
+
+    fn why_not_ready(&self, app: &PathId, now: Now) -> Option<String> {
+        self.why_pending(now, app)
+    }
+}
+
+impl Services {
+    /// Calls one of the machine's entry points. Its orders reach the apps and the volumes machine,
+    /// so the machine leaves the scheduler meanwhile.
+    fn with_procedures<T>(
+        &mut self,
+        turn: &mut Turn<'_>,
+        act: impl FnOnce(&mut Procedures, &mut procedures::Turn<'_>) -> T,
+    ) -> T {
+        let mut machine = core::mem::take(&mut self.procedures);
+        let mut own = procedures::Turn {
+            now: turn.now,
+            step: turn.step,
+            host: self,
+        };
+        let result = act(&mut machine, &mut own);
+        self.procedures = machine;
+        result
+    }
+
+    pub(super) fn ask_procedures(
+        &mut self,
+        request: ProcedureRequest,
+        turn: &mut Turn<'_>,
+    ) -> Answer {
+        self.with_procedures(turn, |machine, turn| machine.request(request, turn))
+    }
+
+    pub(super) fn advance_procedures(&mut self, turn: &mut Turn<'_>) {
+        self.with_procedures(turn, Procedures::advance);
+    }
+
+    pub(super) fn check_procedures(&self) -> Result<(), String> {
+        self.procedures.check(Host::view(self))
+    }
+
+    /// The running procedures about volumes and the latest ones that have ended, oldest first.
+    #[must_use]
+    pub fn procedures(&self, now: Now) -> Vec<VolumeProcedure> {
+        self.procedures.list(self, now)
+    }
+
+    /// The procedure with this id.
+    #[must_use]
+    pub fn procedure(&self, now: Now, id: &ProcedureId) -> Option<VolumeProcedure> {
+        self.procedures.get(id, self, now)
+    }
+
+    /// The work that agents must do for procedures, for [`crate::AgentJobs`]. Act on it only once
+    /// the masters have stored this state.
+    #[must_use]
+    pub fn transfers(&self) -> Vec<Arc<Transfer>> {
+        self.procedures.transfers().to_vec()
+    }
+
+    /// The agents that [`crate::ProcedureOrder::agents`] must describe for this work.
+    #[must_use]
+    pub fn agents_to_plan(&self, work: &VolumeWork) -> BTreeSet<AgentId> {
+        procedures::agents_to_plan(work, Host::view(self))
+    }
+
+    /// The agents from or to which running procedures copy data, each with one such procedure.
+    #[must_use]
+    pub fn agents_of_procedures(&self) -> BTreeMap<AgentId, ProcedureId> {
+        self.procedures.agents()
+    }
+}

@@ -1,0 +1,100 @@
+//! `/volumes/fill?role=ROLE&ids=ID,ID`, for the scheduler that moves or restores volumes. `POST`
+//! fills empty volumes from another agent's [export](super::export). `GET` checks that volumes
+//! exist with their data, and returns whether they were filled.
+
+use super::super::AgentHttp;
+use super::backups::{Redemption, read_json, refuse_agents};
+use super::{CHUNKS_MAX, Filling, admit, on_thread, receive};
+use crate::container::volumes::transfer::VolumeLocation;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::VecDeque;
+use std::time::Duration;
+use tepui_http::excerpt;
+use tepui_process::access::Caller;
+use tepui_process::http::ending;
+use tepui_process::http::reply::{Answered, Parameters, json};
+use tokio::sync::mpsc;
+
+pub(super) const PATH: &str = "/volumes/fill";
+
+/// How long the other agent may take to start its response.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
+const FILLED_MAX: usize = 1024;
+
+/// The ids of the volumes that were filled last. An archive without files leaves no other trace.
+static FILLED: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
+
+pub(super) fn remember(ids: &[String]) {
+    let mut filled = FILLED.lock();
+    filled.extend(ids.iter().cloned());
+    let surplus = filled.len().saturating_sub(FILLED_MAX);
+    filled.drain(..surplus);
+}
+
+pub(super) async fn inspect(
+    State(agent): State<AgentHttp>,
+    caller: Caller,
+    asked: Parameters,
+) -> Answered {
+    refuse_agents(&caller)?;
+    let (named, stored, permit) = admit(&agent, &caller, &asked).await?;
+    caller.audit_only_refusals();
+    let has_files = on_thread(move || {
+        let _permit = permit;
+        !stored.iter().all(VolumeLocation::is_empty)
+    });
+    let has_files = has_files.await.map_err(|_| ending())?;
+    let is_remembered = named.ids.iter().all(|id| FILLED.lock().contains(id));
+    Ok(json(&json!({ "filled": has_files || is_remembered }), None))
+}
+
+#[derive(Deserialize)]
+struct Order {
+    /// The `host:port` of the agent with the data.
+    source: String,
+    ticket: String,
+    /// Whether the operation's author is an administrator.
+    keeps_set_id: bool,
+    operation: String,
+    author: Option<String>,
+}
+
+/// Responds with 502 if the other agent is at fault, and with 503 if it is not ready.
+pub(super) async fn fetch(
+    State(agent): State<AgentHttp>,
+    caller: Caller,
+    asked: Parameters,
+    body: Body,
+) -> Answered {
+    refuse_agents(&caller)?;
+    let order: Order = read_json(&agent, body).await?;
+    let filling = Filling::begin(&agent, &caller, &asked).await?;
+    let by = order.author.as_deref().map(excerpt);
+    caller.specify(&format!(
+        "filled volume {} from {} in operation {}{}",
+        filling.named.ids.join(","),
+        excerpt(&order.source),
+        excerpt(&order.operation),
+        by.map(|author| format!(" of {author}")).unwrap_or_default()
+    ));
+    let redemption = Redemption {
+        source: &order.source,
+        ticket: &order.ticket,
+        wait: SOURCE_TIMEOUT,
+        when_not_ready: StatusCode::SERVICE_UNAVAILABLE,
+    };
+    let archive = redemption.send().await?;
+    // A scheduler cannot grant more than it has.
+    let is_trusted = order.keeps_set_id && caller.rights().is_admin();
+    let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
+    // If the scheduler disconnects, both futures are dropped, and the archive is incomplete.
+    let completed = filling.complete(&agent, chunks, is_trusted);
+    let ((), completed) = tokio::join!(receive(archive, sender), completed);
+    completed?;
+    Ok(json(&json!({}), None))
+}

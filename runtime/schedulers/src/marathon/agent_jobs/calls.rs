@@ -1,0 +1,199 @@
+//! Makes an [`AgentCall`] over HTTP.
+
+use crate::marathon::load::agent_address;
+use axum::body::Bytes;
+use axum::http::{Method, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::io;
+use tepui_core::time::Wall;
+use tepui_http::secure::{Expect, connect};
+use tepui_http::{Link, encoded};
+use tepui_process::net::socket::TcpTimeouts;
+use tepui_services::{
+    AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupLabel, StoredBackup,
+    VolumeSet,
+};
+use tepui_workload::Agent;
+use tokio::time::{sleep, timeout};
+
+/// The maximum response size, enough for the 10,000 backups that an agent may have.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+/// `scheduler` is the framework's name.
+pub async fn make(call: &AgentCall, scheduler: &str) -> Result<AgentResponse, AgentError> {
+    if !call.delay.is_zero() {
+        sleep(call.delay).await;
+    }
+    let (method, path, body) = encode(&call.request, scheduler);
+    let sent = timeout(call.timeout, send(&call.agent, method, &path, &body)).await;
+    let other = |error: io::Error| AgentError {
+        kind: AgentErrorKind::Other,
+        why: error.to_string(),
+    };
+    let (status, body) = sent
+        .map_err(|_| AgentError::no_response())?
+        .map_err(other)?;
+    if status == StatusCode::OK {
+        return decode(&call.request, &body).map_err(other);
+    }
+    let why = match String::from_utf8_lossy(&body).trim() {
+        "" if status == StatusCode::NOT_FOUND => String::from("upgrade this agent first"),
+        why => why.chars().take(1000).collect(),
+    };
+    let kind = match status.as_u16() {
+        404 | 409 | 503 => AgentErrorKind::NotReady,
+        502 => AgentErrorKind::OfSource,
+        _ => AgentErrorKind::Other,
+    };
+    Err(AgentError { kind, why })
+}
+
+/// The parameters by which an agent's routes name volumes.
+pub fn volumes_query(volumes: &VolumeSet) -> String {
+    let ids = Vec::from_iter(volumes.ids().map(|id| encoded(&id))).join(",");
+    format!("role={}&ids={ids}", encoded(volumes.role.as_str()))
+}
+
+fn address_of(agent: &Agent) -> String {
+    agent_address(&agent.hostname, agent.port)
+}
+
+fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
+    let archive = |id: &str| format!("/backups/archive?id={}", encoded(id));
+    let fill = |volumes| format!("/volumes/fill?{}", volumes_query(volumes));
+    match request {
+        AgentRequest::ListBackups => (Method::GET, "/backups".into(), Value::Null),
+        AgentRequest::DeleteBackup(id) => (Method::DELETE, archive(id), Value::Null),
+        AgentRequest::ExportVolumes {
+            volumes,
+            is_live,
+            command,
+        } => {
+            let command = command.as_ref().map(|command| {
+                json!({
+                    "task_id": command.task_id.as_str(),
+                    "text": command.text,
+                    "timeout_seconds": command.timeout.as_secs(),
+                })
+            });
+            let path = format!("/backups/export?{}", volumes_query(volumes));
+            let body = json!({ "live": is_live, "command": command });
+            (Method::POST, path, body)
+        }
+        AgentRequest::ExportBackup(id) => {
+            let path = format!("/backups/export?id={}", encoded(id));
+            (Method::POST, path, Value::Null)
+        }
+        AgentRequest::StoreBackup {
+            label,
+            export,
+            wait,
+        } => {
+            let body = json!({
+                "label": {
+                    "scheduler": scheduler,
+                    "volume": &*label.volume,
+                    "serial": label.serial,
+                    "taken_at": label.taken_at.0,
+                },
+                "source": address_of(&export.source),
+                "ticket": export.ticket,
+                "wait_seconds": wait.as_secs(),
+            });
+            (Method::PUT, archive(&label.id), body)
+        }
+        AgentRequest::Inspect(volumes) => (Method::GET, fill(volumes), Value::Null),
+        AgentRequest::Fill(transfer, export) => {
+            let body = json!({
+                "source": address_of(&export.source),
+                "ticket": export.ticket,
+                "keeps_set_id": transfer.keeps_set_id,
+                "operation": transfer.procedure.as_str(),
+                "author": transfer.author,
+            });
+            (Method::POST, fill(&transfer.spare), body)
+        }
+    }
+}
+
+/// The fields of all responses.
+#[derive(Deserialize)]
+struct Answer {
+    agent_id: Option<String>,
+    backups: Option<Vec<Listed>>,
+    free_bytes: Option<u64>,
+    ticket: Option<String>,
+    bytes: Option<u64>,
+    filled: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct Listed {
+    id: String,
+    scheduler: String,
+    volume: String,
+    serial: u64,
+    taken_at: i64,
+    bytes: u64,
+}
+
+fn decode(request: &AgentRequest, body: &[u8]) -> io::Result<AgentResponse> {
+    let answer: Answer = serde_json::from_slice(body)?;
+    let response = match request {
+        AgentRequest::ListBackups => listing(answer),
+        AgentRequest::DeleteBackup(_) | AgentRequest::Fill(..) => Some(AgentResponse::Done),
+        AgentRequest::ExportVolumes { .. } | AgentRequest::ExportBackup(_) => {
+            answer.ticket.map(AgentResponse::Ticket)
+        }
+        AgentRequest::StoreBackup { .. } => answer.bytes.map(AgentResponse::Stored),
+        AgentRequest::Inspect(_) => {
+            (answer.filled).map(|is_filled| AgentResponse::Inspected { is_filled })
+        }
+    };
+    response.ok_or_else(|| io::Error::other("the agent's response lacks a field"))
+}
+
+fn listing(answer: Answer) -> Option<AgentResponse> {
+    let mut backups = Vec::new();
+    for one in answer.backups? {
+        let label = BackupLabel {
+            id: one.id.into(),
+            volume: one.volume.into(),
+            serial: one.serial,
+            taken_at: Wall(one.taken_at),
+        };
+        let bytes = one.bytes;
+        backups.push((one.scheduler, StoredBackup { label, bytes }));
+    }
+    Some(AgentResponse::Listing {
+        agent_id: answer.agent_id?,
+        backups,
+        free_bytes: answer.free_bytes?,
+    })
+}
+
+async fn send(
+    agent: &Agent,
+    method: Method,
+    path: &str,
+    body: &Value,
+) -> io::Result<(StatusCode, Bytes)> {
+    let address = address_of(agent);
+    let wire = connect(&address, &Expect::Agent).await?;
+    // A response may take hours, so TCP must detect a lost host.
+    let _ = TcpTimeouts::HTTP.apply(wire.tcp());
+    let body = match body {
+        Value::Null => Bytes::new(),
+        body => body.to_string().into(),
+    };
+    let request = hyper::Request::builder().method(method).uri(path);
+    let request = request.body(Full::new(body)).map_err(io::Error::other)?;
+    let link = Link::over(wire, &address).await?;
+    let response = link.send(request).await.map_err(io::Error::other)?;
+    let status = response.status();
+    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX);
+    let body = body.collect().await.map_err(io::Error::other)?;
+    Ok((status, body.to_bytes()))
+}
