@@ -357,6 +357,8 @@ impl Promises {
             }
         }
         let run = self.runs.get_mut(job).expect("the job has started");
+        // Only the CA's latest response says when to poll.
+        run.polls_at = Duration::ZERO;
         match (job, call, result) {
             (Job::Attempt(domain), _, Err(Error::Refused(refusal))) => {
                 let Some(wait) = refusal.retry_after else {
