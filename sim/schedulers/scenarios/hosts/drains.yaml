@@ -1,5 +1,5 @@
 # Drains of both kinds, with a new leader of the masters or of the scheduler in each phase. The
-# apps have an instance to spare throughout.
+# published app keeps all its instances. A plain drain kills the other one without a replacement.
 cluster: { masters: 3, agents: 6 }
 workload:
   - apps:
@@ -20,5 +20,5 @@ faults:
   - { when: operation-undoing, optional: true, crash: leader, for: 2s }
 liveness: { after: 90s }
 expect:
-  serving: { /web: 3, /worker: 2 }
+  serving: { /web: 3 }
   probes: [procedure.succeeded]
