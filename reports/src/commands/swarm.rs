@@ -1,4 +1,4 @@
-//! Runs thousands of seeds of the scenarios with random faults, and measures the speed.
+//! Runs thousands of seeds of the scenarios with random faults or users, and measures the speed.
 
 use super::{Error, SIMULATED, at, children_cpu, target_directory};
 use crate::{Report, Setup};
@@ -11,30 +11,45 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tepui_render::Table;
 
-/// The scenarios in `scenarios/swarm`, and those of the schedulers that have random faults.
-const SWARMS: [&str; 23] = [
-    "scenarios/swarm/random_faults_3.yaml",
-    "scenarios/swarm/random_faults_5.yaml",
+/// The scenarios with random faults or random users. A test lists those that are left out.
+const SWARMS: &[&str] = &[
+    "scenarios/frameworks/volumes_outlive_everything.yaml",
+    "scenarios/operators/revoked_at_random.yaml",
     "scenarios/swarm/log_only_3.yaml",
     "scenarios/swarm/log_only_5.yaml",
+    "scenarios/swarm/random_faults_3.yaml",
+    "scenarios/swarm/random_faults_5.yaml",
     "scenarios/swarm/rolling_upgrade.yaml",
     "scenarios/swarm/stranded_agents.yaml",
+    "sim/schedulers/scenarios/hosts/drains.yaml",
+    "sim/schedulers/scenarios/hosts/rebalance.yaml",
+    "sim/schedulers/scenarios/hosts/removals.yaml",
     "sim/schedulers/scenarios/jobs/changes.yaml",
+    "sim/schedulers/scenarios/jobs/drains.yaml",
+    "sim/schedulers/scenarios/jobs/reference.yaml",
     "sim/schedulers/scenarios/jobs/swarm.yaml",
     "sim/schedulers/scenarios/ledger/chaos.yaml",
+    "sim/schedulers/scenarios/network/calm.yaml",
     "sim/schedulers/scenarios/network/certificates.yaml",
+    "sim/schedulers/scenarios/network/renewals.yaml",
     "sim/schedulers/scenarios/network/swarm.yaml",
     "sim/schedulers/scenarios/operator/backups.yaml",
+    "sim/schedulers/scenarios/operator/combined.yaml",
     "sim/schedulers/scenarios/operator/everything.yaml",
     "sim/schedulers/scenarios/operator/routing.yaml",
     "sim/schedulers/scenarios/operator/sharing.yaml",
     "sim/schedulers/scenarios/services/adaptive.yaml",
     "sim/schedulers/scenarios/services/adaptive_long.yaml",
+    "sim/schedulers/scenarios/services/calm.yaml",
+    "sim/schedulers/scenarios/services/experiments.yaml",
     "sim/schedulers/scenarios/services/failovers.yaml",
     "sim/schedulers/scenarios/services/outages.yaml",
     "sim/schedulers/scenarios/services/swarm.yaml",
+    "sim/schedulers/scenarios/services/unchecked.yaml",
+    "sim/schedulers/scenarios/sharing/contention.yaml",
     "sim/schedulers/scenarios/sharing/everything.yaml",
     "sim/schedulers/scenarios/sharing/failovers.yaml",
+    "sim/schedulers/scenarios/sharing/queue_alone.yaml",
     "sim/schedulers/scenarios/sharing/restarts.yaml",
 ];
 
@@ -234,4 +249,62 @@ fn run_file(options: &Options, simulator: &Simulator, file: &Path) -> Result<Sum
         )));
     }
     Ok(sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SCHEDULERS, SWARMS};
+    use std::fs;
+    use std::path::Path;
+
+    const LEFT_OUT: &[&str] = &[
+        // They illustrate the guides, and expect one particular outcome.
+        "incidents/bad_version_rolled_back",
+        "incidents/borrowed_resources_revoked",
+        // They measure speed, or take too long for thousands of seeds.
+        "jobs/burst",
+        "jobs/jepsen",
+        "jobs/small_burst",
+        "jobs/year",
+        // Their faults are scripted, and a listed scenario has the same users with random faults.
+        "jobs/brief_leaders",
+        "jobs/failovers",
+        "jobs/jepsen_short",
+        "jobs/late_agents",
+        "jobs/lost_launches",
+        "ledger/both_leaders",
+        "ledger/failover_timeout",
+        "ledger/kill",
+        "ledger/lost_host",
+        "ledger/master_changes",
+        "ledger/silence",
+        "ledger/teardown",
+        "services/gone_agents",
+    ];
+
+    #[test]
+    fn each_scenario_with_random_inputs_is_listed_or_left_out_with_a_reason() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let mut left_out = Vec::new();
+        let mut listed = 0;
+        let mut paths = vec![root.join("scenarios"), root.join(SCHEDULERS)];
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                let entries = fs::read_dir(&path).unwrap();
+                paths.extend(entries.map(|entry| entry.unwrap().path()));
+            } else if SWARMS.iter().any(|one| root.join(one) == path) {
+                listed += 1;
+            } else if path.extension().is_some_and(|one| one == "yaml") {
+                let has_random_users = path.starts_with(root.join(SCHEDULERS));
+                if has_random_users || fs::read_to_string(&path).unwrap().contains("\nrandom:") {
+                    left_out.push(super::name(&path));
+                }
+            }
+        }
+        assert_eq!(listed, SWARMS.len(), "a listed scenario does not exist");
+        let mut expected = LEFT_OUT.to_vec();
+        expected.sort_unstable();
+        left_out.sort_unstable();
+        assert_eq!(left_out, expected, "add each to SWARMS or to LEFT_OUT");
+    }
 }

@@ -176,6 +176,33 @@ fn a_backup_that_cannot_be_read_does_not_count_as_a_newer_one() {
 }
 
 #[test]
+fn a_volume_whose_host_returns_under_a_new_id_is_not_copied_twice_at_once() {
+    let mut site = Site::with(&["b"]);
+    let copies = |site: &mut Site| {
+        let Reply::BackupJobs(mut jobs) = site.ask(BackupRequest::Poll) else {
+            panic!("a poll returns jobs");
+        };
+        jobs.retain(|job| matches!(job, BackupJob::Copy(_)));
+        jobs
+    };
+    site.host.lose(0, TaskState::GoneByOperator);
+    site.ask(BackupRequest::Make(path("/db")));
+    let slow = copies(&mut site);
+    assert_eq!(slow.len(), 1);
+    site.host.rejoin(0);
+    site.host.run(6);
+    assert_eq!(site.host.ready("/db"), 1);
+    // A second attempt could read the volume before the first, and would still count as newer.
+    assert_eq!(copies(&mut site), slow);
+
+    site.run(3);
+    let listed = site.listed();
+    let statuses = site.host.bench.services.backup_statuses();
+    assert_eq!((listed.len(), listed[0].origin), (2, BackupOrigin::Manual));
+    assert_eq!(statuses[0].newest.as_ref(), Some(&listed[0].label.id));
+}
+
+#[test]
 fn a_single_host_is_reported_until_another_joins() {
     let mut site = Site::with(&[]);
     site.run(10);

@@ -15,6 +15,10 @@
 //! | `waits-name-their-host` | between orders, for volumes on hosts without power |
 //! | `backups-leave-their-host` | at each copy |
 //! | `backups-are-deleted-by-order` | when an agent deletes a backup: it was wiped or replaced |
+//! | `backups-are-deleted-by-order` | when a backup expires: the newer ones can really be read |
+//! | `backups-are-made` | continuously: due, failed, lost and requested backups are made in time |
+//! | `backups-expire` | continuously: surplus and wiped backups leave their disks in time |
+//! | `volumes-expire` | continuously: kept volumes expire, and deleted ones leave their disks |
 //! | `listed-backups-are-complete` | between orders |
 //! | `restores-use-the-newest-backup` | between orders |
 //! | `a-new-leader-continues` | between orders: the stored state gives the leader's views |

@@ -1,5 +1,5 @@
 # Operators drain agents while jobs run, and leaders fail. A drain costs a run no retry, but a job
-# without retries never starts twice. The reference model gets drains too.
+# without retries never starts twice. The reference model gets drains and preemptions.
 cluster: { masters: 3, agents: 3 }
 workload:
   - replicated: { logic: jobs, instances: 2, settings: { jobs: 10, sequences: 4, drains: true } }

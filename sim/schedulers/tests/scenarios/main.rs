@@ -1,5 +1,7 @@
 //! Runs the scenarios of replicated schedulers with a few seeds each.
 
+mod hosts;
+mod inputs;
 mod programs;
 mod requests;
 
@@ -189,6 +191,7 @@ fn no_order_of_an_operator_loses_data() {
         "operator.clone-refused",
         "operator.volume-missing",
         "operator.upgrade-held",
+        "operator.expiry-due",
     ];
     reach("operator/everything", 30, &probes);
 }
@@ -245,6 +248,7 @@ fn apps_and_batch_work_share_a_cluster() {
         "queue.submission-repeated",
         "queue.failover-while-members-run",
         "queue.retried",
+        "queue.stop-due",
         "queue.shares-compared",
         "queue.gpu-used",
         "queue.revocable-resources-used",
@@ -276,6 +280,10 @@ fn network_hosts_route_only_to_ready_instances_of_allowed_apps() {
         "network.kill-confirmed",
         "network.kill-timed-out",
         "network.update-lost",
+        "network.change-failed",
+        "network.kernel-damaged",
+        "network.lost-host-reported",
+        "network.removed-from-host",
         "network.domain-shared",
     ];
     reach("network/calm", 4, &probes);
@@ -295,6 +303,7 @@ fn network_certificates_back_off_and_are_renewed_across_failovers() {
         "network.certificate-renewed",
     ];
     reach("network/certificates", 6, &probes);
+    reach("network/renewals", 2, &["network.renewal-window"]);
 }
 
 #[test]
@@ -308,8 +317,17 @@ fn backups_of_volumes_are_deleted_only_by_order_or_retention() {
         "operator.backup-made",
         "operator.backup-failed",
         "operator.backup-deleted",
+        "operator.backup-expired",
+        "operator.backup-due",
+        "operator.backup-retry-due",
+        "operator.backup-surplus",
     ];
     reach("operator/backups", 6, &probes);
+}
+
+#[test]
+fn all_features_of_the_operator_work_together() {
+    run("operator/combined", 2);
 }
 
 /// Runs seeds of `scenarios/NAME.yaml` that reach a rare case.

@@ -168,10 +168,10 @@ impl Volumes {
             return;
         };
         let backups = &self.backups;
-        let is_busy = backups
-            .copies
-            .values()
-            .any(|one| one.source.id == source.id);
+        // The volume's host may have a new agent id since an attempt started. A second attempt
+        // could then read the volume before the first, and its older data would count as newer.
+        let mut copies = backups.copies.values();
+        let is_busy = copies.any(|one| one.source.id == source.id || one.label.volume == *key);
         if is_busy || self.hold_of_volumes(&id).is_some() {
             return;
         }

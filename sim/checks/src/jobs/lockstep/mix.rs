@@ -6,7 +6,7 @@ use super::statuses::Kind;
 use crate::jobs::draw::pick;
 use std::time::Duration;
 use tepui_core::rng::Rng;
-use tepui_jobs::{After, CatchUp, JobName};
+use tepui_jobs::{After, CatchUp, JobName, OnPreempted};
 
 /// Job names. Some are prefixes of others, so that their store keys are prefixes of each other too.
 const NAMES: [&str; 6] = ["a", "a.b", "a b", "b", "c#1", "ü"];
@@ -208,11 +208,17 @@ impl Mix {
             actions.extend((0..weight * pick(rng, factors)).map(|_| action));
         }
         if has_drains {
+            actions.extend([Action::Update(Kind::Preempted); FOCUS_WEIGHT]);
             actions.extend([Action::Update(Kind::Drained); FOCUS_WEIGHT]);
         }
         let mut features = vec![FEATURES[0]];
         let one_in = if is_calm { 8 } else { 2 };
         features.extend(FEATURES.into_iter().filter(|_| rng.chance(1, one_in)));
+        if has_drains {
+            features.push(|rng, job| {
+                job.on_preempted = *pick(rng, &[OnPreempted::Requeue, OnPreempted::Fail]);
+            });
+        }
         let names = NAMES.into_iter().take(focus.jobs).map(JobName::new);
         Mix {
             names: names.map(|name| name.expect("it is a name")).collect(),

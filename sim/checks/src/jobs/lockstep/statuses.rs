@@ -27,6 +27,7 @@ pub(super) enum Kind {
     Lost,
     Undelivered,
     Drained,
+    Preempted,
 }
 
 /// The template of a task status: the state, the reason, the message, and the command's exit
@@ -38,7 +39,9 @@ fn shapes(kind: Kind) -> &'static [Shape] {
     use TaskState as S;
     const ASKED: Option<Reason> = Some(Reason::Reconciliation);
     const DRAINING: Option<Reason> = Some(Reason::AgentDraining);
+    const PREEMPTED: Option<Reason> = Some(Reason::ContainerPreempted);
     match kind {
+        Kind::Preempted => &[(S::Killed, PREEMPTED, "Preempted for a claim", None)],
         Kind::Drained => &[
             (S::Killed, DRAINING, "Terminated", Some(143)),
             (S::Killed, DRAINING, OLDER_TERMINATED, Some(143)),
@@ -111,6 +114,7 @@ pub(super) fn draw(
             end: end(Ending::Killed),
             is_unstarted: exit.is_none(),
         },
+        Kind::Preempted => News::Ended(end(Ending::Preempted)),
         Kind::Lost => News::Ended(end(Ending::Lost)),
         Kind::Undelivered if reason == Some(Reason::MasterDisconnected) => News::NotStarted,
         Kind::Undelivered => News::NotDelivered(message.clone()),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::{Time, Wall};
-use tepui_jobs::{Attempt, AttemptEnd, Ending, Job, OnLost, Outcome, Output, Phase};
+use tepui_jobs::{Attempt, AttemptEnd, Ending, Job, OnLost, OnPreempted, Outcome, Output, Phase};
 
 const ATTEMPTS_LISTED: usize = 10;
 /// How often a run may be drained without using a retry.
@@ -106,6 +106,14 @@ impl OpenRun {
     fn current(&mut self) -> (&mut Launch, &mut Attempt) {
         let both = self.launch.as_mut().zip(self.attempts.last_mut());
         both.expect("the run is launched")
+    }
+
+    /// Queues the run again after a drain or a preemption, without using a retry.
+    fn requeue(&mut self, end: AttemptEnd) {
+        self.current().1.end = Some(end);
+        self.drains += 1;
+        self.lost_launches = 0;
+        self.queue(0);
     }
 
     fn queue(&mut self, at: i64) {
@@ -228,12 +236,18 @@ impl JobModel {
         end.message = format!("The task's agent was drained{consequence}: {}", end.message);
         if may_repeat && !self.job.disabled && run.drains < FREE_DRAINS {
             end.how = Ending::Preempted;
-            run.current().1.end = Some(end);
-            run.drains += 1;
-            run.lost_launches = 0;
-            run.queue(0);
+            run.requeue(end);
         } else {
             self.end_attempt(index, end, shared);
+        }
+    }
+
+    fn on_preemption(&mut self, index: usize, end: AttemptEnd, shared: &mut Shared) {
+        let run = &mut self.runs[index];
+        if self.job.on_preempted == OnPreempted::Fail || self.job.disabled || run.is_killed {
+            self.end_attempt(index, end, shared);
+        } else {
+            run.requeue(end);
         }
     }
 
@@ -284,13 +298,15 @@ impl JobModel {
     fn on_task_end(&mut self, index: usize, mut end: AttemptEnd, shared: &mut Shared) {
         let run = &mut self.runs[index];
         let (launch, _) = run.current();
-        if end.how == Ending::Killed && launch.timers.is_overdue {
+        if matches!(end.how, Ending::Killed | Ending::Preempted) && launch.timers.is_overdue {
             end.how = Ending::TimedOut;
         }
-        if end.how != Ending::Succeeded {
+        if !matches!(end.how, Ending::Succeeded | Ending::Preempted) {
             self.end_attempt(index, end, shared);
         } else if let Some(status) = launch.report {
             self.end_as_reported(index, status, shared);
+        } else if end.how == Ending::Preempted {
+            self.on_preemption(index, end, shared);
         } else if self.job.is_async && !run.is_killed {
             run.phase = Phase::AwaitingReport;
         } else {

@@ -21,6 +21,8 @@ pub struct BackupLedger {
     made: BTreeMap<String, Made>,
     wiped: BTreeSet<String>,
     reported: BTreeSet<String>,
+    /// How many attempts have failed, by volume.
+    failures: BTreeMap<VolumeId, u32>,
 }
 
 impl BackupLedger {
@@ -32,6 +34,23 @@ impl BackupLedger {
             position: self.made.len(),
         };
         self.made.entry(id.to_owned()).or_insert(made);
+    }
+
+    /// Records that an attempt to back up a volume has failed.
+    pub fn fail(&mut self, volume: &str) {
+        *self.failures.entry(volume.to_owned()).or_default() += 1;
+    }
+
+    /// How many attempts to back up a volume have failed.
+    #[must_use]
+    pub fn failures(&self, volume: &str) -> u32 {
+        self.failures.get(volume).copied().unwrap_or(0)
+    }
+
+    /// Whether a schedule has made this backup.
+    #[must_use]
+    pub fn is_scheduled(&self, id: &str) -> bool {
+        self.made.get(id).is_some_and(|made| made.is_scheduled)
     }
 
     /// Records that the operator has ordered the deletion of a backup.

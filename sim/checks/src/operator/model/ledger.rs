@@ -213,6 +213,12 @@ impl Ledger {
         }
     }
 
+    /// Records that no wipe of this volume is in progress, so that an order which was refused or
+    /// lost excuses no later deletion. Call this only between orders.
+    pub fn withdraw_wipe(&mut self, volume: &str) {
+        self.wiped.remove(volume);
+    }
+
     /// Records the number of the task that starts on a volume. Call this before [`Self::launch`].
     pub fn set_number(&mut self, volume: &str, number: Option<u32>) {
         match number {

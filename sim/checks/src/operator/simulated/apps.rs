@@ -64,10 +64,7 @@ pub fn definition(build: &Build) -> App {
         }
     }
     if build.has_backups && app.is_resident() && app.pod.is_none() {
-        app.backup = Some(BackupPolicy {
-            keep: BACKUPS_KEPT,
-            ..BackupPolicy::every(Duration::from_secs(8))
-        });
+        app.backup = Some(backup_policy(build.number));
     }
     if build.is_on_network {
         app.network = Network::cluster();
@@ -82,6 +79,20 @@ pub fn definition(build: &Build) -> App {
         app.routing = draw_routing(&mut Rng::from_seed(seed, "routing"), build.is_on_network);
     }
     app
+}
+
+fn backup_policy(build_number: u64) -> BackupPolicy {
+    // With a short period, backups expire. With a long one, the next period cannot hide that a
+    // failed or lost backup is not repeated.
+    let seconds = [8, 8, 600][(build_number % 3) as usize];
+    let every = Duration::from_secs(seconds);
+    BackupPolicy {
+        every,
+        at: Duration::from_secs(build_number % 5),
+        keep: BACKUPS_KEPT,
+        command: build_number.is_multiple_of(4).then(|| "dump".into()),
+        timeout: Duration::from_secs(5),
+    }
 }
 
 fn health_check() -> HealthCheck {

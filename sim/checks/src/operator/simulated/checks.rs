@@ -1,6 +1,6 @@
 //! Compares the state that the leader reports with the real state of the hosts.
 
-use super::observe::{has_only_volume, has_volume};
+use super::observe::{has_only_volume, has_volume, volume_ids};
 use super::{Context, SimulatedOperator};
 use crate::operator::model::{Launch, Overview, Verdict, Workload};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tepui_services::{PathId, Services, Task};
 
 /// The time within which a subscribed scheduler must learn that a host is lost. The masters in
 /// these scenarios take 9 s, or 15 s after an election.
-const NOTICED_WITHIN: Duration = Duration::from_secs(25);
+pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(25);
 
 pub(super) fn has_processes(cx: &Context<'_>, task: &Task) -> bool {
     let mut ids = task
@@ -17,6 +17,18 @@ pub(super) fn has_processes(cx: &Context<'_>, task: &Task) -> bool {
         .map(|(_, id)| id)
         .chain(task.containers.is_empty().then(|| task.id.clone()));
     ids.all(|id| cx.processes().contains_key(&id))
+}
+
+/// Whether a process runs on the volume.
+pub(super) fn has_user(cx: &Context<'_>, host: &str, volume: &str) -> bool {
+    let mut on_host = cx.processes().values().filter(|one| one.hostname == host);
+    on_host.any(|process| {
+        let task = &process.task;
+        // The volumes of a pod are among the resources of its executor.
+        let executor = task.executor.iter().map(|one| &one.resources);
+        let mut resources = executor.chain([&task.resources]);
+        resources.any(|one| volume_ids(one).contains(volume))
+    })
 }
 
 impl SimulatedOperator {
@@ -58,6 +70,10 @@ impl SimulatedOperator {
             }
             cx.probe("operator.volume-deleted");
             self.ledger.delete(&volume, cx.now())?;
+            if has_user(cx, &host, &volume) {
+                let found = format!("{volume} is deleted while a process runs on it");
+                return Err(("operator.data-is-deleted-by-order", found));
+            }
             if !self.reported.contains(&volume) {
                 let found = format!("{volume} is deleted without an event");
                 return Err(("operator.deletions-are-reported", found));
@@ -76,6 +92,10 @@ impl SimulatedOperator {
                     && self.started.contains(&task.id)
                 {
                     self.ledger.confirm(volume, overview);
+                    let is_attached = overview.volume(volume).is_some_and(|one| one.is_attached);
+                    if is_attached && task.kill.is_none() {
+                        self.ledger.withdraw_wipe(volume);
+                    }
                 }
             }
         }

@@ -72,6 +72,11 @@ impl Attempt {
         (self.drained_on).is_some_and(|(node, starts)| cx.starts_of(node) == starts)
     }
 
+    pub(super) fn has_usable_agents(&self, cx: &Context<'_>) -> bool {
+        let usable = cx.usable_agents();
+        self.agents.iter().all(|id| usable.contains_key(id))
+    }
+
     pub(super) fn limit_ends_at(&self) -> Option<Duration> {
         Some(self.started_at.unwrap_or(self.launched_at) + self.time_limit?)
     }
@@ -82,6 +87,11 @@ impl Attempts {
     pub(super) fn running_on(&self, agent_id: &AgentId) -> impl Iterator<Item = &Attempt> {
         let all = self.all.values();
         all.filter(move |attempt| !attempt.is_over && attempt.agents.contains(agent_id))
+    }
+
+    pub(super) fn with_processes(&self) -> impl Iterator<Item = (AttemptKey, &Attempt)> {
+        let running = self.all.iter().filter(|(_, one)| !one.running.is_empty());
+        running.map(|(key, attempt)| (*key, attempt))
     }
 
     /// Called when a stored state shows that the queue has seen the attempt run.

@@ -1,12 +1,12 @@
 //! Jobs that run beside the queue. Some need GPUs, and some accept revocable resources.
 
 use super::Context;
-use crate::sharing::{Size, Verdict, require};
+use crate::sharing::{Size, Verdict, pick, require};
 use std::collections::BTreeMap;
 use tepui_core::model::TaskInfo;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
-use tepui_jobs::{Ending, Job, JobName, OnLost, Outcome, Record, Request, Trigger};
+use tepui_jobs::{Ending, Job, JobName, OnLost, OnPreempted, Outcome, Record, Request, Trigger};
 
 #[derive(Debug, Default)]
 pub(super) struct OneOffJobs {
@@ -50,7 +50,9 @@ impl OneOffJobs {
         let text = format!("job{}", self.posted.len() + 1);
         let name = JobName::new(&text).expect("the name is valid");
         let command = format!("sleep {}", 1 + rng.below(8));
+        let choices = [OnPreempted::Requeue, OnPreempted::Fail];
         let job = Job {
+            on_preempted: pick(&mut rng.fork(&text), &choices),
             cpus: Scalar::from_units(size.cpus),
             mem: Scalar::from_units(size.mem),
             disk: Scalar::from_units(0),
@@ -77,8 +79,16 @@ impl OneOffJobs {
     /// These jobs never fail by themselves, and have no retries.
     pub(super) fn on_result(cx: &mut Context<'_>, job: &Job, record: &Record) -> Verdict {
         let mut ends = record.attempts.iter().filter_map(|one| one.end.as_ref());
-        if ends.any(|end| end.how == Ending::Preempted) {
+        let was_preempted = ends.any(|end| end.how == Ending::Preempted);
+        if was_preempted {
             cx.probe("jobs.preempted-run-ended");
+        }
+        // A drain also counts as a preemption, and may repeat a task that has not started.
+        if was_preempted && job.on_preempted == OnPreempted::Fail && cx.is_calm() {
+            let is_final = record.outcome == Outcome::Failed && record.attempts.len() == 1;
+            return require(is_final, "jobs.definition-is-obeyed", || {
+                format!("{} must fail when it is preempted: {record:?}", job.name)
+            });
         }
         let is_right = record.outcome == Outcome::Succeeded || !cx.is_calm();
         require(is_right, "jobs.preemption-uses-no-retry", || {

@@ -2,6 +2,7 @@
 //! and retry them, and run a few jobs beside them. In the end, each member must have its result.
 
 mod attempts;
+mod deadlines;
 mod draw;
 mod jobs;
 mod order;
@@ -11,6 +12,7 @@ mod results;
 use super::{Verdict, pick, require, seconds};
 use crate::own::requests::{RETRY, Requests};
 use attempts::Attempts;
+use deadlines::Deadlines;
 use draw::Work;
 use jobs::OneOffJobs;
 use order::Launch;
@@ -133,6 +135,7 @@ pub(crate) struct Submitters {
     /// By name.
     submitted: BTreeMap<String, Submitted>,
     attempts: Attempts,
+    deadlines: Deadlines,
     jobs: OneOffJobs,
     promise: Option<Promise>,
     /// The time of the last arrival, launch or end. The queue computes its order for that time.
@@ -260,6 +263,7 @@ impl Submitters {
         let mut hopeless = Vec::new();
         let mut waiting_gangs = 0;
         let mut stored = 0;
+        let mut largest_gang = 1;
         for summary in queue.summaries() {
             let name = &summary.submission.name;
             let submitted = self
@@ -267,6 +271,9 @@ impl Submitters {
                 .get_mut(name)
                 .expect("only these users submit");
             stored += 1;
+            if summary.counts.running > 0 {
+                largest_gang = largest_gang.max(summary.submission.hosts as usize);
+            }
             submitted.set_id(summary.id)?;
             if !submitted.is_finished || !summary.counts.is_finished() {
                 submitted.check_members(cx, queue, &summary, &mut self.attempts)?;
@@ -278,6 +285,12 @@ impl Submitters {
                 waiting_gangs += 1;
             }
         }
+        // A gang that starts below the limit starts with all its tasks.
+        let most = self.config.tasks_max - 1 + largest_gang;
+        let tasks = queue.tasks().count();
+        require(tasks <= most, "queue.tasks-are-limited", || {
+            format!("{tasks} tasks run, and {most} are allowed")
+        })?;
         if waiting_gangs > 1 {
             cx.probe("queue.gangs-compete");
         }
@@ -308,6 +321,7 @@ impl Submitters {
         if cx.is_stored() {
             self.check_stored(cx, queue)?;
         }
+        self.check_deadlines(cx, queue)?;
         self.check_promise(cx, queue)
     }
 
@@ -400,6 +414,12 @@ impl Users for Submitters {
         if !compares_shares {
             config.order = pick(&mut rng, &[Order::Fair, Order::Fair, Order::Arrival]);
             config.ageing = pick(&mut rng, &[config.ageing, settings.longest / 2]);
+            let mut limits = rng.fork("limits");
+            config.half_life = pick(&mut limits, &[config.half_life, settings.longest]);
+            if limits.chance(1, 10) {
+                // The largest gang has three tasks.
+                config.tasks_max = pick(&mut limits, &[3, 4]);
+            }
         }
         Submitters {
             settings: settings.clone(),
@@ -411,6 +431,7 @@ impl Users for Submitters {
             arrays: Vec::new(),
             submitted: BTreeMap::new(),
             attempts: Attempts::default(),
+            deadlines: Deadlines::default(),
             jobs: OneOffJobs::default(),
             promise: None,
             last_event_at: Wall(0),
@@ -520,6 +541,8 @@ impl Users for Submitters {
     fn on_handled(&mut self, cx: &mut Context<'_>) {
         if let Some(leader) = cx.leader()
             && cx.is_calm()
+            // An expected start does not count the wait for the limit on tasks.
+            && self.config.tasks_max == queue::Config::default().tasks_max
         {
             self.note_promise(cx, leader.queue());
         }
