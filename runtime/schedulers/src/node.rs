@@ -292,7 +292,7 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
     }
 }
 
-fn unavailable(failure: &Failure) -> Unavailable {
+pub(crate) fn unavailable(failure: &Failure) -> Unavailable {
     match *failure {
         Failure::NotLeading { .. } => Unavailable::NotLeading,
         Failure::UnknownOutcome => Unavailable::Unconfirmed,
