@@ -7,15 +7,16 @@ use crate::session::{Session, encoded};
 use crate::text::{command, counted};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
-use tepui_api::faults::Fault;
 use tepui_api::faults::notes::{OFFERS_HOARDED, TASKS_FAILED, UNCHECKED};
 use tepui_api::faults::sharing::OFFERS_HELD;
+use tepui_api::faults::{Fault, operations};
 use tepui_api::model::Family;
+use tepui_api::query::LIMIT_MAX;
 use tepui_api::schedulers::{
     AppsWithAlerts, Job, Rows, Scheduler, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX,
 };
 use tepui_api::text::ended;
-use tepui_api::view::{AgentRow, ClaimRow, Overview, TaskRow};
+use tepui_api::view::{AgentRow, ClaimRow, List, OperationRow, Overview, TaskRow};
 
 /// Adds the problems and notes of apps, jobs and failed tasks to an overview. Each scheduler must
 /// respond within `timeout`. The master and a scheduler may both report the same app;
@@ -39,6 +40,13 @@ pub fn complete(
     );
     for list in apps {
         list.report(view, session.now());
+        let framework_id = encoded(&list.rows.scheduler.framework_id);
+        let path = format!("operations?limit={LIMIT_MAX}&framework={framework_id}");
+        // The scheduler has just answered, so a failure means that it has no operations yet.
+        if let Ok(found) = session.view::<List<OperationRow>>(&path) {
+            view.notes
+                .extend(operations::notes(&found.items, session.now()));
+        }
     }
     let jobs = lists::<Rows<Job>>(
         session,

@@ -22,6 +22,8 @@ pub struct Changes {
     /// The position in the cluster's history that was read last. The stream starts there, so that
     /// no change is missed between a query and the stream.
     pub at: Option<String>,
+    /// Whether to only pause, because the stream does not report the changes of interest.
+    pub polls: bool,
     /// The time at which waiting fails with [`code::TIMEOUT`].
     deadline: Option<Moment>,
     /// Whether the warning that no master is responding has already been printed.
@@ -47,6 +49,9 @@ impl Changes {
     /// If the deadline passes.
     pub fn wait(&mut self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         self.pause(session)?;
+        if self.polls {
+            return Ok(());
+        }
         if self.lines.is_none() {
             let path = match &self.at {
                 Some(at) => format!("{API}events?after={}", encoded(at)),

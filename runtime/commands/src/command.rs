@@ -3,7 +3,7 @@
 use crate::act::moves::rebalance;
 use crate::act::routing::{acme, balancer, domains, network};
 use crate::act::schedulers as scheduled;
-use crate::act::{agents as change, maintenance, others, roles as quota, volumes};
+use crate::act::{agents as change, maintenance, operations, others, roles as quota, volumes};
 use crate::contexts::{To, target};
 use crate::failure::{Failure, code};
 use crate::session::{Session, TIMEOUT};
@@ -87,6 +87,10 @@ pub enum Command {
     Drain(Box<change::Drain>),
     /// Move app tasks to balance load or free capacity. Each task is replaced before it is stopped.
     Rebalance(Box<rebalance::Flags>),
+    /// List, watch and cancel operations. These are drains, moves and other changes of several
+    /// steps, which the cluster finishes even if their command ends.
+    #[command(alias = "operation")]
+    Operations(Box<operations::Flags>),
     /// Disable scheduling on agents. Their tasks keep running.
     Deactivate(Box<change::Agents>),
     /// Enable scheduling on drained or deactivated agents.
@@ -260,6 +264,7 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         }
         Command::Drain(flags) => with(around, flags.to(), |at| change::drain(at, flags)),
         Command::Rebalance(flags) => with(around, &flags.to, |at| rebalance::run(at, flags)),
+        Command::Operations(flags) => with(around, &flags.to, |at| operations::run(at, flags)),
         Command::Deactivate(flags) => with(around, &flags.to, |at| {
             change::each(at, flags, |agents| Act::Deactivate { agents })
         }),

@@ -7,7 +7,7 @@ use crate::contexts::{Contexts, To, target_within};
 use crate::failure::Failure;
 use crate::list::{ListRequest, first, term};
 use crate::session::Session;
-use crate::things::{agents, frameworks, offers, roles, tasks};
+use crate::things::{agents, frameworks, offers, operations, roles, tasks};
 use crate::world::Environment;
 use clap::{Arg, Args, Command, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
@@ -19,6 +19,17 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The maximum number of names offered as completions.
 const NAMES: usize = 50;
+
+/// The names of the values that are completed with names from the cluster or the contexts.
+const KINDS: [&str; 7] = [
+    "TASK",
+    "AGENT",
+    "FRAMEWORK",
+    "ROLE",
+    "OFFER",
+    "OPERATION",
+    "CONTEXT",
+];
 
 /// The first character of a shell completion candidate that is only a placeholder. Such a candidate
 /// is later replaced by names from the cluster.
@@ -123,7 +134,7 @@ fn marked(arg: Arg) -> Arg {
         .map(ToString::to_string)
         .unwrap_or_default();
     let kind = kind.split(':').next().unwrap_or_default().to_string();
-    if !["TASK", "AGENT", "FRAMEWORK", "ROLE", "OFFER", "CONTEXT"].contains(&&*kind) {
+    if !KINDS.contains(&&*kind) {
         return arg;
     }
     let mark = format!("{MARK}{kind}");
@@ -224,7 +235,7 @@ fn names(
         "TASK" => format!("{} state:live", filter("task")),
         "AGENT" => format!("{} -state:gone", filter("agent")),
         "FRAMEWORK" => format!("{} state:live", filter("name")),
-        "OFFER" => filter("id"),
+        "OFFER" | "OPERATION" => filter("id"),
         _ => String::new(),
     };
     let asked = ListRequest::first(filter.trim(), 10 * NAMES);
@@ -244,6 +255,7 @@ fn names(
             })
         }
         "OFFER" => names!(offers::KIND, offers::KIND.name),
+        "OPERATION" => names!(operations::KIND, operations::KIND.name),
         _ => names!(roles::KIND, roles::KIND.name),
     })
 }

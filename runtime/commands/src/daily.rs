@@ -80,6 +80,7 @@ fn within<T>(
         latest: None,
         signals: Vec::new(),
         interrupts: 0,
+        interrupt: SignalKind::interrupt(),
         version: None,
         pace: None,
     };
@@ -124,8 +125,10 @@ struct Outside {
     /// The last `--master` value, and its masters in the order found by probing.
     latest: Option<(String, Masters)>,
     /// The signals that are caught, and how many of them have arrived.
-    signals: Vec<UnlessIgnored>,
+    signals: Vec<(SignalKind, UnlessIgnored)>,
     interrupts: usize,
+    /// The signal that has arrived last.
+    interrupt: SignalKind,
     /// The version of the registry that the latest data of a scheduler includes, and the master
     /// that has sent it. Masters of 0.3.0 send none.
     version: Option<(u64, String)>,
@@ -278,12 +281,12 @@ impl World for Outside {
         let _entered = self.runtime.enter();
         // A signal that cannot be caught ends the process, as it did before this call.
         let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
-        let signals = kinds.into_iter().map(UnlessIgnored::listen);
-        self.signals = signals.filter_map(Result::ok).collect();
+        let listen = |kind| Some((kind, UnlessIgnored::listen(kind).ok()?));
+        self.signals = kinds.into_iter().filter_map(listen).collect();
     }
 
     fn interrupts(&mut self) -> usize {
-        for signal in &mut self.signals {
+        for (kind, signal) in &mut self.signals {
             let arrival = async {
                 tokio::select! {
                     biased;
@@ -294,9 +297,14 @@ impl World for Outside {
             };
             if self.runtime.block_on(arrival) {
                 self.interrupts += 1;
+                self.interrupt = *kind;
             }
         }
         self.interrupts
+    }
+
+    fn interrupt_code(&self) -> u8 {
+        128 + self.interrupt.as_raw_value() as u8
     }
 
     fn screen(&self) -> Option<Screen> {

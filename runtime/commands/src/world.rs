@@ -98,6 +98,11 @@ pub trait World {
         0
     }
 
+    /// The exit code for the latest interrupt: as in shells, 128 plus the number of its signal.
+    fn interrupt_code(&self) -> u8 {
+        crate::code::INTERRUPTED
+    }
+
     /// The size of the terminal now. `None` if it cannot have changed since the command began.
     fn screen(&self) -> Option<Screen> {
         None

@@ -37,8 +37,8 @@ pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
     ),
     (
         "Manage the cluster",
-        "drain rebalance deactivate reactivate mark-gone maintenance quota weights teardown \
-         rescind forget-filters forget-scheduler api",
+        "drain rebalance operations deactivate reactivate mark-gone maintenance quota weights \
+         teardown rescind forget-filters forget-scheduler api",
     ),
     (
         "Set up hosts",

@@ -210,7 +210,16 @@ fn given(need: &Need) -> Given {
             }))
         }
         Need::Sandboxes(_) => Given::Recalled(0),
+        Need::Plan(question) => {
+            let export = || Ok(tepui_export::Export::default());
+            Given::Planned(question.answer(&Default::default(), &export).map(Box::new))
+        }
+        Need::Start(new) => Given::Started(Ok(tepui_api::routes::act::ActDone::of(format!(
+            "Started: {}.",
+            new.title
+        )))),
         Need::Why(question) => Given::Why(Ok(why(question))),
+        Need::Cancel { .. } => Given::Cancelled(Ok(())),
         Need::Fit(shape) => Given::Fit(Ok(Fit {
             shape: shape.shape.clone(),
             wanted: shape.count,

@@ -2,7 +2,9 @@
 
 use crate::pages::access::{audit, principals, secrets, tokens};
 use crate::pages::schedulers::{apps, change, define, jobs, log, queue};
-use crate::pages::{act, agents, files, frameworks, others, overview, roles, tasks, terminal, why};
+use crate::pages::{
+    act, agents, files, frameworks, operations, others, overview, roles, tasks, terminal, why,
+};
 use tepui_api::rights::Verb::{self, Administer, UpdateSecrets};
 use tepui_api::routes::Method::{self, Get, Post};
 use tepui_api::routes::{Handler, ROUTES, Route, Scope};
@@ -31,6 +33,10 @@ pub static PAGES: &[Route] = &[
     page(Get, "maintenance", others::maintenance),
     page(Get, "masters", others::masters),
     page(Get, "timeline", others::timeline),
+    page(Get, "operations", operations::list),
+    page(Get, "operations/*", operations::one),
+    page(Get, "operations/*/cancel", operations::cancel),
+    page(Post, "operations/*/cancel", operations::cancel),
     page(Get, "apps", apps::list),
     page(Get, "apps/*", apps::one),
     page(Get, "log", log::log),

@@ -1,3 +1,4 @@
+use crate::act::operations::{NewOperation, Plan, PlanQuestion};
 use crate::act::{Act, RoomQuestion};
 use crate::model::{Task, app_of};
 use crate::schedulers::{Call, Calls, Reply};
@@ -28,6 +29,12 @@ pub enum Need {
     Sandboxes(SandboxSearch),
     /// Have the leader apply this change. The handler receives the result as [`Given::Acted`].
     Act(Act),
+    /// Plan an operation about hosts, on an export filtered for the caller: [`Given::Planned`].
+    Plan(Box<PlanQuestion>),
+    /// Check the caller's permissions, and have the leader start an operation: [`Given::Started`].
+    Start(Box<NewOperation>),
+    /// Have the leader cancel its operation: [`Given::Cancelled`].
+    Cancel { id: String, reactivate: bool },
     /// Ask the leader's allocator why something is not being scheduled: [`Given::Why`].
     Why(WhyQuestion),
     /// Ask the planner how many tasks with the given resources fit: [`Given::Fit`].
@@ -70,6 +77,9 @@ pub enum Given {
     Recalled(usize),
     /// A sentence that describes the applied change, or the reason why it failed.
     Acted(Result<String, String>),
+    Planned(Result<Box<Plan>, super::Refusal>),
+    Started(Result<crate::routes::act::ActDone, super::Refusal>),
+    Cancelled(Result<(), super::Refusal>),
     Why(Result<Why, String>),
     Fit(Result<Fit, String>),
     /// The results of all scheduler calls made for this request so far, in order. Each is a reply,

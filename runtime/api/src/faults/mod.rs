@@ -6,6 +6,7 @@ mod authority;
 mod conditions;
 mod duplicates;
 pub mod notes;
+pub mod operations;
 pub mod sharing;
 
 pub use crate::schedulers::volumes::BACKUP_PROBLEM;

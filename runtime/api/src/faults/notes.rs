@@ -21,6 +21,8 @@ pub const RESERVE_UNCHECKED: &str = "reserve_unchecked";
 pub const OFFERS_HOARDED: &str = "offers_hoarded";
 pub const CLAIM_WAITS: &str = "claim_waits";
 pub const CLAIM_IMPOSSIBLE: &str = "claim_impossible";
+pub const OPERATION_RUNNING: &str = "operation_running";
+pub const OPERATION_FAILED: &str = "operation_failed";
 
 /// The id and the meaning of each kind of note.
 pub const NOTES: &[(&str, &str)] = &[
@@ -76,6 +78,14 @@ pub const NOTES: &[(&str, &str)] = &[
     (
         CLAIM_IMPOSSIBLE,
         "Waiting work would not fit even if all agents were empty.",
+    ),
+    (
+        OPERATION_RUNNING,
+        "An operation is running, such as a drain or the move of a volume.",
+    ),
+    (
+        OPERATION_FAILED,
+        "An operation has failed or timed out in the last 24 hours, and was not repeated.",
     ),
 ];
 

@@ -109,6 +109,8 @@ pub struct Cluster {
     pub duplicates: Vec<Duplicate>,
     /// The roles that an operator has marked as preemptible. A mark also covers child roles.
     pub marked: BTreeSet<tepui_core::resources::Role>,
+    /// The operations about hosts, the oldest first.
+    pub operations: Vec<crate::view::OperationRow>,
     pub(super) claims: Vec<Claim>,
     pub(super) held_on: HashMap<Arc<str>, Amounts>,
     pub(super) agents: BTreeMap<Arc<str>, Agent>,

@@ -1,7 +1,7 @@
 //! The cluster as seen by a caller with limited permissions. Pages are rendered from this copy, so
 //! lists, counts, searches and problems need no access checks of their own.
 
-use super::{Agent, Claim, Cluster, Event, EventKind, Framework, Role, Task};
+use super::{Agent, Claim, Cluster, Event, EventKind, Framework, Role, Task, operations};
 use crate::schedulers::Api;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object};
@@ -92,6 +92,9 @@ impl Cluster {
                 .victims
                 .retain(|one| is_task(&one.framework_id, &one.task_id));
             own.claims.push(claim);
+        }
+        for row in &self.operations {
+            own.operations.extend(operations::filtered(row, visible));
         }
         let marked = self
             .marked

@@ -12,6 +12,7 @@ mod failures;
 mod filtered;
 mod framework;
 mod names;
+mod operations;
 mod others;
 mod sandboxes;
 mod task;

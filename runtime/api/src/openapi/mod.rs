@@ -91,6 +91,7 @@ fn tag(path: &str) -> &'static str {
         "apps" | "usage" | "log" | "deployments" => "apps",
         "jobs" | "calendar" | "graph" | "queue" => "jobs",
         "secrets" | "principals" | "tokens" | "audit" => "access",
+        "operations" => "operations",
         "change" | "act" | "define" => "changes",
         _ => "cluster",
     }

@@ -11,6 +11,7 @@ pub(super) fn in_path(name: &str) -> Value {
         "app" => "The id of the app or pod, such as `shop/web`. The leading slash is optional.",
         "job" => "The job's name.",
         "submission" => "The submission's id.",
+        "operation" => "The operation's id.",
         _ => panic!("describe the path parameter {name} here"),
     };
     json!({
@@ -54,6 +55,7 @@ fn schema(path: &str, name: &str) -> Value {
         (_, "definitions" | "balancers" | "changes" | "notices" | "brief" | "wipe" | "early") => {
             json!({ "type": "boolean" })
         }
+        (_, "keep_deactivated") => json!({ "type": "boolean" }),
         // Any value sets these, even `false`.
         (_, "refused" | "mark_gone") => json!({ "type": "string", "enum": ["true"] }),
         (_, "also") => json!({ "type": "string", "enum": [crate::faults::notes::OFFERS_HOARDED] }),
@@ -99,6 +101,10 @@ fn of_view(path: &str, name: &str) -> &'static str {
         (_, "millis") => "How long to wait, in milliseconds. The master waits at most 5000.",
         ("history", "after") => "The id of an event. If it is unknown, the newest are returned.",
         (_, "after" | "offset") => "The `next` of the previous response, to continue from there.",
+        ("operations" | "operations/*" | "operations/*/cancel", "framework") => {
+            "The name or id of an app scheduler. Only its operations are searched."
+        }
+        (_, "keep_deactivated") => "Leaves the agents of a drain or a removal deactivated.",
         (_, "framework") => FRAMEWORK,
         (_, "status") => "Lists only items with this status.",
         (_, "label") => "Lists only apps that match this label selector, as in `team==shop`.",
@@ -157,6 +163,10 @@ fn of_act(name: &str) -> &'static str {
         "role" => "The role's name.",
         "grace" => "For `drain`: how long tasks may take to stop, such as `90s`.",
         "mark_gone" => "For `drain`: marks the agents gone afterwards.",
+        "start_first" => "For `start-drain`: replaces the instances of all apps first.",
+        "app" => "For `rebalance`: only frees capacity for the waiting instances of this app.",
+        "host" => "For `remove-host` and `replace-host`: the host's id.",
+        "force" => "Removes a host even if it has volumes, or its tasks cannot move.",
         "weight" => "For `weight`: the role's weight.",
         "from" => "For `cancel`: the start of the maintenance window.",
         "for" => "The length of a maintenance window, such as `2h`.",

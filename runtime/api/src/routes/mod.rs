@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod define;
 pub mod jobs;
 mod map;
+pub mod operations;
 mod route;
 pub mod sandboxes;
 pub mod tasks;
@@ -35,7 +36,7 @@ use crate::schedulers::{Calendar, Deployment, Graph, JobDetail, Rows};
 use crate::terminal::Size;
 use crate::view::{
     AgentDetail, AgentRow, ClaimRow, FrameworkDetail, FrameworkRow, List, Map, Masters, OfferRow,
-    Overview, RoleDetail, RoleRow, Search, TaskDetail, TaskRow, Why,
+    OperationRow, Overview, RoleDetail, RoleRow, Search, TaskDetail, TaskRow, Why,
 };
 use access::Filtered;
 use access::audit::AuditLog;
@@ -46,6 +47,7 @@ use change::{ChangeRequest, Changed};
 use cluster::{Capacity, Meanings};
 use define::Edited;
 use jobs::JobList;
+use operations::{CancelRequest, Cancellation, Operations};
 use sandboxes::Recalled;
 use tepui_security::api::{ListedPrincipal, ListedToken};
 use tepui_usage_history::AppUsage;
@@ -167,6 +169,18 @@ routes! {
     /// Lists past events.
     list_timeline = Get "timeline" [q, sort, limit, after]:
         ViewTimeline on All => cluster::timeline -> List<Event>;
+    /// Lists the operations of the master and of all app schedulers.
+    list_operations = Get "operations" [q, sort, limit, after, framework]:
+        ViewCluster on All => operations::list -> Operations;
+    /// One operation, with its notes and its result.
+    get_operation = Get "operations/*" [framework]:
+        ViewCluster on Operation => operations::one -> OperationRow;
+    /// Previews the cancellation of an operation. Also requires the permissions of its start.
+    preview_cancellation = Get "operations/*/cancel" [framework, keep_deactivated]:
+        ViewCluster on Operation => operations::preview -> Cancellation;
+    /// Cancels an operation, or previews that. Also requires the permissions of its start.
+    cancel_operation = Post "operations/*/cancel":
+        ViewCluster on Operation => operations::cancel(CancelRequest) -> Cancellation;
     /// Lists apps and pods, or their definitions.
     list_apps = Get "apps" [framework, q, status, offset, limit, label, definitions, balancers]:
         ViewApps on All => apps::list -> AppList;
@@ -229,7 +243,7 @@ routes! {
     preview_act = Get "act" [
         do, agent, task, offer, machine, framework, role, grace, mark_gone, weight, from, for,
         "guarantee-cpus", "guarantee-mem", "guarantee-disk", "guarantee-gpus", "limit-cpus",
-        "limit-mem", "limit-disk", "limit-gpus"
+        "limit-mem", "limit-disk", "limit-gpus", start_first, app, host, force
     ]:
         ViewCluster on All => act::preview -> Preview;
     /// Applies or previews a change of the cluster. Also requires its permission.

@@ -86,6 +86,8 @@ pub enum Scope {
     Job,
     /// The submission in the path. The scheduler checks the permission on it.
     Submission,
+    /// The operation in the path. Its handler checks the permission on it.
+    Operation,
     /// The secret in the parameter `name`, or else any secret.
     Secret,
 }
@@ -103,6 +105,7 @@ impl Scope {
             Scope::App => &["app"],
             Scope::Job => &["job"],
             Scope::Submission => &["submission"],
+            Scope::Operation => &["operation"],
         }
     }
 
@@ -113,7 +116,7 @@ impl Scope {
             name => name,
         };
         match self {
-            Scope::All | Scope::Submission => Object::All,
+            Scope::All | Scope::Submission | Scope::Operation => Object::All,
             Scope::Task => Object::Task {
                 framework_id: first,
                 task_id: context.name(1).to_string(),

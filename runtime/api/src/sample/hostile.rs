@@ -84,6 +84,9 @@ pub fn add(cluster: &mut Cluster) {
             ..Event::new(ago(index as u64 * MINUTE), EventKind::Task, text.clone())
         });
     }
+    for text in &names {
+        super::operations::add_hostile(cluster, text);
+    }
     cluster.about.name = name(0);
     cluster.as_of = NOW;
 }

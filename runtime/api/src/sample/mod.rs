@@ -2,6 +2,7 @@
 
 mod agents;
 mod hostile;
+mod operations;
 mod others;
 mod queue;
 mod random;
@@ -83,6 +84,9 @@ pub fn cluster(size: Size) -> Cluster {
             agents::add(&mut cluster, &mut random, 24, has_trouble);
             tasks::add(&mut cluster, &mut random, 300, has_trouble);
             others::add(&mut cluster, has_trouble);
+            if has_trouble {
+                operations::add(&mut cluster);
+            }
         }
         Size::Full => {
             cluster.about.elected_at = ago(3 * HOUR);

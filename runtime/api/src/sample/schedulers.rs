@@ -141,6 +141,8 @@ fn of_apps(parts: &[&str]) -> Option<Value> {
             "keepSeconds": 259_200,
             "volumes": [volume(1, "/shop/db"), volume(2, "/old"), volume(3, "/old")],
         }),
+        ["operations"] => json!({ "operations": [super::operations::of_volume()] }),
+        ["operations", "move-5be07a61"] => super::operations::of_volume(),
         ["deployments"] => json!([deployment]),
         ["deployments", _] => deployment,
         _ => return None,

@@ -15,6 +15,7 @@ mod graph;
 pub(crate) mod jobs;
 pub mod network;
 mod notices;
+pub mod operations;
 pub(crate) mod pods;
 pub mod queue;
 pub(crate) mod report;

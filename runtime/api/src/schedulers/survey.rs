@@ -7,7 +7,7 @@ use super::volumes::{
     VolumeAlert,
 };
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
-use super::{apps_with_alerts, counted, instant, jobs};
+use super::{apps_with_alerts, counted, instant, jobs, operations};
 use crate::answer::{Context, Refusal};
 use crate::faults::notes::APP_HINT;
 use crate::faults::{
@@ -17,7 +17,7 @@ use crate::query::start;
 use crate::rights::{Object, Verb};
 use crate::text::shortened;
 use crate::time::{MINUTE, Moment};
-use crate::view::Overview;
+use crate::view::{OperationRow, Overview};
 
 /// The value of `status` for apps that may need an operator.
 pub const TROUBLED_APPS: &str = "waiting,delayed,deploying,degraded,setback";
@@ -50,6 +50,7 @@ pub struct Survey {
     pub volume_alerts: Vec<VolumeAlert>,
     pub data_warnings: Vec<DataWarning>,
     pub routing_alerts: Vec<RoutingAlert>,
+    pub operations: Vec<OperationRow>,
     pub jobs: Option<Rows<Job>>,
     /// For each connected scheduler that returned no list, the reason.
     pub problems: Vec<String>,
@@ -89,18 +90,22 @@ impl Survey {
             to.filter(|to| to.is_connected() && context.may(verb, &Object::All))
         };
         let mut survey = Survey::default();
-        let mut has_asked = false;
+        let mut replies = 0;
         if let Some(mut to) = open(Api::Marathon, Verb::ViewApps) {
-            has_asked = to.has_address();
+            replies += usize::from(to.has_address());
             if let Some(list) = survey.keep(Api::Marathon, apps_with_alerts(&mut to, of_apps))? {
                 survey.apps = Some(list.rows);
                 survey.volume_alerts = list.volume_alerts;
                 survey.data_warnings = list.data_warnings;
                 survey.routing_alerts = list.routing_alerts;
+                if of_apps.has_status(TROUBLED_APPS) {
+                    survey.operations = read_operations(&mut to)?;
+                    replies += 1;
+                }
             }
         }
         if let Some(mut to) = open(Api::Chronos, Verb::ViewJobs) {
-            if has_asked {
+            for _ in 0..replies {
                 to.skip_reply();
             }
             survey.jobs = survey.keep(Api::Chronos, jobs(&mut to, of_jobs))?;
@@ -138,7 +143,20 @@ impl Survey {
         if let Some(rows) = &self.jobs {
             rows.report(view);
         }
+        view.notes
+            .extend(faults::operations::notes(&self.operations, now));
         faults::merge(&mut view.faults);
+    }
+}
+
+/// Ignores a failure: the scheduler has just answered, so it probably runs an earlier release.
+fn read_operations(to: &mut Connection<'_>) -> Result<Vec<OperationRow>, Calls> {
+    match operations::list(to) {
+        Err(Stop::Calls(calls)) => Err(Calls {
+            is_optional: true,
+            ..calls
+        }),
+        read => Ok(read.unwrap_or_default()),
     }
 }
 

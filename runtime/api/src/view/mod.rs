@@ -10,6 +10,7 @@ mod framework;
 mod map;
 mod masters;
 mod offer;
+mod operation;
 mod overview;
 mod owner;
 mod pairs;
@@ -27,6 +28,7 @@ pub use framework::{FrameworkDetail, FrameworkRow, framework, frameworks};
 pub use map::{Group, Map, agent_at, map, map_in_page};
 pub use masters::{MasterRow, Masters, maintenance, masters};
 pub use offer::{OfferRow, offers};
+pub use operation::{OperationNote, OperationResult, OperationRow, operations};
 pub use overview::{MastersSummary, Overview, Resources, overview};
 pub use pairs::Pairs;
 pub use reasons::explain;
@@ -91,5 +93,6 @@ pub const FIELDS: &[(&str, &[Field])] = &[
     ("Frameworks", framework::FIELDS),
     ("Offers", offer::FIELDS),
     ("Claims", claim::FIELDS),
+    ("Operations", operation::FIELDS),
     ("Timeline", timeline::FIELDS),
 ];

@@ -95,6 +95,7 @@ pub fn overview(cluster: &Cluster, now: Moment) -> Overview {
         },
         faults: faults::find(cluster, now),
         notes: [
+            faults::operations::notes(&cluster.operations, now),
             faults::notes::find(cluster),
             faults::sharing::notes(cluster, now),
             crate::reserve::notes(cluster),

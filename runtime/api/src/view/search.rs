@@ -66,6 +66,7 @@ const PAGES: &[(&str, &str, &str)] = &[
     ("Why is it waiting?", "/ui/why", "pending stuck offers"),
     ("Offers", "/ui/offers", "rescind"),
     ("Claims", "/ui/claims", "preemption held waiting"),
+    ("Operations", "/ui/operations", "progress cancel"),
     ("Maintenance", "/ui/maintenance", "schedule windows down up"),
     ("Masters", "/ui/masters", "leader quorum replica log"),
     ("Timeline", "/ui/timeline", "events history audit"),

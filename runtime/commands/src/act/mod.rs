@@ -5,6 +5,7 @@ pub mod agents;
 pub mod hosts;
 pub mod maintenance;
 pub mod moves;
+pub mod operations;
 pub mod others;
 pub mod roles;
 pub mod routing;

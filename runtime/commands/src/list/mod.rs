@@ -16,6 +16,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tepui_api::query::LIMIT_MAX;
+use tepui_api::routes::operations::LeftOut;
 use tepui_api::time::{DAY, Moment};
 use tepui_api::view::Overview;
 
@@ -93,6 +94,23 @@ pub struct Page<'a> {
     pub next: Option<String>,
     #[serde(default)]
     pub at: Option<String>,
+    /// The schedulers whose rows are missing. Only a list with rows of schedulers has this field.
+    #[serde(default)]
+    pub left_out: Option<Vec<LeftOut>>,
+}
+
+impl Page<'_> {
+    /// Whether no rows can be missing.
+    fn is_complete(&self) -> bool {
+        let mut left_out = self.left_out.iter().flatten();
+        !left_out.any(|one| one.may_have_operations)
+    }
+
+    pub fn show_left_out(&self, session: &mut Session<'_, '_>) {
+        for one in self.left_out.iter().flatten() {
+            session.hint(format_args!("{}", plain(&one.text)));
+        }
+    }
 }
 
 /// The filter, order and page to request from a list.
@@ -271,6 +289,9 @@ fn once<R: DeserializeOwned>(
         };
         let body = leader::get(session, &path(kind.path, &asked))?;
         let page: Page<'_> = session.parsed(&body)?;
+        if after.is_none() {
+            page.show_left_out(session);
+        }
         let items = &page.items[..page.items.len().min(left)];
         let total = page.total.unwrap_or(page.items.len());
         shown += items.len();

@@ -31,10 +31,11 @@ pub fn wait<R: DeserializeOwned>(
             Ok(body) => {
                 let page: Page<'_> = session.parsed(&body)?;
                 let total = page.total.unwrap_or(page.items.len());
-                if count.holds(total) {
+                if count.holds(total) && page.is_complete() {
                     return Ok(());
                 }
                 newest = Some(total);
+                changes.polls = page.left_out.is_some();
                 changes.at = page.at;
             }
             Err(failure) if newest.is_none() => return Err(failure),
@@ -77,6 +78,7 @@ pub fn watch<R: DeserializeOwned>(
     let mut writer = Writer::new(kind, format, session);
     let mut printed = PrintedRows::default();
     let mut has_begun = false;
+    let mut was_complete = true;
     loop {
         let sort = listing.sort.as_deref();
         let asked = ListRequest {
@@ -89,6 +91,7 @@ pub fn watch<R: DeserializeOwned>(
             Ok(body) => {
                 has_begun = true;
                 let mut page: Page<'_> = session.parsed(&body)?;
+                changes.polls = page.left_out.is_some();
                 changes.at = page.at.take();
                 if screen.is_some() {
                     write!(session.around.out, "{CLEAR}")?;
@@ -98,6 +101,10 @@ pub fn watch<R: DeserializeOwned>(
                 }
                 writer.write(session, &page.items)?;
                 session.around.out.flush()?;
+                if screen.is_some() || was_complete {
+                    page.show_left_out(session);
+                }
+                was_complete = page.left_out.as_ref().is_none_or(Vec::is_empty);
             }
             Err(failure) if !has_begun => return Err(failure),
             Err(failure) => changes.excuse(session, failure)?,

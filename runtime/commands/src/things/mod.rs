@@ -5,6 +5,7 @@ pub mod frameworks;
 pub mod instances;
 pub mod masters;
 pub mod offers;
+pub mod operations;
 pub mod queue;
 pub mod roles;
 pub mod schedulers;

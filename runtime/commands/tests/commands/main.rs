@@ -5,6 +5,7 @@ mod exits;
 mod forms;
 mod instances;
 mod names;
+mod operations;
 mod program;
 mod rollouts;
 mod routing;

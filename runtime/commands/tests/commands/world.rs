@@ -9,7 +9,7 @@ use tepui_api::model::Cluster;
 use tepui_api::rights::{AllowAll, Caller, DenyAll, Policy};
 use tepui_api::routes::Method;
 use tepui_api::time::Moment;
-use tepui_api::view::{Cause, Remedy, Stops, Why, WhyQuestion};
+use tepui_api::view::{Cause, OperationResult, Remedy, Stops, Why, WhyQuestion};
 use tepui_api::{Answer, Entry, FileError, Given, Need, Part, Text, answer};
 use tepui_api::{sample, schedulers};
 use tepui_commands::{
@@ -152,6 +152,12 @@ impl Fake {
                     .push(serde_json::to_string(&act).expect("it has only texts as keys"));
                 Given::Acted(Ok("Done.".to_string()))
             }
+            Need::Cancel { id, reactivate } => {
+                self.acts
+                    .push(format!("cancel {id}, reactivate: {reactivate}"));
+                end(&mut self.cluster, &id, "cancelled", "Cancelled.");
+                Given::Cancelled(Ok(()))
+            }
             Need::Calls(calls) if self.unanswered > 0 => {
                 self.unanswered -= 1;
                 let refused = calls.calls.iter().map(|_| Err("refused".to_string()));
@@ -168,6 +174,9 @@ impl Fake {
             }
             Need::Sandboxes(sought) => Given::Recalled(sample::recall(&mut self.cluster, &sought)),
             Need::Why(question) => Given::Why(Ok(why(&question))),
+            // The sample cluster runs no operations, so the commands take the steps themselves.
+            Need::Plan(_) => Given::Planned(Err(tepui_api::Refusal::Unsupported(String::new()))),
+            Need::Start(new) => panic!("{new:?}"),
             Need::Room(question) => panic!("{question:?}"),
             Need::Outputs(_) | Need::Terminal(_) | Need::Requests(_) => {
                 panic!("no command needs {need:?}")
@@ -195,6 +204,19 @@ impl Fake {
             }
         })
     }
+}
+
+/// Gives the master's operation `id` its result.
+pub fn end(cluster: &mut Cluster, id: &str, outcome: &str, text: &str) {
+    let row = cluster.operations.iter_mut().find(|row| row.id == id);
+    let row = row.expect("the operation exists");
+    row.state = outcome.to_owned();
+    row.can_cancel = false;
+    row.result = Some(OperationResult {
+        at: sample::NOW,
+        outcome: outcome.to_owned(),
+        text: text.to_owned(),
+    });
 }
 
 /// A stream that delivers nothing until it times out.

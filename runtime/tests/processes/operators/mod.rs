@@ -3,6 +3,7 @@
 mod advice;
 mod finding;
 mod lost_hosts;
+mod operations;
 mod sharing;
 mod trouble;
 mod watching;

@@ -28,6 +28,7 @@ pub fn status(word: impl AsRef<str>) -> Safe<Sign> {
         "new" => ("ring", Family::Over, "Not run yet"),
         "succeeded" => ("tick", Family::Running, "Succeeded"),
         "failed" => ("cross", Family::Bad, "Failed"),
+        "timed-out" => ("mark", Family::Bad, "Timed out"),
         "cancelled" => ("square", Family::Over, "Cancelled"),
         "missed" => ("mark", Family::Ending, "Missed"),
         "skipped" => ("arrow-down", Family::Over, "Skipped"),

@@ -7,6 +7,7 @@ use tepui_api::model::{About, Cluster};
 use tepui_api::query::{ListRequest, Problem};
 use tepui_api::rights::{Object, Verb};
 use tepui_api::time::Moment;
+use tepui_api::view::OperationRow;
 use tepui_api::{Context, Request};
 
 static NOTHING: LazyLock<Cluster> = LazyLock::new(Cluster::default);
@@ -110,6 +111,13 @@ impl<'a> Frame<'a> {
         }
     }
 
+    /// The master's running operations that act on an agent.
+    pub fn operations_on(&self, agent_id: &str) -> Vec<&OperationRow> {
+        let all = self.cluster.operations.iter();
+        all.filter(|row| row.agent_ids.iter().any(|id| **id == *agent_id))
+            .collect()
+    }
+
     /// Adds a breadcrumb.
     #[must_use]
     pub fn below(mut self, name: impl Into<String>, address: Safe<String>) -> Frame<'a> {
@@ -139,7 +147,9 @@ pub struct Button {
 impl Button {
     /// Whether the change is irreversible. Such buttons are styled differently.
     pub fn is_final(&self) -> bool {
-        ["Destroy…", "Delete…", "Tear down…", "Mark gone…"].contains(&self.label)
+        let of_hosts = ["Mark gone…", "Remove host…", "Replace host…"];
+        ["Destroy…", "Delete…", "Tear down…"].contains(&self.label)
+            || of_hosts.contains(&self.label)
     }
 }
 

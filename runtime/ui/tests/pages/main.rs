@@ -8,6 +8,7 @@ mod forms;
 mod holds;
 mod html;
 mod log;
+mod operations;
 mod queue;
 mod rights;
 mod rollouts;
@@ -129,10 +130,16 @@ fn given(need: &Need) -> Option<Given> {
         Need::Terminal(_) => return None,
         Need::Sandboxes(_) => Given::Recalled(0),
         Need::Act(_) => Given::Acted(Ok(hostile)),
+        Need::Cancel { .. } => Given::Cancelled(Ok(())),
         Need::Why(_) => Given::Why(Ok(Why {
             asked: hostile,
             ..Why::default()
         })),
+        Need::Plan(question) => {
+            let export = || Ok(tepui_export::Export::default());
+            Given::Planned(question.answer(&Default::default(), &export).map(Box::new))
+        }
+        Need::Start(new) => panic!("{new:?}"),
         Need::Room(question) => panic!("{question:?}"),
         Need::Fit(_) => Given::Fit(Ok(Fit {
             shape: hostile,

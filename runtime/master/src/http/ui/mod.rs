@@ -15,6 +15,7 @@ mod forward;
 mod login;
 mod mirror;
 pub mod next_change;
+mod operations;
 mod outputs;
 mod questions;
 mod reasons;
@@ -187,7 +188,7 @@ pub async fn faults(master: &MasterHttp) -> String {
         let labels = [("check", id.trim_start_matches("reserve_"))];
         text += &prometheus::sample("tepui_reserve", &labels, &count);
     }
-    text
+    text + &master.mirror.read(operations::metrics).unwrap_or_default()
 }
 
 /// A request with its buffered body, so that it can be retried.
@@ -325,7 +326,7 @@ async fn lead(master: &MasterHttp, asked: &UiRequest) -> Response {
         let mut replies = Vec::new();
         let version = master.registry_version.get();
         let mut answer = lead_once(master, asked, &mut replies).await;
-        if !replies.is_empty() {
+        if !replies.is_empty() || operations::is_route(asked.head.uri.path()) {
             let headers = answer.headers_mut();
             headers.insert(next_change::VERSION, version.into());
         }
@@ -398,6 +399,14 @@ async fn lead_once(
                 Given::Recalled(sandboxes::recall(&master.mirror, &asked.caller, &sought).await)
             }
             Need::Act(act) => Given::Acted(perform_detached(master, asked, act, turn.take()).await),
+            Need::Cancel { id, reactivate } => {
+                Given::Cancelled(operations::cancel(master, asked, &id, reactivate).await)
+            }
+            Need::Plan(question) => {
+                drop(turn.take());
+                Given::Planned(acts::plan(master, &asked.caller, question).await)
+            }
+            Need::Start(new) => Given::Started(acts::start(master, asked, new).await),
             Need::Calls(calls) => {
                 // Release the lock on operators' changes first, so that a slow scheduler does not
                 // block other changes.
@@ -446,6 +455,10 @@ async fn perform_detached(
 /// Refreshes the data that the response to `asked` needs.
 async fn bring_up_to_date(master: &MasterHttp, asked: &UiRequest, is_change: bool) {
     let mirror = &master.mirror;
+    if operations::is_route(asked.head.uri.path()) {
+        // A client that watches expects each step that is stored. Not all of them cause a notice.
+        mirror.changes().add_operations();
+    }
     match is_change {
         true => mirror.catch_up().await,
         false => mirror.refresh().await,

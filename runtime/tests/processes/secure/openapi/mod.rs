@@ -178,6 +178,21 @@ fn populate(cluster: &SecureCluster, client: &mut Client) {
     }
 }
 
+/// Starts a restore that waits for its upload, and cancels it.
+fn cancel_a_restore(cluster: &SecureCluster, client: &mut Client) {
+    let order = json!({ "id": "restore", "kind": "restore", "appId": "/shop/db", "upload": true });
+    let path = "/v2/operations?force=true";
+    cluster
+        .operator()
+        .post(cluster.service(), path, &order)
+        .expect(201);
+    client.names["operation"] = "restore".into();
+    assert_eq!(client.get("list_operations?q=state:running")["total"], 1);
+    let preview = client.get("preview_cancellation");
+    client.succeeds("cancel_operation", &json!({ "expect": preview["expect"] }));
+    assert_eq!(client.get("get_operation")["state"], "cancelled");
+}
+
 fn assert_errors(client: &mut Client) {
     for (call, code) in [
         ("list_tasks?q=cpus%3Emany", "invalid_filter"),
@@ -257,6 +272,7 @@ fn every_operation_responds_as_described() {
     client.succeeds("check_app_form", &json!("definition=id:+/new%0Acmd:+ls"));
     client.succeeds("check_job_form", &json!("definition=%7B%7D"));
     client.succeeds("open_terminal", &json!({ "rows": 24, "columns": 80 }));
+    cancel_a_restore(&cluster, client);
     assert_errors(client);
 
     let operations = operations(&client.document);

@@ -33,6 +33,8 @@ pub struct Changed {
     pub offers: bool,
     /// Whether a claim changed its state.
     pub claims: bool,
+    /// Whether an operation may have changed.
+    pub operations: bool,
     /// Whether the whole state must be read again, because the leader changed or there were too
     /// many changes to track.
     pub everything: bool,
@@ -53,6 +55,11 @@ impl Changes {
     /// Whether any changes were recorded since the last call of `take`.
     pub fn are_pending(&self) -> bool {
         !self.changed.lock().is_empty()
+    }
+
+    /// Has the operations read again.
+    pub fn add_operations(&self) {
+        self.changed.lock().operations = true;
     }
 
     /// Records the objects that a notice affects.
@@ -114,6 +121,7 @@ impl Changed {
                 self.offers = true;
             }
             Of::Claim { .. } | Of::Preempted { .. } => self.claims = true,
+            Of::Procedure { .. } => self.operations = true,
             _ => {}
         }
         if self.tasks.len() + self.agents.len() > NAMED_MAX {
@@ -128,6 +136,6 @@ impl Changed {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let named = self.agents.len() + self.frameworks.len() + self.tasks.len();
-        named == 0 && !self.offers && !self.claims && !self.everything
+        named == 0 && !self.offers && !self.claims && !self.operations && !self.everything
     }
 }

@@ -7,14 +7,15 @@ use super::settled::SlowState;
 use super::{Mirror, Update};
 use crate::http::master::MasterHttp;
 use crate::http::ui::disks::Disks;
-use crate::http::ui::now;
 use crate::http::ui::releases::Releases;
 use crate::http::ui::usage::Usage;
+use crate::http::ui::{now, operations};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tepui_api::model::{self, AgentState, Cluster, FrameworkState};
+use tepui_api::view::OperationRow;
 use tepui_core::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::{ClaimView, KnownTask};
@@ -53,6 +54,7 @@ pub struct Updater {
     /// Tasks whose status was unacknowledged when they were last read. Acknowledgements cause no
     /// notice, so these tasks are polled.
     awaiting: BTreeSet<(FrameworkId, TaskId)>,
+    has_running_operations: bool,
     missing: Missing,
     disks: Disks,
     usage: Usage,
@@ -72,6 +74,7 @@ impl Updater {
             number: 0,
             seen: 0,
             awaiting: BTreeSet::new(),
+            has_running_operations: false,
             missing: Missing::default(),
             disks: Disks::default(),
             usage: Usage::default(),
@@ -142,9 +145,13 @@ impl Updater {
         let Some(offers) = self.read(offers).await else {
             return false;
         };
+        let Some(operations) = self.read(operations::read).await else {
+            return false;
+        };
         self.strings = Interner::default();
         self.ended.clear();
         let mut cluster = Cluster::default();
+        self.put_operations(operations, &mut cluster);
         cluster.about = self.about(&everything);
         cluster.reserve = tepui_api::reserve::Reserve::pending();
         let made_at = offers.iter().map(|(offer, at)| (&offer.id, *at)).collect();
@@ -265,6 +272,8 @@ impl Updater {
         if changed.everything {
             return self.fill().await.then_some(());
         }
+        // New notes and reasons for waits cause no notice.
+        changed.operations |= self.has_running_operations;
         if changed.is_empty() && !is_slow {
             return Some(());
         }
@@ -297,6 +306,10 @@ impl Updater {
             let claims = self.claims().await?;
             let changes = self.put_claims(&claims, shared.cluster.write().as_mut()?);
             changed.agents.extend(changes);
+        }
+        if changed.operations {
+            let operations = self.read(operations::read).await?;
+            self.put_operations(operations, shared.cluster.write().as_mut()?);
         }
         while !(changed.agents.is_empty()
             && changed.frameworks.is_empty()
@@ -370,6 +383,14 @@ impl Updater {
             cluster.set_claims(claims, held_on);
         }
         agents
+    }
+
+    fn put_operations(&mut self, operations: Vec<OperationRow>, cluster: &mut Cluster) {
+        self.has_running_operations = operations.iter().any(OperationRow::is_running);
+        if cluster.operations != operations {
+            self.update.others += 1;
+            cluster.operations = operations;
+        }
     }
 
     /// Replaces the offers. Returns the agents whose free resources changed.
